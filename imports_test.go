@@ -11,18 +11,18 @@ import (
 
 const module = "github.com/redoubt-dr/redoubt"
 
-// room is one line of the import table: what the packages under path may
+// importRule is one line of the import table: what the packages under path may
 // import of this module. "." is the root package.
-type room struct {
+type importRule struct {
 	path string
 	may  []string
 }
 
-var plumbing = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime"}
+var libraries = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime", "internal/throttle"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/ARCHITECTURE.md.
-var importTable = []room{
+var importTable = []importRule{
 	{".", nil},
 	{"internal/vfs", []string{"."}},
 	{"internal/wire", []string{"."}},
@@ -31,43 +31,44 @@ var importTable = []room{
 	{"internal/histogram", nil},
 	{"internal/complaint", nil},
 	{"internal/uptime", nil},
+	{"internal/throttle", []string{"internal/uptime"}},
 	{"internal/crashpoint", nil},
 	{"internal/slab", nil},
 	{testOnly, nil},
 	{"internal/handover", []string{"."}},
 	{"internal/hook", []string{"."}},
-	{"internal/rpc", plumbing},
-	{"internal/netmux", plumbing},
+	{"internal/rpc", libraries},
+	{"internal/netmux", libraries},
 	{"internal/oracle", []string{"."}},
-	{"journal", plumbing},
-	{"blockdev", with(plumbing, "journal")},
-	{"ship", with(plumbing, "journal")},
+	{"journal", libraries},
+	{"blockdev", with(libraries, "journal")},
+	{"ship", with(libraries, "journal")},
 	{"timeline", []string{"."}},
-	{"cluster", plumbing},
+	{"cluster", libraries},
 	{"cluster/catalog", []string{".", "timeline"}},
 	{"cluster/operation", []string{".", "cluster/catalog", "internal/complaint", "internal/uptime"}},
-	{"compare", plumbing},
-	{"target", with(plumbing, "timeline", "journal", "blockdev", "ship", "compare", "cluster")},
-	{"source", with(plumbing, "journal", "blockdev", "ship", "compare")},
+	{"compare", libraries},
+	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "compare", "cluster")},
+	{"source", with(libraries, "journal", "blockdev", "ship", "compare")},
 	{"target/barrier", []string{"."}},
-	{"target/pace", nil},
-	{"target/peers", with(plumbing, "cluster/catalog")},
+	{"target/pace", []string{"internal/throttle"}},
+	{"target/peers", with(libraries, "cluster/catalog")},
 	{"target/cache", nil},
-	{"target/segment", with(plumbing, "target/cache")},
-	{"target/index", with(plumbing, "target/cache")},
+	{"target/segment", with(libraries, "target/cache")},
+	{"target/index", with(libraries, "target/cache")},
 	{"target/retention", []string{"timeline"}},
-	{"target/shards", with(plumbing, "ship", "cluster/catalog", "target/peers", "target/cache", "target/segment", "target/index")},
-	{"target/view", with(plumbing, "ship", "cluster/catalog", "target/cache", "target/index", "target/shards")},
-	{"target/history", with(plumbing, "timeline", "ship", "cluster/catalog", "target/index", "target/shards")},
-	{"target/thin", with(plumbing, "timeline", "ship", "cluster/catalog", "target/pace", "target/peers", "target/index", "target/shards", "target/history")},
-	{"target/rescue", with(plumbing, "timeline", "cluster/catalog", "target/peers", "target/segment", "target/index", "target/shards", "target/view", "target/history")},
-	{"target/gc", with(plumbing, "cluster/catalog", "target/pace", "target/segment")},
-	{"target/scrub", with(plumbing, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
-	{"target/repair", with(plumbing, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
-	{"admin", with(plumbing, "timeline")},
+	{"target/shards", with(libraries, "ship", "cluster/catalog", "target/peers", "target/cache", "target/segment", "target/index")},
+	{"target/view", with(libraries, "ship", "cluster/catalog", "target/cache", "target/index", "target/shards")},
+	{"target/history", with(libraries, "timeline", "ship", "cluster/catalog", "target/index", "target/shards")},
+	{"target/thin", with(libraries, "timeline", "ship", "cluster/catalog", "target/pace", "target/peers", "target/index", "target/shards", "target/history")},
+	{"target/rescue", with(libraries, "timeline", "cluster/catalog", "target/peers", "target/segment", "target/index", "target/shards", "target/view", "target/history")},
+	{"target/gc", with(libraries, "cluster/catalog", "target/pace", "target/segment")},
+	{"target/scrub", with(libraries, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
+	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
+	{"admin", with(libraries, "timeline")},
 	{"crashtest", []string{".", "internal/vfs", "journal", "blockdev"}},
-	{"internal/config", with(plumbing, "timeline")},
-	{"plan", with(plumbing, "internal/config", "internal/hook", "cluster")},
+	{"internal/config", with(libraries, "timeline")},
+	{"plan", with(libraries, "internal/config", "internal/hook", "cluster")},
 	{"cmd", []string{"*"}},
 	{"cmd/redoubtd/metrics", []string{"admin"}},
 	{"demo", []string{".", "internal/oracle", "admin/v1"}},
@@ -76,7 +77,7 @@ var importTable = []room{
 	{"bench/coldcache", nil},
 	{"bench/stats", nil},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
-	{"bench/rto", with(plumbing, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
+	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
 	{"systest", []string{".", "internal/oracle", "admin/v1", "demo"}},
 	{"scripts/apicheck", nil},
 }
@@ -122,7 +123,7 @@ func TestImportsFollowTheData(t *testing.T) {
 	}
 }
 
-func checkImport(t *testing.T, rel string, r room, imp string) {
+func checkImport(t *testing.T, rel string, r importRule, imp string) {
 	t.Helper()
 	if imp != module && !strings.HasPrefix(imp, module+"/") {
 		if rel == "." && strings.Contains(strings.Split(imp, "/")[0], ".") {
@@ -197,8 +198,8 @@ func relative(path string) string {
 	return strings.TrimPrefix(path, module+"/")
 }
 
-func find(rel string) (room, bool) {
-	var best room
+func find(rel string) (importRule, bool) {
+	var best importRule
 	ok := false
 	for _, r := range importTable {
 		if under(rel, r.path) && (!ok || len(r.path) > len(best.path)) {

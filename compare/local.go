@@ -2,9 +2,9 @@ package compare
 
 import (
 	"context"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/throttle"
 )
 
 // Disks is what is compared here: disks that are written to all the time.
@@ -19,7 +19,7 @@ type Disks interface {
 type local struct {
 	disks Disks
 	rate  int64 // 0: no limit
-	next  time.Time
+	limit throttle.Limiter
 	zero  *Tree
 	read  uint64
 }
@@ -56,7 +56,7 @@ func (l *local) trees(ctx context.Context, disk redoubt.Disk, from, to uint64) (
 func (l *local) plant(ctx context.Context, disk redoubt.Disk, from, to uint64) ([]*Tree, error) {
 	off := from * ChunkSize
 	buf := make([]byte, min(to*ChunkSize, disk.Size)-off)
-	if err := l.pace(ctx, int64(len(buf))); err != nil {
+	if err := l.limit.Wait(ctx, int64(len(buf)), l.rate); err != nil {
 		return nil, err
 	}
 	if err := l.disks.ReadCurrent(disk.ID, buf, off); err != nil {
@@ -64,25 +64,4 @@ func (l *local) plant(ctx context.Context, disk redoubt.Disk, from, to uint64) (
 	}
 	l.read += uint64(len(buf))
 	return plant(buf)
-}
-
-// pace waits until n more bytes may be read.
-func (l *local) pace(ctx context.Context, n int64) error {
-	if l.rate <= 0 {
-		return ctx.Err()
-	}
-	now := time.Now()
-	if l.next.Before(now) {
-		l.next = now
-	}
-	wait := l.next.Sub(now)
-	l.next = l.next.Add(time.Duration(float64(n) / float64(l.rate) * float64(time.Second)))
-	t := time.NewTimer(wait)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return ctx.Err()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

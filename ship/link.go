@@ -7,16 +7,17 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/throttle"
 	"github.com/redoubt-dr/redoubt/internal/wire"
 )
 
 // limitedWriter writes to conn at no more than rate bytes per second, in pieces,
 // so that a slow link can be had where there is none. rate 0 means no limit.
 type limitedWriter struct {
-	ctx  context.Context
-	conn net.Conn
-	rate int64
-	next time.Time // when the next byte may go
+	ctx   context.Context
+	conn  net.Conn
+	rate  int64
+	limit throttle.Limiter
 }
 
 const limitPiece = 16 << 10
@@ -28,20 +29,12 @@ func (l *limitedWriter) Write(p []byte) (int, error) {
 	}
 	done := 0
 	for done < len(p) {
-		if wait := time.Until(l.next); wait > 0 {
-			t := time.NewTimer(wait)
-			select {
-			case <-t.C:
-			case <-l.ctx.Done():
-				t.Stop()
-				return done, context.Cause(l.ctx)
-			}
-		} else {
-			l.next = time.Now()
+		piece := p[done:min(len(p), done+limitPiece)]
+		if err := l.limit.Wait(l.ctx, int64(len(piece)), l.rate); err != nil {
+			return done, err
 		}
-		n, err := l.conn.Write(p[done:min(len(p), done+limitPiece)])
+		n, err := l.conn.Write(piece)
 		done += n
-		l.next = l.next.Add(time.Duration(float64(n) / float64(l.rate) * float64(time.Second)))
 		if err != nil {
 			return done, err
 		}

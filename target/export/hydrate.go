@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/throttle"
 	"github.com/redoubt-dr/redoubt/internal/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
@@ -53,6 +54,7 @@ type hydrator struct {
 	overlays []*Overlay
 	bases    []hydrationBase
 	rate     int64 // bytes a second
+	limit    throttle.Limiter
 	free     func(*Overlay) (uint64, error)
 	log      *slog.Logger
 
@@ -162,6 +164,9 @@ func (h *hydrator) step(o *Overlay, base hydrationBase, gap redoubt.Extent) (uin
 		return n, o.adopt(nil, gap.Off, n)
 	}
 	n := min(roundUp(data.End())-gap.Off, hydrateStep, gap.Len)
+	if err := h.limit.Wait(h.ctx, int64(n), h.rate); err != nil {
+		return 0, err
+	}
 	if free, err := h.free(o); err != nil {
 		return 0, err
 	} else if free < hydrateReserve+n {
@@ -172,10 +177,7 @@ func (h *hydrator) step(o *Overlay, base hydrationBase, gap redoubt.Extent) (uin
 	if err := base.ReadThrough(p, gap.Off); err != nil {
 		return 0, err
 	}
-	if err := o.adopt(p, gap.Off, n); err != nil {
-		return 0, err
-	}
-	return n, uptime.Sleep(h.ctx, time.Duration(float64(n)/float64(h.rate)*float64(time.Second)))
+	return n, o.adopt(p, gap.Off, n)
 }
 
 func freeSpace(o *Overlay) (uint64, error) {

@@ -3,16 +3,18 @@ package pace
 import (
 	"context"
 	"sync"
-	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/throttle"
 )
 
-// Pacer holds whoever passes to a rate that may change. Methods may be called
+// Pacer holds work to a rate that may change. Methods may be called
 // concurrently; several may wait.
 type Pacer struct {
+	limit throttle.Limiter
+
 	mu   sync.Mutex
 	rate int64 // bytes a second
 	why  string
-	next time.Time // when the next piece may pass
 }
 
 // pacePiece is what passes at once, in bytes: the rate may change in between.
@@ -39,30 +41,10 @@ func (p *Pacer) Allowed() (int64, string) {
 // Wait returns when n bytes may pass, or with the error of ctx.
 func (p *Pacer) Wait(ctx context.Context, n int64) error {
 	for ; n > 0; n -= pacePiece {
-		d := p.reserve(min(n, pacePiece))
-		if d <= 0 {
-			continue
-		}
-		t := time.NewTimer(d)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-			return ctx.Err()
+		rate, _ := p.Allowed()
+		if p.limit.Wait(ctx, min(n, pacePiece), rate) != nil {
+			break
 		}
 	}
 	return ctx.Err()
-}
-
-// reserve takes the next n bytes and returns how long to wait for them.
-func (p *Pacer) reserve(n int64) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	now := time.Now()
-	if p.next.Before(now) {
-		p.next = now
-	}
-	d := p.next.Sub(now)
-	p.next = p.next.Add(time.Duration(float64(n) / float64(p.rate) * float64(time.Second)))
-	return d
 }
