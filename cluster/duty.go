@@ -44,13 +44,13 @@ const ownerParallel = 32
 // replaceOwners gives the groups of owners that are silent, leave, or cannot
 // store, to nodes that can, and evens out, gently.
 func (n *Node) replaceOwners() {
-	plan := n.ownerPlan()
-	if len(plan) == 0 {
+	changes := n.ownerChanges()
+	if len(changes) == 0 {
 		return
 	}
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, ownerParallel)
-	for _, c := range plan {
+	for _, c := range changes {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -66,16 +66,16 @@ func (n *Node) replaceOwners() {
 	wg.Wait()
 }
 
-// ownerPlan says which groups need which new owner now.
-func (n *Node) ownerPlan() []catalog.SetOwner {
+// ownerChanges says which groups need which new owner now.
+func (n *Node) ownerChanges() []catalog.SetOwner {
 	may, lost := fitness(n.catalog.Members(), n.Alive, n.steady, func(id redoubt.NodeID) bool { return n.broken(id) != "" })
 	now := n.o.Now()
 	gentle := now.Sub(n.rebalanced) >= n.o.Timeouts.Rebalance
-	plan := planOwners(n.catalog.Groups(), may, lost, gentle)
-	if gentle && len(plan) > 0 {
+	changes := assignOwners(n.catalog.Groups(), may, lost, gentle)
+	if gentle && len(changes) > 0 {
 		n.rebalanced = now
 	}
-	return plan
+	return changes
 }
 
 // fitness says which nodes may be given groups, and which must lose theirs: those
@@ -93,11 +93,11 @@ func fitness(members []catalog.Member, alive, steady, broken func(redoubt.NodeID
 	return may, lost
 }
 
-// planOwners gives the groups of nodes that must not own any (lost) to those
+// assignOwners gives the groups of nodes that must not own any (lost) to those
 // that may, spread evenly. If there are none such, and gentle is set, it moves
 // one group from the node with the most to the one with the fewest: its stream is
 // interrupted for a moment, so not more at once.
-func planOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gentle bool) []catalog.SetOwner {
+func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gentle bool) []catalog.SetOwner {
 	load := map[redoubt.NodeID]int{}
 	for i := range groups {
 		load[groups[i].Owner]++
@@ -112,17 +112,17 @@ func planOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gentl
 		return nil
 	}
 	byLoad := func(a, b redoubt.NodeID) int { return cmp.Compare(load[a], load[b]) }
-	var plan []catalog.SetOwner
+	var changes []catalog.SetOwner
 	for i := range groups {
 		if g := &groups[i]; lost[g.Owner] {
 			to := slices.MinFunc(ids, byLoad)
 			load[to]++
-			plan = append(plan, catalog.SetOwner{Group: g.ID, Node: to, Term: g.OwnerTerm})
+			changes = append(changes, catalog.SetOwner{Group: g.ID, Node: to, Term: g.OwnerTerm})
 		}
 	}
 	from, to := slices.MaxFunc(ids, byLoad), slices.MinFunc(ids, byLoad)
-	if len(plan) > 0 || !gentle || load[from]-load[to] < 2 {
-		return plan
+	if len(changes) > 0 || !gentle || load[from]-load[to] < 2 {
+		return changes
 	}
 	i := slices.IndexFunc(groups, func(g catalog.Group) bool { return g.Owner == from })
 	return []catalog.SetOwner{{Group: groups[i].ID, Node: to, Term: groups[i].OwnerTerm}}

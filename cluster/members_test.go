@@ -75,7 +75,7 @@ func TestPlanOwners(t *testing.T) {
 	}
 	may := map[redoubt.NodeID]bool{"n1": true, "n2": true, "n3": false}
 	lost := map[redoubt.NodeID]bool{"n3": true}
-	got := planOwners(groups("n1", "n3", "n3", "n3", "n1"), may, lost, true)
+	got := assignOwners(groups("n1", "n3", "n3", "n3", "n1"), may, lost, true)
 	to := map[redoubt.NodeID]int{}
 	for _, p := range got {
 		to[p.Node]++
@@ -83,13 +83,13 @@ func TestPlanOwners(t *testing.T) {
 	if len(got) != 3 || to["n2"] != 2 || to["n1"] != 1 {
 		t.Errorf("groups of a lost node: %+v", got)
 	}
-	if got := planOwners(groups("n1", "n1", "n1", "n1"), may, lost, true); len(got) != 1 || got[0] != (catalog.SetOwner{Group: "g0", Node: "n2", Term: 7}) {
+	if got := assignOwners(groups("n1", "n1", "n1", "n1"), may, lost, true); len(got) != 1 || got[0] != (catalog.SetOwner{Group: "g0", Node: "n2", Term: 7}) {
 		t.Errorf("evening out: %+v", got)
 	}
-	if got := planOwners(groups("n1", "n1", "n1", "n1"), may, lost, false); len(got) != 0 {
+	if got := assignOwners(groups("n1", "n1", "n1", "n1"), may, lost, false); len(got) != 0 {
 		t.Errorf("evening out too soon: %+v", got)
 	}
-	if got := planOwners(groups("n1", "n1", "n2"), may, lost, true); len(got) != 0 {
+	if got := assignOwners(groups("n1", "n1", "n2"), may, lost, true); len(got) != 0 {
 		t.Errorf("moving what is even: %+v", got)
 	}
 }

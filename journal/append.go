@@ -12,7 +12,7 @@ type writer struct {
 	head        redoubt.LSN
 	time        int64
 	incarnation uint64
-	plan        []planned
+	batches     []pendingBatch
 	fresh       []*segment // spares that the present append takes
 	page        []byte     // head page of the batch being written
 	bufs        [][]byte
@@ -110,7 +110,7 @@ func (j *Journal) append(op string, e redoubt.Epoch, ws []redoubt.Write) error {
 		return &redoubt.Error{Op: op, Object: j.dir, Err: redoubt.ErrReadOnly}
 	}
 	wr := &j.wr
-	need := wr.makePlan(ws, j.segmentSize())
+	need := wr.split(ws, j.segmentSize())
 	wr.fresh = wr.fresh[:0]
 	if need > 0 {
 		if err := j.takeSpares(op, need); err != nil {
@@ -119,7 +119,7 @@ func (j *Journal) append(op string, e redoubt.Epoch, ws []redoubt.Write) error {
 	}
 	first := wr.cur
 	at := 0
-	for _, p := range wr.plan {
+	for _, p := range wr.batches {
 		if p.seg > at || wr.cur == nil {
 			wr.cur, at = wr.fresh[p.seg-1], p.seg
 		}
@@ -132,12 +132,12 @@ func (j *Journal) append(op string, e redoubt.Epoch, ws []redoubt.Write) error {
 	j.publish(first)
 	j.count.appends.Add(1)
 	j.count.records.Add(int64(len(ws)))
-	j.count.batches.Add(int64(len(wr.plan)))
+	j.count.batches.Add(int64(len(wr.batches)))
 	return nil
 }
 
 // writeBatch writes one batch with one pwritev at the end of the open segment.
-func (j *Journal) writeBatch(e redoubt.Epoch, p planned, ws []redoubt.Write) error {
+func (j *Journal) writeBatch(e redoubt.Epoch, p pendingBatch, ws []redoubt.Write) error {
 	wr, s := &j.wr, j.wr.cur
 	h := batchHead{seq: s.seq, off: s.w.end, incarnation: wr.incarnation, epoch: e, first: wr.head + 1, durable: j.Durable(),
 		length: pageSize + padded(p.bytes), payload: p.bytes, count: len(ws), more: p.more, part: p.part, page: wr.page}

@@ -45,7 +45,7 @@ var errNoReserve = errors.New("too little free space for the index")
 func openBadger(dir string, log *slog.Logger) (index, error) {
 	opening := filepath.Join(dir, openingFile)
 	if _, err := os.Stat(opening); err == nil {
-		log.Warn("the journal index could not be opened, making it anew", "dir", dir)
+		log.Warn("the journal index could not be opened, recreating it", "dir", dir)
 		if err := os.RemoveAll(dir); err != nil {
 			return nil, err
 		}
@@ -68,7 +68,7 @@ func openBadger(dir string, log *slog.Logger) (index, error) {
 		WithMetricsEnabled(false).WithDetectConflicts(false).WithNumGoroutines(1).WithSyncWrites(false)
 	db, err := badger.Open(o)
 	if err != nil {
-		log.Warn("journal index is damaged, making it anew", "dir", dir, "err", err)
+		log.Warn("journal index is damaged, recreating it", "dir", dir, "err", err)
 		if err := os.RemoveAll(dir); err != nil {
 			return nil, err
 		}

@@ -155,7 +155,7 @@ func (j *Journal) openIndex() (ix index, saved *checkpoint, err error) {
 	}
 	c, err := ix.load()
 	if err != nil {
-		j.log.Warn("journal index is made anew", "dir", j.dir, "err", err)
+		j.log.Warn("journal index is recreated", "dir", j.dir, "err", err)
 		return ix, nil, nil
 	}
 	return ix, c, nil
@@ -270,7 +270,7 @@ func (j *Journal) begin(r *recovery) error {
 			c.rolled, j.wr.cur = true, nil
 			return nil
 		}
-		if err := j.writeBatch(j.epoch, planned{}, nil); err != nil {
+		if err := j.writeBatch(j.epoch, pendingBatch{}, nil); err != nil {
 			return err
 		}
 		if err := c.file.Sync(); err != nil {

@@ -80,15 +80,15 @@ func (c *copier) open() error {
 // restart begins the copy of all disks from their first byte on. No other
 // goroutine uses the copier.
 func (c *copier) restart(zeros bool) error {
-	st := c.plan(zeros)
+	st := c.initial(zeros)
 	c.mu.Lock()
 	c.state, c.announced = st, false
 	c.mu.Unlock()
 	return c.save()
 }
 
-// plan is the state of a copy that has not begun.
-func (c *copier) plan(zeros bool) copyState {
+// initial is the state of a copy that has not begun.
+func (c *copier) initial(zeros bool) copyState {
 	disks := c.lineup()
 	st := copyState{Zeros: zeros}
 	for _, d := range disks {

@@ -65,7 +65,7 @@ func (c *copier) begin(id redoubt.DiskID, zeros bool) error {
 	c.mu.Lock()
 	c.state = copyState{Disk: id}
 	c.mu.Unlock()
-	st := c.plan(zeros)
+	st := c.initial(zeros)
 	st.Disk, st.Epoch = id, c.journal.Epoch()
 	c.mu.Lock()
 	c.state = st

@@ -24,7 +24,7 @@ func (s *Store) view(ctx context.Context, id redoubt.GroupID, p redoubt.Position
 	if err != nil {
 		return nil, err
 	}
-	// Before the check: a plan that takes the point away hears of one of them.
+	// Before the check: a pass that takes the point away hears of one of them.
 	release := s.leases.Take(id, p)
 	defer func() {
 		if err != nil {

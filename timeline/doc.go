@@ -12,7 +12,7 @@
 // times is what only the stored data knows: the times of writes within a segment
 // (Times in line.go; target/history provides it).
 //
-// How long a point stays is one rule, Policy.Claims in rule.go. The node that plans a
-// deletion finds with it what to keep (decide.go, keep.go), and every node holds the
-// plan against it before the plan begins (cluster/catalog/cmd_verdict.go).
+// How long a point stays is one rule, Policy.Claims in rule.go. The node that proposes a
+// retention pass finds with it what to keep (decide.go, keep.go), and every node holds the
+// pass against it before the pass begins (cluster/catalog/cmd_verdict.go).
 package timeline

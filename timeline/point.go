@@ -67,7 +67,7 @@ func ParsePoint(s string) (PointSpec, error) {
 		return PointSpec{Bookmark: rest}, nil
 	}
 	if p, err := redoubt.ParsePosition(s); err != nil && strings.Count(s, ":") == 1 {
-		return PointSpec{}, err // as of 14:03: a time of day needs its date
+		return PointSpec{}, err // 14:03 needs its date; 14:30 reads as a position
 	} else if err == nil {
 		if p.Epoch == 0 || p.LSN == 0 {
 			return fail("epochs and writes are numbered from 1")

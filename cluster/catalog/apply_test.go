@@ -123,7 +123,7 @@ func TestSnapshotDamageIsFound(t *testing.T) {
 	inState(m, StateReverseReplicating)
 	m.protected("h")
 	m.must(DrainNode{ID: "n2"})
-	m.must(PlanMoves{Moves: m.s.movePlan(alive, 9)})
+	m.must(PlanMoves{Moves: m.s.leavingMoves(alive, 9)})
 	m.must(InviteNode{ID: "n9"})
 	m.must(BeginJob{Job: JobRef{"h", 1}, Kind: JobPlanned, Node: "n1", Epoch: 1, By: "b"})
 	m.protected("again")
@@ -155,7 +155,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	g := m.protected("g")
 	m.must(putPlan("p", "old"))
 	m.must(DrainNode{ID: "n1"})
-	m.must(PlanMoves{Moves: m.s.movePlan(alive, 9)})
+	m.must(PlanMoves{Moves: m.s.leavingMoves(alive, 9)})
 	for _, c := range []Command{PutNode{Node: NodeInfo{ID: "n", Addr: "a:1", Instance: "i"}}, createG("g"), RenewGroup(createG("g")), ForgetSets{}, UpdateGroup{Group: "g"},
 		batch(g, seg(g, 2, 11, 12)), ShardsStored{Node: "n1", Shards: []ShardRef{{Group: "g"}}}, SetOwner{Group: "g", Node: "n1"},
 		carryOut(g, OpUnplannedFailover), carryOut(g, OpCommit), carryOut(g, OpCancel), carryOut(g, OpReverseReplicate),
@@ -209,7 +209,7 @@ func FuzzReadSnapshot(f *testing.F) {
 	m.inGap("gap")
 	m.must(rightPlan(m, m.aged("old")))
 	m.must(DrainNode{ID: "n2"})
-	m.must(PlanMoves{Moves: m.s.movePlan(alive, 9)})
+	m.must(PlanMoves{Moves: m.s.leavingMoves(alive, 9)})
 	m.must(InviteNode{ID: "n9"})
 	var b bytes.Buffer
 	if err := writeSnapshot(&b, m.s.freeze()); err != nil {

@@ -6,12 +6,12 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// ThinSegments replaces segments of a plan by what is left of them, in the
-// plan's order. Done must begin where the plan's work begins; segments in it
+// ThinSegments replaces segments of a pass by what is left of them, in the
+// pass's order. Done must begin where the pass's work begins; segments in it
 // that are not named stay. Result: nil.
 //
-// ErrFenced: the plan is over, the owner or the epoch changed. ErrGap: it is not
-// the plan's next step; look at the plan again. ErrUnavailable: a node that is
+// ErrFenced: the pass is over, the owner or the epoch changed. ErrGap: it is not
+// the pass's next step; look at the pass again. ErrUnavailable: a node that is
 // named has left the cluster.
 type ThinSegments struct {
 	Group     redoubt.GroupID
@@ -86,7 +86,7 @@ func (s *Segment) Gone() bool { return s.Size == 0 }
 
 func (c ThinSegments) apply(s *state) (any, error) {
 	const op = "thin segments of group"
-	g, r, err := s.plan(op, c.Group, c.OwnerTerm, c.ID)
+	g, r, err := s.pass(op, c.Group, c.OwnerTerm, c.ID)
 	if err != nil {
 		return nil, err
 	}

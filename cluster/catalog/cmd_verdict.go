@@ -9,7 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// verdict checks a plan: it takes away only what policy, pins and bookmarks
+// verdict checks a pass: it takes away only what policy, pins and bookmarks
 // let go. What a point in the middle of a segment is, only its head tells; of
 // those the FSM sees what was kept before, of the others the segments' ends.
 type verdict struct {
@@ -23,7 +23,7 @@ func (v *verdict) bad(format string, a ...any) error {
 	return invalid("begin retention plan of group", string(v.g.ID), fmt.Sprintf(format, a...))
 }
 
-// tracks returns the group's tracks as they are after the plan.
+// tracks returns the group's tracks as they are after the pass.
 func (v *verdict) tracks() ([]Track, error) {
 	out := slices.Clone(v.r.Tracks)
 	for _, ch := range v.c.Changes {
@@ -66,7 +66,7 @@ func (v *verdict) tracks() ([]Track, error) {
 	return out, nil
 }
 
-// verify checks what is gone after the plan: first the points that stay whatever
+// verify checks what is gone after the pass: first the points that stay whatever
 // their age, then by the policy those that go.
 func (v *verdict) verify(tracks []Track) error {
 	after := v.s.timeline(v.g)
@@ -96,7 +96,7 @@ func (v *verdict) verify(tracks []Track) error {
 	return nil
 }
 
-// change checks the points of one epoch that the plan takes away.
+// change checks the points of one epoch that the pass takes away.
 func (v *verdict) change(ch *TrackChange, after *timeline.Timeline) error {
 	old := v.r.Track(ch.Epoch)
 	for _, l := range ch.Drop {
@@ -134,7 +134,7 @@ func (v *verdict) gone(p redoubt.Position, at int64, after *timeline.Timeline) e
 }
 
 // timeOf returns the time of a write above the horizon as far as the catalog knows
-// it: that of the horizon itself from the plan, else that of its segment.
+// it: that of the horizon itself from the pass, else that of its segment.
 func (v *verdict) timeOf(p redoubt.Position) (int64, bool) {
 	h := v.s.history(v.g.ID, p.Epoch)
 	i, ok := h.find(p.LSN)

@@ -14,14 +14,14 @@ const (
 	levelEnd   = 10
 )
 
-// levelPlan says which shards should move from the fullest node to the
+// levellingMoves says which shards should move from the fullest node to the
 // emptiest, so that a node that came late gets its part of the history, too: a
 // pure function of the catalog and of who is live. room is how many moves may
 // be under way at once; less than least bytes of difference are left alone.
 //
 // It plans nothing while a node leaves or is away: what is missing then comes
 // first, and an absence may be short.
-func (s *state) levelPlan(live func(redoubt.NodeID) bool, least uint64, room int) []ShardMove {
+func (s *state) levellingMoves(live func(redoubt.NodeID) bool, least uint64, room int) []ShardMove {
 	room -= len(s.moves)
 	load := s.loads()
 	var sum uint64

@@ -12,10 +12,10 @@ import (
 func (m *machine) level(least uint64, room int) (moved int) {
 	m.t.Helper()
 	for {
-		for _, shard := range m.s.movePlan(alive, MaxBatch) {
+		for _, shard := range m.s.leavingMoves(alive, MaxBatch) {
 			m.t.Fatalf("a plan is void at once: %+v", shard)
 		}
-		plan := m.s.levelPlan(alive, least, room)
+		plan := m.s.levellingMoves(alive, least, room)
 		if len(plan) == 0 && len(m.s.moves) == 0 {
 			return moved
 		}
@@ -70,15 +70,15 @@ func TestNewNodesAreLevelled(t *testing.T) {
 	m := newMachine(t, 3)
 	m.must(createG("g"))
 	m.fill(m.group("g"), 600)
-	if plan := m.s.levelPlan(alive, 1, 64); len(plan) > 0 {
+	if plan := m.s.levellingMoves(alive, 1, 64); len(plan) > 0 {
 		t.Fatalf("nodes that hold alike are levelled: %+v", plan)
 	}
 	m.join("n4", "")
 	m.join("n5", "")
-	if plan := m.s.levelPlan(alive, 1<<40, 64); len(plan) > 0 {
+	if plan := m.s.levellingMoves(alive, 1<<40, 64); len(plan) > 0 {
 		t.Fatalf("levelled for less than the least difference: %d moves", len(plan))
 	}
-	if plan := m.s.levelPlan(func(id redoubt.NodeID) bool { return id != "n2" }, 1, 64); len(plan) > 0 {
+	if plan := m.s.levellingMoves(func(id redoubt.NodeID) bool { return id != "n2" }, 1, 64); len(plan) > 0 {
 		t.Fatal("levelled while a node is away")
 	}
 	moved := m.level(1<<20, 16)
@@ -141,7 +141,7 @@ func TestLevellingThatCameTooLate(t *testing.T) {
 	unchanged(LevelShards{Moves: []ShardMove{{ref, "n5"}}}) // on its way elsewhere
 	m.must(DrainNode{ID: "n2"})
 	unchanged(LevelShards{Moves: []ShardMove{{ShardRef{Group: "g", Epoch: 1, Ordinal: 1, Shard: 1}, "n5"}}})
-	if plan := m.s.levelPlan(alive, 1, 64); len(plan) > 0 {
+	if plan := m.s.levellingMoves(alive, 1, 64); len(plan) > 0 {
 		t.Fatalf("levelled while a node drains: %+v", plan)
 	}
 }

@@ -73,12 +73,12 @@ func TestNodeLeaves(t *testing.T) {
 	m.must(DrainNode{ID: "n2", Cancel: true})
 	m.must(DrainNode{ID: "n2", Successor: "n4"})
 
-	plan := m.s.movePlan(alive, 100)
+	plan := m.s.leavingMoves(alive, 100)
 	if len(plan) != 2 || plan[0].To != "n4" {
 		t.Fatalf("the plan is %+v", plan)
 	}
 	m.must(PlanMoves{Moves: plan})
-	if again := m.s.movePlan(alive, 100); len(again) != 0 {
+	if again := m.s.leavingMoves(alive, 100); len(again) != 0 {
 		t.Fatalf("planned twice: %+v", again)
 	}
 	if d := m.s.epochs[epochKey{"g", 1}].tally.degraded; d != 0 {
@@ -144,7 +144,7 @@ func TestMovesThatCameTooLate(t *testing.T) {
 	}
 	m.must(PlanMoves{Moves: []ShardMove{{ref, "n4"}}})
 	m.must(DrainNode{ID: "n2", Cancel: true})
-	plan := m.s.movePlan(alive, 10)
+	plan := m.s.leavingMoves(alive, 10)
 	if len(plan) != 1 || plan[0].To != "" {
 		t.Fatalf("the void plan is not taken back: %+v", plan)
 	}
@@ -169,7 +169,7 @@ func TestForcedRemoval(t *testing.T) {
 	if r := m.s.epochs[epochKey{"g", 1}]; r.tally.degraded != 1 || r.at(0).stored != 5 {
 		t.Fatalf("%d degraded, stored %b", r.tally.degraded, r.at(0).stored)
 	}
-	plan := m.s.movePlan(func(id redoubt.NodeID) bool { return id != "n2" && id != "n4" }, 1)
+	plan := m.s.leavingMoves(func(id redoubt.NodeID) bool { return id != "n2" && id != "n4" }, 1)
 	if len(plan) != 1 || plan[0].Shard != 1 || plan[0].To != "n5" {
 		t.Fatalf("the plan is %+v, want the dead node's shard on n5", plan)
 	}
@@ -203,7 +203,7 @@ func TestMovesKeepDomains(t *testing.T) {
 	for range 6 { // any one leaves, and comes back empty
 		id := nodeName(rng.IntN(9))
 		m.must(DrainNode{ID: id})
-		for plan := m.s.movePlan(alive, 17); len(plan) > 0; plan = m.s.movePlan(alive, 17) {
+		for plan := m.s.leavingMoves(alive, 17); len(plan) > 0; plan = m.s.leavingMoves(alive, 17) {
 			m.must(PlanMoves{Moves: plan})
 			for _, p := range plan {
 				m.must(FinishMoves{Node: p.To, Shards: m.arrived([]ShardMove{p})})

@@ -27,21 +27,21 @@ func (c *Catalog) NextMoves(live func(redoubt.NodeID) bool, least uint64) Comman
 		leaving = leaving || n.State.leaving() && c.s.heldBy(id).Shards > 0
 	}
 	if leaving {
-		if moves := c.s.movePlan(live, movesAtOnce); len(moves) > 0 {
+		if moves := c.s.leavingMoves(live, movesAtOnce); len(moves) > 0 {
 			return PlanMoves{Moves: moves}
 		}
 	}
-	if moves := c.s.levelPlan(live, least, levelAtOnce); len(moves) > 0 {
+	if moves := c.s.levellingMoves(live, least, levelAtOnce); len(moves) > 0 {
 		return LevelShards{Moves: moves}
 	}
 	return nil
 }
 
-// movePlan says which shards should get which new home now, and which plans
+// leavingMoves says which shards should get which new home now, and which plans
 // are void: a pure function of the catalog and of who is live. room is how many moves
 // may be under way at once. Shards of dead nodes come first, because they are
 // missing; then those of nodes that only want to leave.
-func (s *state) movePlan(live func(redoubt.NodeID) bool, room int) []ShardMove {
+func (s *state) leavingMoves(live func(redoubt.NodeID) bool, room int) []ShardMove {
 	var out []ShardMove
 	p := &planner{s: s, live: live, coming: map[redoubt.NodeID]uint64{}, moves: maps.Clone(s.moves), load: s.loads()}
 	for _, k := range slices.SortedFunc(maps.Keys(s.moves), compareShards) {

@@ -15,9 +15,9 @@ const (
 	// horizon of one group.
 	MaxMarks = MaxBookmarks
 	// MaxKept is the largest number of points below the horizon of one epoch that a
-	// plan leaves. Those that are open when it goes on come on top of them.
+	// pass leaves. Those that are open when it goes on come on top of them.
 	MaxKept = 1 << 20
-	// MaxWork is the largest number of stretches of one plan.
+	// MaxWork is the largest number of stretches of one pass.
 	MaxWork = 4096
 	// ClockJump is how far retention's clock may go forward at once, in
 	// nanoseconds. Beyond it nothing is thinned until ConfirmClock.
@@ -38,18 +38,18 @@ type Retention struct {
 	Tracks []Track `json:"tracks,omitempty"` // by epoch
 	Plans  uint64  `json:"plans"`            // how many were begun
 	Plan   *Plan   `json:"plan,omitempty"`   // the one under way
-	// Of all plans so far.
+	// Of all passes so far.
 	DroppedSegments uint64 `json:"dropped_segments"`
 	FreedBytes      uint64 `json:"freed_bytes"` // of shards, on all nodes
 }
 
-// Phase is how far a plan is.
+// Phase is how far a pass is.
 type Phase uint8
 
 // The phases of a Plan.
 const (
 	// PhaseAnnounced: the points are refused, nothing is deleted yet. Points
-	// that are being read can still be taken out of the plan.
+	// that are being read can still be taken out of the pass.
 	PhaseAnnounced Phase = 1
 	// PhaseThinning: segments are rewritten or dropped, in order.
 	PhaseThinning Phase = 2
@@ -66,7 +66,7 @@ func (p Phase) String() string {
 	return fmt.Sprintf("phase-%d", uint8(p))
 }
 
-// Left is the number of segments that the plan still looks at.
+// Left is the number of segments that the pass still looks at.
 func (p *Plan) Left() (n uint64) {
 	for _, w := range p.Work {
 		n += w.To - w.From
@@ -74,17 +74,18 @@ func (p *Plan) Left() (n uint64) {
 	return n
 }
 
-// Plan is a deletion under way.
+// Plan is a retention pass under way. It has nothing to do with a RecoveryPlan; its
+// name, like those of BeginPlan and AdvancePlan, is part of the released API.
 type Plan struct {
 	ID    uint64 `json:"id"`
 	Now   int64  `json:"now"`
 	Phase Phase  `json:"phase"`
-	// Before holds the tracks as they were, while points can be taken out of the plan.
+	// Before holds the tracks as they were, while points can be taken out of the pass.
 	Before []Track `json:"before,omitempty"`
 	Work   []Work  `json:"work,omitempty"` // what is left, in order
 }
 
-// Work is a range of segments of which a plan may take bytes away.
+// Work is a range of segments of which a pass may take bytes away.
 type Work struct {
 	Epoch    redoubt.Epoch `json:"epoch"`
 	From, To uint64        // ordinals [From, To)

@@ -36,7 +36,7 @@ func TestThinningBesideMoves(t *testing.T) {
 	m := newMachine(t, 5)
 	g := m.thinning()
 	m.must(DrainNode{ID: "n2"})
-	plan := m.s.movePlan(alive, 9)
+	plan := m.s.leavingMoves(alive, 9)
 	m.must(PlanMoves{Moves: plan})
 	arrived := m.arrived(plan)
 	before := NodeInfo{}

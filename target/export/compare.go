@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// reverseKey is where the instance's journal has the plan of a reverse
+// reverseKey is where the instance's journal has the Resync of a reverse
 // replication by hashes: its comparison goes on after a restart.
 const reverseKey = "reverse"
 
@@ -26,41 +26,43 @@ func (r *reverse) unknown(w *ship.Welcome) bool {
 	return w.Unknown || known != "" && w.Journal != known
 }
 
-// hashedPlan begins a resynchronisation whose copy records are announced as
+// resyncByHashes begins a resynchronisation whose copy records are announced as
 // the comparison finds them.
-func (r *reverse) hashedPlan(w *ship.Welcome) (Resync, error) {
+func (r *reverse) resyncByHashes(w *ship.Welcome) (Resync, error) {
 	head := r.p.journal.Head().LSN
 	if err := r.cursor.Ack(head); err != nil {
 		return Resync{}, err
 	}
-	plan := Resync{Peer: r.peer, Start: head + 1, OldHead: w.Committed, Journal: w.Journal, Hashed: true}
-	return plan, r.savePlan(&plan)
+	resync := Resync{Peer: r.peer, Start: head + 1, OldHead: w.Committed, Journal: w.Journal, Hashed: true}
+	return resync, r.saveResync(&resync)
 }
 
-func (r *reverse) savePlan(plan *Resync) error {
-	b, err := json.Marshal(plan)
+func (r *reverse) saveResync(resync *Resync) error {
+	b, err := json.Marshal(resync)
 	if err != nil {
 		return err
 	}
 	return r.p.journal.PutState(reverseKey, b)
 }
 
-// loadPlan returns the plan by hashes whose comparison is not complete, or nil.
-func (p *production) loadPlan() (*Resync, error) {
+// loadResync returns the Resync by hashes whose comparison is not complete, or nil.
+func (p *production) loadResync() (*Resync, error) {
 	b, ok, err := p.journal.State(reverseKey)
 	if err != nil || !ok {
 		return nil, err
 	}
-	plan := new(Resync)
-	if err := json.Unmarshal(b, plan); err != nil {
-		return nil, &redoubt.Error{Op: "read the plan of the way back of", Object: string(p.Group), Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+	resync := new(Resync)
+	if err := json.Unmarshal(b, resync); err != nil {
+		return nil, &redoubt.Error{Op: "read the state of reverse replication of", Object: string(p.Group), Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
-	return plan, nil
+	return resync, nil
 }
 
-// comparing reports whether the plan is one whose comparison is not complete.
+// comparing reports whether the Resync is one whose comparison is not complete.
 // The caller holds r.mu.
-func (r *reverse) comparing() bool { return r.plan != nil && r.plan.Hashed && r.plan.Baseline == 0 }
+func (r *reverse) comparing() bool {
+	return r.resync != nil && r.resync.Hashed && r.resync.Baseline == 0
+}
 
 // compareOn begins the comparison, if one is due and does not run.
 func (r *reverse) compareOn() {
@@ -168,7 +170,7 @@ func (c *comparison) announce(d redoubt.DiskID, e redoubt.Extent) error {
 		c.ahead, c.bytes = append(c.ahead, aheadOf{ws[0].LSN, n}), c.bytes+n
 		e.Off, e.Len = e.Off+n, e.Len-n
 		c.r.mu.Lock()
-		c.r.plan.Bytes += n
+		c.r.resync.Bytes += n
 		c.r.mu.Unlock()
 	}
 	return nil
@@ -198,12 +200,12 @@ func (c *comparison) finish() error {
 	}
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
-	plan := *c.r.plan
-	plan.Baseline = ws[0].LSN
-	if err := c.r.savePlan(&plan); err != nil {
+	resync := *c.r.resync
+	resync.Baseline = ws[0].LSN
+	if err := c.r.saveResync(&resync); err != nil {
 		return err
 	}
-	c.r.plan = &plan
-	c.r.p.log.Info("the old primary is compared", "differed", plan.Bytes)
+	c.r.resync = &resync
+	c.r.p.log.Info("the old primary is compared", "differed", resync.Bytes)
 	return nil
 }

@@ -128,8 +128,8 @@ func (m *Manager) connected(ctx context.Context, g catalog.Group) (done, error) 
 	if err != nil {
 		return done{}, err
 	}
-	plan, err := r.await(ctx)
-	return done{note: plan.String()}, err
+	resync, err := r.await(ctx)
+	return done{note: resync.String()}, err
 }
 
 // String says in a line what there is to ship.

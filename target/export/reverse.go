@@ -31,7 +31,7 @@ type reverse struct {
 
 	mu     sync.Mutex
 	sender *ship.Sender
-	plan   *Resync // nil until there is one: the old primary needs one, or goes on where it was
+	resync *Resync // nil until there is one: the old primary needs one, or goes on where it was
 	err    error
 	atIt   bool // a comparison runs
 }
@@ -102,14 +102,14 @@ func (m *Manager) connect(ctx context.Context, p *production, g catalog.Group, j
 		release()
 		return Resync{}, err
 	}
-	plan, err := r.await(ctx)
+	resync, err := r.await(ctx)
 	if err != nil {
 		release()
-		return plan, err
+		return resync, err
 	}
 	point("effect")
-	m.finish(job, catalog.StepConnect, plan.String(), release)
-	return plan, nil
+	m.finish(job, catalog.StepConnect, resync.String(), release)
+	return resync, nil
 }
 
 // reverseByItself begins reverse replication after a planned failover that was
@@ -163,7 +163,7 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 		return nil, err
 	}
 	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: "source/" + g.Source}
-	if r.plan, err = p.loadPlan(); err != nil {
+	if r.resync, err = p.loadResync(); err != nil {
 		return nil, err
 	}
 	ctx, end := context.WithCancel(p.ctx)
@@ -226,34 +226,34 @@ func (r *reverse) onWelcome(w ship.Welcome) {
 func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoubt.DiskID][]redoubt.Extent) (redoubt.LSN, error) {
 	p := r.p
 	r.mu.Lock()
-	old := r.plan
+	old := r.resync
 	r.mu.Unlock()
 	if old != nil && old.OldHead == w.Committed && old.Journal == w.Journal && (old.Hashed || !w.Unknown) {
 		r.compareOn()
 		return old.Start, nil // the same old primary again: it is announced already
 	}
 	if r.unknown(&w) {
-		plan, err := r.hashedPlan(&w)
+		resync, err := r.resyncByHashes(&w)
 		if err != nil {
 			return 0, err
 		}
 		r.mu.Lock()
-		r.plan = &plan
+		r.resync = &resync
 		r.mu.Unlock()
 		r.once.Do(func() { close(r.begun) })
-		p.log.Warn("reverse replication begins with a comparison of the disks", "old_head", plan.OldHead.String(), "journal", w.Journal)
+		p.log.Warn("reverse replication begins with a comparison of the disks", "old_head", resync.OldHead.String(), "journal", w.Journal)
 		r.compareOn()
-		return plan.Start, nil
+		return resync.Start, nil
 	}
-	plan, err := r.makePlan(ctx, w, dirty)
+	resync, err := r.resyncByJournals(ctx, w, dirty)
 	if err != nil {
 		return 0, err
 	}
-	if plan.Orphans > 0 {
-		r.keepBranch(ctx, &plan, w.DirtyAfter)
+	if resync.Orphans > 0 {
+		r.keepBranch(ctx, &resync, w.DirtyAfter)
 	}
 	for _, d := range p.Disks {
-		for _, e := range plan.Dirty[d.ID] {
+		for _, e := range resync.Dirty[d.ID] {
 			for !e.Empty() {
 				n := min(e.Len, redoubt.MaxWriteData-e.Off%redoubt.MaxWriteData)
 				ws := []redoubt.Write{{Disk: d.ID, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Off: e.Off, Len: n}}}
@@ -268,26 +268,26 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if err := p.disks.AppendControl(ws); err != nil {
 		return 0, err
 	}
-	plan.Baseline = ws[0].LSN
+	resync.Baseline = ws[0].LSN
 	r.mu.Lock()
-	r.plan = &plan
+	r.resync = &resync
 	r.mu.Unlock()
 	r.once.Do(func() { close(r.begun) })
-	p.log.Info("reverse replication begins", "bytes", plan.Bytes, "fork", plan.Fork.String(), "orphans", plan.Orphans)
-	return plan.Start, nil
+	p.log.Info("reverse replication begins", "bytes", resync.Bytes, "fork", resync.Fork.String(), "orphans", resync.Orphans)
+	return resync.Start, nil
 }
 
 // keepBranch keeps the point under the tail that the old primary is about to
 // save. Without it the tail can be opened for as long as that point is retained.
-func (r *reverse) keepBranch(ctx context.Context, plan *Resync, after redoubt.LSN) {
-	name := branchPin(fmt.Sprintf("%d-after-%d", plan.OldHead.Epoch, plan.Fork.LSN))
-	at := redoubt.Position{Epoch: plan.OldHead.Epoch, LSN: max(after, plan.Fork.LSN)}
+func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.LSN) {
+	name := branchPin(fmt.Sprintf("%d-after-%d", resync.OldHead.Epoch, resync.Fork.LSN))
+	at := redoubt.Position{Epoch: resync.OldHead.Epoch, LSN: max(after, resync.Fork.LSN)}
 	if err := r.p.m.pinBranch(ctx, r.p.Group, name, at); err != nil {
 		r.p.log.Warn("the point under the old primary's branch could not be pinned", "point", at.String(), "err", err)
 	}
 }
 
-func (r *reverse) makePlan(ctx context.Context, w ship.Welcome, dirty map[redoubt.DiskID][]redoubt.Extent) (Resync, error) {
+func (r *reverse) resyncByJournals(ctx context.Context, w ship.Welcome, dirty map[redoubt.DiskID][]redoubt.Extent) (Resync, error) {
 	p := r.p
 	old := w.Committed
 	p.mu.Lock()
@@ -333,26 +333,26 @@ func (r *reverse) makePlan(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if err := r.cursor.Ack(head); err != nil {
 		return Resync{}, err
 	}
-	plan := Resync{Peer: r.peer, Journal: w.Journal, Start: head + 1, Fork: redoubt.Position{Epoch: old.Epoch, LSN: fork}, OldHead: old, Orphans: uint64(old.LSN - fork), Dirty: within(union.merged(), p.Disks)}
-	for _, es := range plan.Dirty {
+	resync := Resync{Peer: r.peer, Journal: w.Journal, Start: head + 1, Fork: redoubt.Position{Epoch: old.Epoch, LSN: fork}, OldHead: old, Orphans: uint64(old.LSN - fork), Dirty: within(union.merged(), p.Disks)}
+	for _, es := range resync.Dirty {
 		for _, e := range es {
-			plan.Bytes += e.Len
+			resync.Bytes += e.Len
 		}
 	}
-	return plan, nil
+	return resync, nil
 }
 
-// await returns the plan once the old primary has answered.
+// await returns the Resync once the old primary has answered.
 func (r *reverse) await(ctx context.Context) (Resync, error) {
 	for {
 		select {
 		case <-r.begun:
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			if r.plan == nil { // it goes on where it was
+			if r.resync == nil { // it goes on where it was
 				return Resync{Peer: r.peer}, nil
 			}
-			return *r.plan, nil
+			return *r.resync, nil
 		case <-ctx.Done():
 			r.mu.Lock()
 			err := r.err

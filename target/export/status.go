@@ -13,7 +13,7 @@ type ReverseStatus struct {
 	ship.SenderStatus
 	Plan   Resync
 	Acked  redoubt.LSN // everything up to it is at the old primary
-	Copied uint64      // bytes of the plan that are at the old primary, about
+	Copied uint64      // bytes of the Resync that are at the old primary, about
 	InSync bool        // the old primary is whole and close behind
 }
 
@@ -65,10 +65,10 @@ func (p *production) reverseStatus() *ReverseStatus {
 		return s
 	}
 	whole := true
-	if r.plan != nil {
-		s.Plan, s.Copied = *r.plan, r.plan.Bytes
-		if whole = r.plan.Baseline != 0 && s.Acked >= r.plan.Baseline; !whole {
-			s.Copied = min(s.BytesRaw, r.plan.Bytes)
+	if r.resync != nil {
+		s.Plan, s.Copied = *r.resync, r.resync.Bytes
+		if whole = r.resync.Baseline != 0 && s.Acked >= r.resync.Baseline; !whole {
+			s.Copied = min(s.BytesRaw, r.resync.Bytes)
 		}
 	}
 	s.InSync = whole && s.Acked+inSyncLag >= p.journal.Head().LSN

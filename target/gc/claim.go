@@ -20,15 +20,15 @@ const (
 // claimOf judges a stored shard by this node's copy of the catalog, which may be
 // behind: what it says is true from then on, what it does not say proves nothing. g is
 // the group of that name, nil if there is none; sg is the segment at that ordinal,
-// nil if there is none, of count in the epoch; planned says that a retention plan
+// nil if there is none, of count in the epoch; pruning says that a retention pass
 // may replace that segment.
-func claimOf(id segment.ID, self redoubt.NodeID, g *catalog.Group, sg *catalog.Segment, count uint64, planned bool) Claim {
+func claimOf(id segment.ID, self redoubt.NodeID, g *catalog.Group, sg *catalog.Segment, count uint64, pruning bool) Claim {
 	switch {
 	case g == nil || g.UUID != id.UUID:
 		return Unclaimed
 	case sg != nil && sg.Gone():
 		return Forfeit // retention has left nothing of it
-	case sg != nil && sg.CRC != id.CRC && planned:
+	case sg != nil && sg.CRC != id.CRC && pruning:
 		return Unclaimed // it may be what is left of the segment
 	case sg != nil && sg.CRC != id.CRC:
 		return Forfeit // another delta is committed there
@@ -52,11 +52,11 @@ func ClaimOf(c *catalog.Catalog, self redoubt.NodeID, id segment.ID) Claim {
 			sg = &found[0]
 		}
 	}
-	return claimOf(id, self, &g, sg, c.SegmentCount(id.Group, id.Epoch), planned(c, id))
+	return claimOf(id, self, &g, sg, c.SegmentCount(id.Group, id.Epoch), pruning(c, id))
 }
 
 // Dead reports whether no one will ever ask for the shard: its place in the
-// history is taken by another delta, or nothing is left of it, and no plan is
+// history is taken by another delta, or nothing is left of it, and no pass is
 // about to put it there; or its group was forgotten, or has given its name to another one. Of the
 // last a catalog that is behind the shard knows nothing: see discard.
 func Dead(c *catalog.Catalog, id segment.ID) bool {
@@ -74,12 +74,12 @@ func Dead(c *catalog.Catalog, id segment.ID) bool {
 	if len(sgs) == 0 || sgs[0].CRC == id.CRC && !sgs[0].Gone() {
 		return false
 	}
-	return sgs[0].Gone() || !planned(c, id)
+	return sgs[0].Gone() || !pruning(c, id)
 }
 
-// planned reports whether the plan under way may replace the shard's segment:
+// pruning reports whether the pass under way may replace the shard's segment:
 // then the shard may be of what is left, on its way to a commit.
-func planned(c *catalog.Catalog, id segment.ID) bool {
+func pruning(c *catalog.Catalog, id segment.ID) bool {
 	p := c.Retention(id.Group).Plan
 	return p != nil && slices.ContainsFunc(p.Work, func(w catalog.Work) bool {
 		return w.Epoch == id.Epoch && id.Ordinal >= w.From && id.Ordinal < w.To

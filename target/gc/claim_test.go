@@ -39,15 +39,15 @@ func TestClaims(t *testing.T) {
 		}
 	}
 	gone := &catalog.Segment{Epoch: 3, Ordinal: 5, CRC: 7}
-	for _, planned := range []bool{false, true} {
-		if got := claimOf(id, "me", g, gone, 9, planned); got != Forfeit {
-			t.Errorf("nothing is left of its segment, plan %v: %d", planned, got)
+	for _, pruning := range []bool{false, true} {
+		if got := claimOf(id, "me", g, gone, 9, pruning); got != Forfeit {
+			t.Errorf("nothing is left of its segment, pass %v: %d", pruning, got)
 		}
-		if got := claimOf(id, "me", g, sg(7, "a", "me"), 9, planned); got != Claimed {
-			t.Errorf("its segment, plan %v: %d", planned, got)
+		if got := claimOf(id, "me", g, sg(7, "a", "me"), 9, pruning); got != Claimed {
+			t.Errorf("its segment, pass %v: %d", pruning, got)
 		}
 	}
 	if got := claimOf(id, "me", g, sg(8, "a", "me"), 9, true); got != Unclaimed {
-		t.Errorf("what may be left of a segment that a plan looks at: %d", got)
+		t.Errorf("what may be left of a segment that a pass looks at: %d", got)
 	}
 }

@@ -86,7 +86,7 @@ func (c *Collector) Loop() {
 	}
 }
 
-// look is how far a group's plans were when the log was looked through.
+// look is how far a group's passes were when the log was looked through.
 type look struct {
 	uuid string
 	mark uint64
@@ -165,7 +165,7 @@ func (c *Collector) Collect(ctx context.Context) error {
 
 // discard forgets the shards that are dead. First the list, then the barrier: a
 // shard that was there before is named by the catalog behind the barrier, or its
-// plan is, or it is dead; and its group is in that catalog, or has lost its name.
+// pass is, or it is dead; and its group is in that catalog, or has lost its name.
 func (c *Collector) discard(ctx context.Context, ids []segment.ID) error {
 	if len(ids) == 0 {
 		return nil

@@ -9,10 +9,10 @@ import (
 	"github.com/redoubt-dr/redoubt/target/peers"
 )
 
-// Leases counts the Views that are open on this node. Before a plan takes bytes
+// Leases counts the Views that are open on this node. Before a pass takes bytes
 // away the owner asks every node for them. A View takes its lease before it
-// looks whether its point is there: so either the plan's owner hears of it, or
-// the View hears of the plan. Methods may be called concurrently.
+// looks whether its point is there: so either the pass's owner hears of it, or
+// the View hears of the pass. Methods may be called concurrently.
 type Leases struct {
 	mu   sync.Mutex
 	open map[redoubt.GroupID]map[redoubt.Position]int
@@ -52,7 +52,7 @@ func (l *Leases) Of(id redoubt.GroupID) (out []redoubt.Position) {
 }
 
 // leaseRequest asks which points of the group are open, once the node's
-// catalog has the plan.
+// catalog has the pass.
 type leaseRequest struct {
 	Group redoubt.GroupID
 	Plan  uint64
@@ -70,7 +70,7 @@ func (th *Thinner) serveLeases(ctx context.Context, body []byte) ([]byte, error)
 	return peers.Encode(ps), nil
 }
 
-// openPoints lists what is open on this node after the plan became known here.
+// openPoints lists what is open on this node after the pass became known here.
 func (th *Thinner) openPoints(ctx context.Context, r leaseRequest) ([]redoubt.Position, error) {
 	for {
 		changed := th.o.Catalog.Changed()
@@ -88,10 +88,10 @@ func (th *Thinner) openPoints(ctx context.Context, r leaseRequest) ([]redoubt.Po
 }
 
 // askLeases returns the points that any node has open. Every node must answer.
-func (th *Thinner) askLeases(ctx context.Context, id redoubt.GroupID, plan uint64) (map[redoubt.Position]bool, error) {
+func (th *Thinner) askLeases(ctx context.Context, id redoubt.GroupID, pass uint64) (map[redoubt.Position]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, th.o.Answer)
 	defer cancel()
-	req := leaseRequest{Group: id, Plan: plan}
+	req := leaseRequest{Group: id, Plan: pass}
 	out := map[redoubt.Position]bool{}
 	for _, n := range th.o.Catalog.Nodes() {
 		var ps []redoubt.Position

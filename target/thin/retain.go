@@ -26,7 +26,7 @@ func (th *Thinner) Loop() {
 			if g.Owner != th.o.Self || g.Baseline == 0 {
 				continue
 			}
-			// A plan under way goes on at once, a new one is made at intervals.
+			// A pass under way goes on at once, a new one is made at intervals.
 			if th.o.Catalog.Retention(g.ID).Plan == nil && time.Since(tried[g.ID]) < th.o.Every {
 				continue
 			}
@@ -51,28 +51,28 @@ func (th *Thinner) noteRetain(id redoubt.GroupID, err error) {
 	}
 	th.mu.Unlock()
 	if err != nil && (before == nil || before.Error() != err.Error()) {
-		th.o.Logger.Warn("history is not thinned; tried again", "group", id, "err", err, "hint", redoubt.Hint(err))
+		th.o.Logger.Warn("old points are not pruned; tried again", "group", id, "err", err, "hint", redoubt.Hint(err))
 	}
 }
 
-// Retain carries out the group's policy as far as it is due: it ends the plan
+// Retain carries out the group's policy as far as it is due: it ends the pass
 // under way, if there is one, then makes the next one and carries it out. Only
 // the group's owner may. ErrState: the clock went forward too far, or the group
 // is in a failover.
 func (th *Thinner) Retain(ctx context.Context, id redoubt.GroupID) error {
 	th.retaining.Lock()
 	defer th.retaining.Unlock()
-	if err := th.runPlan(ctx, id); err != nil {
+	if err := th.runPass(ctx, id); err != nil {
 		return err
 	}
 	begun, err := th.Begin(ctx, id)
 	if err != nil || !begun {
 		return err
 	}
-	return th.runPlan(ctx, id)
+	return th.runPass(ctx, id)
 }
 
-// Begin stores the next plan, if anything can go; it reports whether it did. Only the
+// Begin stores the next pass, if anything can go; it reports whether it did. Only the
 // group's owner does.
 func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) {
 	if err := th.o.Cluster.Barrier(ctx); err != nil {
@@ -106,8 +106,8 @@ func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) 
 	return err == nil, err
 }
 
-// runPlan carries out the plan under way.
-func (th *Thinner) runPlan(ctx context.Context, id redoubt.GroupID) error {
+// runPass carries out the pass under way.
+func (th *Thinner) runPass(ctx context.Context, id redoubt.GroupID) error {
 	comp := ship.NewCompressor(ship.CodecZstd)
 	for ctx.Err() == nil {
 		g, err := th.o.History.Group(id)
@@ -123,7 +123,7 @@ func (th *Thinner) runPlan(ctx context.Context, id redoubt.GroupID) error {
 			// Done before, with an answer that was lost, or the group moved on.
 			err = th.o.Cluster.Barrier(ctx)
 			if now, ok := th.o.Catalog.Group(id); err == nil && ok && now.OwnerTerm == g.OwnerTerm && now.Epoch == g.Epoch && r.Plan == th.o.Catalog.Retention(id).Plan {
-				return &redoubt.Error{Op: "carry out retention plan of group", Object: string(id), Err: redoubt.ErrState, Hint: "the catalog refuses the plan's next step"}
+				return &redoubt.Error{Op: "carry out retention pass of group", Object: string(id), Err: redoubt.ErrState, Hint: "the catalog refuses the pass's next step"}
 			}
 		}
 		if err != nil {
@@ -133,7 +133,7 @@ func (th *Thinner) runPlan(ctx context.Context, id redoubt.GroupID) error {
 	return ctx.Err()
 }
 
-// Step carries out one step of the plan under way and says in which phase that was;
+// Step carries out one step of the pass under way and says in which phase that was;
 // 0: there is none. It is what Retain does again and again.
 func (th *Thinner) Step(ctx context.Context, id redoubt.GroupID) (catalog.Phase, error) {
 	g, err := th.o.History.Group(id)
@@ -151,11 +151,11 @@ func (th *Thinner) step(ctx context.Context, g *catalog.Group, r *catalog.Retent
 	if r.Plan.Phase == catalog.PhaseAnnounced {
 		return th.announce(ctx, g, r)
 	}
-	k := &worker{th: th, g: g, r: r, x: th.o.History.Reach(g, r), plan: r.Plan, comp: comp}
+	k := &worker{th: th, g: g, r: r, x: th.o.History.Reach(g, r), pass: r.Plan, comp: comp}
 	return k.step(ctx)
 }
 
-// announce asks all nodes which points they read, and lets the plan go on
+// announce asks all nodes which points they read, and lets the pass go on
 // without those.
 func (th *Thinner) announce(ctx context.Context, g *catalog.Group, r *catalog.Retention) error {
 	open, err := th.askLeases(ctx, g.ID, r.Plan.ID)

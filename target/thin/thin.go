@@ -22,21 +22,21 @@ const (
 )
 
 // worker takes away the bytes that no retained point shows, step by step as
-// the plan in the catalog says.
+// the pass in the catalog says.
 type worker struct {
 	th   *Thinner
 	g    *catalog.Group
 	r    *catalog.Retention
 	x    *history.Reach
-	plan *catalog.Plan
+	pass *catalog.Plan
 	comp *ship.Compressor
 }
 
-// step looks at the next segments of the plan and commits what is left of them.
+// step looks at the next segments of the pass and commits what is left of them.
 // A crash before the commit leaves shards that no manifest names, and the step is
-// done again; after it the plan stands behind the step.
+// done again; after it the pass stands behind the step.
 func (k *worker) step(ctx context.Context) error {
-	w := k.plan.Work[0]
+	w := k.pass.Work[0]
 	g := k.g
 	sr := shards.SeriesOf(g, w.Epoch)
 	done := catalog.Work{Epoch: w.Epoch, From: w.From, To: w.From}
@@ -60,7 +60,7 @@ func (k *worker) step(ctx context.Context) error {
 	if done.To == done.From {
 		return &redoubt.Error{Op: "thin segments of group", Object: string(g.ID), Err: fmt.Errorf("segment %d: %w", w.From, redoubt.ErrNotFound)}
 	}
-	_, err := k.th.o.Cluster.Propose(ctx, catalog.ThinSegments{Group: g.ID, OwnerTerm: g.OwnerTerm, Epoch: g.Epoch, ID: k.plan.ID, Done: done, Segments: out})
+	_, err := k.th.o.Cluster.Propose(ctx, catalog.ThinSegments{Group: g.ID, OwnerTerm: g.OwnerTerm, Epoch: g.Epoch, ID: k.pass.ID, Done: done, Segments: out})
 	return err
 }
 

@@ -49,7 +49,7 @@ type Options struct {
 
 	Policy *catalog.Policy // of groups for which no operator chose one; nil: catalog.DefaultPolicy
 	Tick   time.Duration
-	Every  time.Duration          // between two plans of a group
+	Every  time.Duration          // between two passes of a group
 	Answer time.Duration          // for which all nodes are waited for to say what they read
 	Batch  uint64                 // segments that one step looks at at most; default 256
 	Pace   *pace.Pacer            // of what is written; repair's, so that both share a rate
@@ -63,7 +63,7 @@ type Thinner struct {
 	o   Options
 	ctx context.Context // ends the work
 
-	retaining sync.Mutex // one plan at a time
+	retaining sync.Mutex // one pass at a time
 
 	mu    sync.Mutex
 	stuck map[redoubt.GroupID]error // why a group's history is not thinned

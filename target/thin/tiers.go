@@ -81,7 +81,7 @@ type Preview struct {
 	Keep   []PreviewKeep
 	Drop   []PreviewDrop
 	// Frees bounds the bytes of shards that can go: those of the segments that
-	// the plan looks at.
+	// the pass looks at.
 	Frees    uint64
 	Tiers    []Tier // as they are now, by the policy's ages
 	Forecast Forecast

@@ -2,34 +2,34 @@ package journal
 
 import "github.com/redoubt-dr/redoubt"
 
-// planned is a batch to be written: ws[from:to], with bytes of data, into the
+// pendingBatch is a batch to be written: ws[from:to], with bytes of data, into the
 // seg-th segment (0 is the open one, 1 the first fresh one).
-type planned struct {
+type pendingBatch struct {
 	seg, from, to int
 	bytes         int64
 	more          bool // the last LSN goes on in the next batch
 	part          bool // the first LSN began in the batch before
 }
 
-// makePlan splits ws into batches and returns how many fresh segments they
+// split divides ws into batches and returns how many fresh segments they
 // need. Nothing is written before all of those are at hand, so that a full
 // journal leaves nothing appended. Records that share an LSN stay in one batch
 // where they fit into one.
-func (wr *writer) makePlan(ws []redoubt.Write, segmentSize int64) (need int) {
-	wr.plan = wr.plan[:0]
+func (wr *writer) split(ws []redoubt.Write, segmentSize int64) (need int) {
+	wr.batches = wr.batches[:0]
 	room := int64(0)
 	if wr.cur != nil {
 		room = wr.cur.limit() - wr.cur.w.end
 	}
 	open := false
-	cur := planned{}
+	cur := pendingBatch{}
 	fits := func(n int, bytes int64) bool {
 		total := cur.bytes + bytes
 		return cur.to-cur.from+n <= maxBatch && total <= maxPayload && pageSize+padded(total) <= room
 	}
 	flush := func(more bool) {
 		cur.more = more
-		wr.plan = append(wr.plan, cur)
+		wr.batches = append(wr.batches, cur)
 		room -= pageSize + padded(cur.bytes)
 		open = false
 	}
@@ -52,7 +52,7 @@ func (wr *writer) makePlan(ws []redoubt.Write, segmentSize int64) (need int) {
 					need++
 					room = segmentSize - 2*pageSize
 				}
-				cur, open = planned{seg: need, from: i, to: i, part: i > start}, true
+				cur, open = pendingBatch{seg: need, from: i, to: i, part: i > start}, true
 			}
 			cur.to, cur.bytes = i+1, cur.bytes+n
 		}

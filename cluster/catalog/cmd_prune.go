@@ -10,18 +10,18 @@ import (
 )
 
 // BeginPlan takes points away that the policy no longer keeps, and stores what
-// is to be done so that their bytes can go. The FSM checks the plan against
-// policy, pins and clock: what must stay cannot be taken away by a wrong plan.
+// is to be done so that their bytes can go. The FSM checks the pass against
+// policy, pins and clock: what must stay cannot be taken away by a wrong pass.
 // Result: nil.
 //
-// ErrFenced: owner, policy, pins or another plan came before. ErrState: the
-// group is in a failover, or has no whole copy yet. ErrInvalid: the plan takes
+// ErrFenced: owner, policy, pins or another pass came before. ErrState: the
+// group is in a failover, or has no whole copy yet. ErrInvalid: the pass takes
 // away a point that must stay.
 type BeginPlan struct {
 	Group     redoubt.GroupID
 	OwnerTerm uint64
 	ID        uint64 // Retention.Plans + 1
-	Gen       uint64 // Retention.Gen that the plan was made for
+	Gen       uint64 // Retention.Gen that the pass was made for
 	Now       int64  // at most Retention.Clock
 	Changes   []TrackChange
 	Marks     []Mark // bookmarks that come below a horizon and stay
@@ -159,8 +159,8 @@ func (r *Retention) marksAfter(added []Mark, tracks []Track) []Mark {
 	return slices.DeleteFunc(all, func(m Mark) bool { return !timeline.Tracks(tracks).Has(m.Position) })
 }
 
-// AdvancePlan says that no node has a point of the plan open but those in Open,
-// which come back; from now on bytes go. A plan that is further on already is
+// AdvancePlan says that no node has a point of the pass open but those in Open,
+// which come back; from now on bytes go. A pass that is further on already is
 // left as it is. Result: nil.
 type AdvancePlan struct {
 	Group     redoubt.GroupID
@@ -200,7 +200,7 @@ func (c AdvancePlan) check() error { return redoubt.ValidName("group", string(c.
 
 func (c AdvancePlan) apply(s *state) (any, error) {
 	const op = "advance retention plan of group"
-	g, r, err := s.plan(op, c.Group, c.OwnerTerm, c.ID)
+	g, r, err := s.pass(op, c.Group, c.OwnerTerm, c.ID)
 	if err != nil || r.Plan.Phase != PhaseAnnounced {
 		return nil, err
 	}
@@ -239,15 +239,15 @@ func between(t *Track, at int, o OpenPoint) Kept {
 	return k
 }
 
-// plan returns the group and its retention if the plan id is under way there.
-func (s *state) plan(op string, id redoubt.GroupID, term, plan uint64) (*Group, *Retention, error) {
+// pass returns the group and its retention if the pass id is under way there.
+func (s *state) pass(op string, id redoubt.GroupID, term, pass uint64) (*Group, *Retention, error) {
 	g, err := s.group(op, id)
 	if err != nil {
 		return nil, nil, err
 	}
 	r := s.retention(id)
-	if term != g.OwnerTerm || r.Plan == nil || r.Plan.ID != plan {
-		return nil, nil, fail(op, string(id), fmt.Errorf("plan %d is not under way, or the owner changed: %w", plan, redoubt.ErrFenced), "")
+	if term != g.OwnerTerm || r.Plan == nil || r.Plan.ID != pass {
+		return nil, nil, fail(op, string(id), fmt.Errorf("plan %d is not under way, or the owner changed: %w", pass, redoubt.ErrFenced), "")
 	}
 	return g, r, nil
 }
