@@ -22,7 +22,7 @@ func TestHydrationSurvivesKill(t *testing.T) {
 	b.committed(p.LSN)
 	n := b.site.Targets[0]
 	b.must(n.Stop(time.Minute))
-	slowHydration(b, n)
+	faster := slowHydration(b, n)
 	b.must(n.Start())
 	b.whole(n)
 
@@ -34,6 +34,7 @@ func TestHydrationSurvivesKill(t *testing.T) {
 		t.Fatal("it was complete at once: the kill is not in the middle")
 	}
 	n.Kill()
+	faster()
 	b.must(n.Start())
 	x := b.hydrated(n, "the export again", func(*adminv1.Hydration) bool { return true })
 	b.judge(x.Disks, p)
@@ -44,11 +45,16 @@ func TestHydrationSurvivesKill(t *testing.T) {
 	b.judge(x.Disks, p)
 }
 
-// slowHydration lets a copy take some seconds.
-func slowHydration(b *bed, n *site.Node) {
+// slowHydration lets a copy take far longer than a look at its disks; after faster
+// it takes some seconds. Both hold from the node's next start on.
+func slowHydration(b *bed, n *site.Node) (faster func()) {
 	conf, err := os.ReadFile(n.Config())
 	b.must(err)
-	b.must(os.WriteFile(n.Config(), []byte(strings.Replace(string(conf), "target:\n", "target:\n  hydrate_rate: 4MiB\n", 1)), 0o600))
+	set := func(rate string) {
+		b.must(os.WriteFile(n.Config(), []byte(strings.Replace(string(conf), "target:\n", "target:\n  hydrate_rate: "+rate+"\n", 1)), 0o600))
+	}
+	set("1MiB")
+	return func() { set("4MiB") }
 }
 
 func (b *bed) hydration(n *site.Node) *adminv1.Hydration {
