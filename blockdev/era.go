@@ -99,7 +99,7 @@ func (s *Server) take(c *conn, name, era string) error {
 			case !ok:
 				return &redoubt.Error{Op: "find export", Object: name, Err: errNoExport}
 			case era != "" && era != e.Era:
-				return eraOver(name, fmt.Sprintf("%s is over, this is %s", era, e.Era), "unmount what used it, and connect to "+name+" anew")
+				return eraOver(name, fmt.Sprintf("%s is over, this is %s", era, e.Era), "unmount what used it, and connect to "+name+" again")
 			}
 			c.export = e
 			return nil

@@ -88,7 +88,7 @@ func (g *guests) enter(who guest, era string, named bool) error {
 	if v != nil && v.Era != era {
 		if !named && who.alive() {
 			return eraOver(who.Export, fmt.Sprintf("%s was connected in %s, which is over, and may hold what it knew of the disk then", who, v.Era),
-				"stop or unmount what uses the disk, and start that program anew; one that keeps nothing connects to "+who.Export+eraSign)
+				"stop or unmount what uses the disk, and restart that program; one that keeps nothing connects to "+who.Export+eraSign)
 		}
 		v = nil
 	}

@@ -177,7 +177,7 @@ func Verify(dir string) (Report, error) {
 		return r, err
 	}
 	if err := named.check(who); err != nil {
-		return r, fail("verify node identity", filepath.Join(dir, identityFile), err, "the folder is another node's, or rotten: replace the node, redoubt node replace")
+		return r, fail("verify node identity", filepath.Join(dir, identityFile), err, "the folder is another node's, or corrupt: replace the node, redoubt node replace")
 	}
 	if meta, err = readMeta(dir); err == nil && term > meta.Term { // read again: a node may have gone on
 		err = fail("verify raft meta database", dir, damaged("term %d, while the log has entries of term %d", meta.Term, term), "")

@@ -179,7 +179,7 @@ func mayFound(me greeting, others []founder) (id string, waits []string, err err
 	for _, f := range others {
 		if f.Cluster != "" && f.Cluster != id {
 			return "", nil, fail("found cluster", string(me.ID), fmt.Errorf("%s founded it with other folders than those that are there now: %w", f.Peer.ID, redoubt.ErrExists),
-				"begin anew with an empty data_dir on all founders")
+				"begin again with an empty data_dir on all founders")
 		}
 	}
 	return id, nil, nil

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Finds words that an administrator does not use for these things, in what users
-# read: pages, and the help and hints in Go files. scripts/words.sh [PATH...],
+# read: pages, and the texts in Go files. scripts/words.sh [PATH...],
 # by default all of them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -28,13 +28,20 @@ nobody|the actor: no node, no operator
 '
 
 [ $# -gt 0 ] || set -- '*.md' '*.go'
-# Names in `code` are no words. Of a Go file help texts and hints count, with the
-# lines of a text that goes on.
-text=$(git grep -n '' -- "$@" ':!*_test.go' | awk '
+# Names in `code` are no words. Of a Go file the strings with a space count, and help
+# texts of several lines. The catalog's refusals are left out: they are part of the
+# replicated state, which nodes of different versions must agree on.
+text=$(git grep -n '' -- "$@" ':!*_test.go' ':!*.pb.go' ':!cluster/catalog/cmd_*.go' | awk -F '"' '
 	/^[^:]*\.md:/ { gsub(/`[^`]*`/, "`…`"); print }
 	/^[^:]*\.go:/ {
-		if (open || /(Hint:|Short:|Long:|Example:|Flags\(\))/) print
-		if (open || /(Long|Example): *`/) open = (open + gsub(/`/, "`")) % 2
+		if (open || /(Long|Example): *`/) {
+			print
+			open = (open + gsub(/`/, "`")) % 2
+			next
+		}
+		gsub(/\\./, " ")
+		split($0, at, ":")
+		for (i = 2; i < NF; i += 2) if ($i ~ / /) print at[1] ":" at[2] ": " $i
 	}')
 [ -n "$text" ] || { echo "words: nothing to read in $*" >&2; exit 1; }
 found=0

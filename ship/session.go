@@ -293,7 +293,7 @@ func (x *session) take(typ uint8, b []byte) error {
 		return x.whole(redoubt.Position{Epoch: redoubt.Epoch(v[0]), LSN: redoubt.LSN(v[1])})
 	case frameNotice:
 		if x.s.o.OnNotice == nil {
-			return wire.BadFrame("a notice that nobody asked for")
+			return wire.BadFrame("a notice that was not asked for")
 		}
 		x.s.o.OnNotice()
 		return nil
@@ -365,7 +365,7 @@ func (x *session) ack(p redoubt.Position) error {
 // whole notes how far the receiver has all of its redundancy. It may fall.
 func (x *session) whole(p redoubt.Position) error {
 	if p.Epoch != x.hello.Epoch || !x.hello.Whole {
-		return wire.BadFrame("%s is whole, epoch %d was expected", p, x.hello.Epoch)
+		return wire.BadFrame("%s is fully redundant, epoch %d was expected", p, x.hello.Epoch)
 	}
 	x.s.keep.learn(p.LSN)
 	return x.s.keep.settle(x.cur.Acked())

@@ -185,7 +185,7 @@ func (s *Store) storeThinned(ctx context.Context, sr index.Series, old *catalog.
 	}
 	it.seg.Stored = s.putShards(ctx, sr, it, all)
 	if got, want := bits.OnesCount64(it.seg.Stored), max(bits.OnesCount64(old.Stored), int(old.K)); got < want {
-		return catalog.Segment{}, &redoubt.Error{Op: "store thinned segment", Object: shards.SegmentName(sr, old.Ordinal), Err: fmt.Errorf("%d shards are durable, it has %d: %w", got, want, redoubt.ErrUnavailable),
+		return catalog.Segment{}, &redoubt.Error{Op: "store pruned segment", Object: shards.SegmentName(sr, old.Ordinal), Err: fmt.Errorf("%d shards are durable, it has %d: %w", got, want, redoubt.ErrUnavailable),
 			Hint: "thinning goes on when enough nodes are up"}
 	}
 	return it.seg, nil

@@ -69,7 +69,7 @@ func numbers(list string) (out []uint64, err error) {
 }
 
 func run(ctx context.Context, o options) error {
-	fmt.Println("| disk GiB | backlog MiB | test failover to first write, ms p50 | max | planned failover to first write, ms | nobody could write, ms | by redoubtd's own account | unplanned failover to first write, ms | failback in all, s | nobody could write, ms | by redoubtd's own account |")
+	fmt.Println("| disk GiB | backlog MiB | test failover to first write, ms p50 | max | planned failover to first write, ms | write downtime, ms | by redoubtd's own account | unplanned failover to first write, ms | failback in all, s | write downtime, ms | by redoubtd's own account |")
 	fmt.Println("|---|---|---|---|---|---|---|---|---|---|---|")
 	for _, size := range o.disks {
 		for _, backlog := range o.backlogs {

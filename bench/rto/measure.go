@@ -128,7 +128,7 @@ func (o *opener) leader(ctx context.Context) (string, error) {
 			return m.Id, err
 		}
 	}
-	return "", errors.Join(err, errors.New("nobody leads"))
+	return "", errors.Join(err, errors.New("no node leads"))
 }
 
 // awaitLeader waits until the daemons, which all started at once, are a cluster.

@@ -31,7 +31,7 @@ func becomeFlusher() error {
 		err = syscall.Exec(bin, os.Args, os.Environ())
 	}
 	_ = unix.Prctl(unix.PR_SET_IO_FLUSHER, 0, 0, 0, 0) // one thread of many is of no use
-	return fmt.Errorf("begin anew: %w", err)
+	return fmt.Errorf("execute the daemon again: %w", err)
 }
 
 // sayFlusher tells what it means that becomeFlusher has failed.

@@ -142,7 +142,7 @@ func safe(path string, st fs.FileInfo) error {
 	case !ok:
 		return bad("check owner of", path, redoubt.ErrDenied, "the file system tells no owner")
 	case sys.Uid != 0 && int(sys.Uid) != os.Geteuid():
-		return bad("use script", path, fmt.Errorf("it belongs to user %d: %w", sys.Uid, redoubt.ErrDenied), "chown root it: whoever owns it decides what the daemon runs")
+		return bad("use script", path, fmt.Errorf("it belongs to user %d: %w", sys.Uid, redoubt.ErrDenied), "chown root it: its owner decides what the daemon runs")
 	case st.Mode().Perm()&0o022 != 0:
 		return bad("use script", path, fmt.Errorf("mode %04o lets others write: %w", st.Mode().Perm(), redoubt.ErrDenied), "chmod go-w it")
 	}

@@ -25,7 +25,7 @@ import (
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("apicheck: ")
-	skip := flag.String("skip", "", "folders whose packages nobody imports")
+	skip := flag.String("skip", "", "folders whose packages are not for import")
 	flag.Parse()
 	if err := run(flag.Arg(0), strings.Split(*skip, ",")); err != nil {
 		log.Fatal(err)

@@ -24,7 +24,7 @@ func freezeMount(path string) error {
 	err := request(path, fiFreeze)
 	switch {
 	case errors.Is(err, unix.EBUSY):
-		return mountError("freeze", path, err, "somebody else has frozen it; fsfreeze --unfreeze if nobody knows who")
+		return mountError("freeze", path, err, "another program has frozen it; fsfreeze --unfreeze if that one has ended")
 	case errors.Is(err, unix.EOPNOTSUPP):
 		return mountError("freeze", path, err, "this file system cannot be frozen")
 	case err != nil:

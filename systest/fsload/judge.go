@@ -123,7 +123,7 @@ func (w *worker) missing(found map[string]*file, there map[*file]bool) (errs []e
 	}
 	for _, f := range w.folder.kept() {
 		if !there[f] {
-			errs = append(errs, fmt.Errorf("%s: file %d is under none of its names, though nobody removed it", w.dir, f.id))
+			errs = append(errs, fmt.Errorf("%s: file %d is under none of its names, though it was not removed", w.dir, f.id))
 		}
 	}
 	return errs

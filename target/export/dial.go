@@ -24,7 +24,7 @@ func (dial dialer) to(peer pki.Identity) dialer {
 			return c, nil
 		}
 		_ = c.Close()
-		who := "nobody who says who it is"
+		who := "a peer without an identity"
 		if ok {
 			who = is.Identity().String()
 		}

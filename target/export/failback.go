@@ -99,7 +99,7 @@ func (m *Manager) caughtUp(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
-	return done{note: "the old primary is whole and close behind"}, p.catchUp(ctx)
+	return done{note: "the old primary has a complete copy and is close behind"}, p.catchUp(ctx)
 }
 
 // awaitProduction returns the group's production: after a restart it takes a

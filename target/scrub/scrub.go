@@ -82,7 +82,7 @@ func New(ctx context.Context, o Options) *Scrubber {
 	c := &Scrubber{o: o, ctx: ctx, path: filepath.Join(o.Dir, FileName), pace: pace.New(o.Bytes), now: make(chan struct{}, 1), stale: map[segment.ID]time.Time{}}
 	st, err := Load(o.FS, c.path)
 	if err != nil {
-		o.Logger.Warn("place of the scrub not known; it begins anew", "file", c.path, "err", err)
+		o.Logger.Warn("place of the scrub not known; it begins again", "file", c.path, "err", err)
 	}
 	c.state = st
 	return c
@@ -199,7 +199,7 @@ func (c *Scrubber) pass(ctx context.Context) error {
 func (c *Scrubber) file(ctx context.Context, n uint64, off int64) error {
 	reason, err := c.o.Log.ScrubFile(n)
 	if reason != nil {
-		c.o.Logger.Error("shard log file is damaged; its footer is written anew", "file", n, "reason", reason, "err", err)
+		c.o.Logger.Error("shard log file is damaged; its footer is rewritten", "file", n, "reason", reason, "err", err)
 		c.change(func(st *State) { st.Found.Files++ })
 	}
 	if err != nil && ctx.Err() == nil {
@@ -259,7 +259,7 @@ func (c *Scrubber) shard(i *segment.Info) {
 // deleteStale deletes the shards that are known for a while never to be named
 // (again). What retention leaves behind its collector has forgotten before,
 // mostly. The barrier is later than the shards: what is on its way to a commit
-// is named by the catalog behind it, or its plan is.
+// is named by the catalog behind it, or its retention pass is.
 func (c *Scrubber) deleteStale(ctx context.Context) {
 	fresh := false
 	for id, since := range c.stale {
@@ -275,7 +275,7 @@ func (c *Scrubber) deleteStale(ctx context.Context) {
 			continue
 		}
 		if err := c.o.Log.Delete(ctx, id); err != nil {
-			c.o.Logger.Warn("shard that nobody needs not deleted", "shard", id.String(), "err", err)
+			c.o.Logger.Warn("unneeded shard not deleted", "shard", id.String(), "err", err)
 			return
 		}
 		c.o.Logger.Info("shard deleted that no manifest will name", "shard", id.String())

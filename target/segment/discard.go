@@ -116,7 +116,7 @@ func (l *Log) moveOut(ctx context.Context, file uint64, throttle func(n int64)) 
 		}
 		switch {
 		case errors.Is(err, redoubt.ErrCorrupt): // as good as gone: repair rebuilds it
-			l.o.Logger.Error("shard is rotten; it is rebuilt from the others", "shard", i.ID.String(), "err", err)
+			l.o.Logger.Error("shard is corrupt; it is rebuilt from the others", "shard", i.ID.String(), "err", err)
 			if err := l.Forget(i.ID); err != nil {
 				return err
 			}
