@@ -1,5 +1,5 @@
 // Package export turns a recovery point into a writable disk at once, and
-// carries a group through failover and the way back.
+// carries a group through failover and failback.
 //
 // An Instance is a point that is open: a View of the past, an Overlay for what
 // is written since, a journal and a blockdev.Group over both, and an NBD
