@@ -47,9 +47,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 			"an image was replaced by another file: its contents are unknown, and it is served")
 	}
 	h.reasons = append(h.reasons, b.Source...)
-	if b.Unreadable != "" {
-		h.add(true, "unreadable", "redoubt node list shows which master targets do not answer; an earlier point may open: redoubt failover test "+g.GetId()+" --at TIME", "the newest recovery point cannot be opened on this master target: %s", b.Unreadable)
-	}
+	h.unreadable(b.Unreadable)
 	if b.Open != "" {
 		h.add(false, "open-disks", "use the unix socket, or list the certificates that may connect in nbd.clients", "every user of this host may read and write the disks at %s", b.Open)
 	}
@@ -61,6 +59,15 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	h.history()
 	h.check()
 	h.reasons = append(h.reasons, b.Site...)
+	return h.sum()
+}
+
+// RecoveryHealth is the part of Health that tells whether a group's points can be
+// recovered: by its last check, nil if there was none, and by Beside.Unreadable.
+func RecoveryHealth(group string, last *adminv1.Check, unreadable string) *adminv1.Health {
+	h := &health{g: &adminv1.Group{Id: group, LastCheck: last}}
+	h.unreadable(unreadable)
+	h.check()
 	return h.sum()
 }
 
@@ -220,6 +227,13 @@ func dated(t *timestamppb.Timestamp) string {
 }
 
 func holdsBack(j *adminv1.Journal) bool { return j.GetHoldsBack() && j.GetMaxBytes() > 0 }
+
+// unreadable: why the newest point cannot be opened, if so.
+func (h *health) unreadable(why string) {
+	if why != "" {
+		h.add(true, "unreadable", "redoubt node list shows which master targets do not answer; an earlier point may open: redoubt failover test "+h.g.GetId()+" --at TIME", "the newest recovery point cannot be opened on this master target: %s", why)
+	}
+}
 
 // check: what the last recovery check came to. One that could not run says nothing
 // about the point.

@@ -90,6 +90,16 @@ func TestHealthOfProductionThatIsGone(t *testing.T) {
 	}
 }
 
+// A point that cannot be opened is critical, however well the group is replicated.
+func TestHealthOfAnUnreadablePoint(t *testing.T) {
+	const why = "too few shards"
+	for _, h := range []*adminv1.Health{Health(&adminv1.Group{Id: "db", State: "Protected"}, Beside{Unreadable: why}), RecoveryHealth("db", nil, why)} {
+		if h.Level != HealthCritical || h.Reasons[0].Code != "unreadable" || !strings.Contains(h.Reasons[0].Text, why) {
+			t.Errorf("%v", h)
+		}
+	}
+}
+
 // An image in the place of the one that was protected is served, and is no matter
 // of the log alone.
 func TestHealthOfAReplacedImage(t *testing.T) {

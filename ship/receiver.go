@@ -24,6 +24,9 @@ type ReceiverOptions struct {
 	// Troubles, if set, says what this site suffers from. Senders hear it with their
 	// Hello, and within a heartbeat of a change.
 	Troubles func() []Trouble
+	// GroupTroubles, if set, says what one group suffers from at this site. Only a
+	// sender whose stream was accepted hears it, within a heartbeat of a change.
+	GroupTroubles func(redoubt.GroupID) []Trouble
 }
 
 // Receiver accepts senders and hands what they ship to its Sink, after it has

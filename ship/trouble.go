@@ -36,6 +36,9 @@ func (in *inbound) tellTroubles() error {
 	if t, ok := in.stream.(troubled); ok {
 		all = append(all, t.Troubles()...)
 	}
+	if in.stream != nil && in.r.o.GroupTroubles != nil {
+		all = append(all, in.r.o.GroupTroubles(in.hello.Group)...)
+	}
 	b, err := json.Marshal(all[:min(len(all), maxTroubles)])
 	if err != nil || len(b) > maxControl || bytes.Equal(b, in.troubles) || len(all) == 0 && in.troubles == nil {
 		return err

@@ -89,3 +89,20 @@ func TestHealthOfARefusedHost(t *testing.T) {
 	b.inStateAt(s2, "Refused")
 	b.healthIs(b.site.Source, "Normal", "")
 }
+
+// Whoever watches the source alone learns that its points are bad, or were not looked
+// at, and that this is over.
+func TestHealthOfChecksAtBothSites(t *testing.T) {
+	b := newBedOf(t, site.Options{Checks: scripts(t, map[string]string{"blind": "exit 75", "bad": "exit 3", "good": "exit 0"})})
+	b.settled()
+	n := b.site.Targets[0]
+	for _, c := range []struct{ script, level, code string }{
+		{"blind", "Warning", "check-not-run"}, {"bad", "Critical", "check-failed"}, {"good", "Normal", ""},
+	} {
+		if err := b.site.Call(b.ctx, n, nil, "check", "run", groupName, "--script", c.script, "--no-hash"); (err == nil) != (c.code == "") {
+			t.Fatalf("check %s: %v", c.script, err)
+		}
+		b.healthIs(n, c.level, c.code)
+		b.healthIs(b.site.Source, c.level, c.code)
+	}
+}

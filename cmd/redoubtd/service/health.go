@@ -67,9 +67,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
 	if s.target != nil && g.GetRole() == "target" {
-		if err := s.target.Store.Unreadable(redoubt.GroupID(g.GetId())); err != nil {
-			b.Unreadable = err.Error()
-		}
+		b.Unreadable = s.unreadable(redoubt.GroupID(g.GetId()))
 		b.Site = slices.Concat(b.Site, reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
 	}
 	if s.source == nil || g.GetRole() != "source" {
@@ -83,6 +81,14 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 		b.Replaced = r.Replaced && r.Mode == source.ModeWriter
 	}
 	return b
+}
+
+// unreadable says why the group's newest point cannot be opened here; empty if it can.
+func (s *health) unreadable(id redoubt.GroupID) string {
+	if err := s.target.Store.Unreadable(id); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 // speaker says what is wrong with who speaks as the group's source: two hosts do,
@@ -142,6 +148,17 @@ func (s *health) Troubles() []ship.Trouble {
 		t.last = append(t.last, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: r.Text, Hint: r.Hint})
 	}
 	return t.last
+}
+
+// GroupTroubles is what the source of a group is told of its recovery points.
+func (s *health) GroupTroubles(id redoubt.GroupID) (out []ship.Trouble) {
+	if s.target == nil {
+		return nil
+	}
+	for _, r := range admin.RecoveryHealth(string(id), s.lastCheck(id), s.unreadable(id)).Reasons {
+		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: s.node.Name + " reports: " + r.Text, Hint: r.Hint})
+	}
+	return out
 }
 
 // told adds what the secondary suffers from to the reasons that this node knows.

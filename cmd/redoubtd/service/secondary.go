@@ -40,9 +40,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 		Committed: admin.FromPosition(g.Committed), CommittedTime: admin.FromNanos(g.CommittedTime), BaselineLsn: uint64(g.Baseline),
 		Redundancy: s.redundancy(g), Retention: s.retentionStatus(g.ID), HasLossReceipt: g.Receipt != nil,
 	}
-	if cs := s.target.Node.Catalog().Checks(g.ID); len(cs) > 0 {
-		out.LastCheck = checkInfo(&cs[len(cs)-1], false)
-	}
+	out.LastCheck = s.lastCheck(g.ID)
 	out.Verify, out.ResyncReason = s.lastVerified(g), s.target.Node.Catalog().Binding(g.ID).Lost
 	out.Standing = s.standing(g.ID)
 	at, behind := s.visible(g)
@@ -243,4 +241,13 @@ func exportDisks(in *export.Instance) []*adminv1.Disk {
 			Clients: uint32(in.Clients(d.Name)), Figures: diskFigures(st, d.ID)})
 	}
 	return out
+}
+
+// lastCheck is the group's newest recovery check; nil if there was none.
+func (s *secondary) lastCheck(id redoubt.GroupID) *adminv1.Check {
+	cs := s.target.Node.Catalog().Checks(id)
+	if len(cs) == 0 {
+		return nil
+	}
+	return checkInfo(&cs[len(cs)-1], false)
 }
