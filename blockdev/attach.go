@@ -40,6 +40,9 @@ type AttachOptions struct {
 	// sectors, and its timeouts where those here are 0. Another export than the one
 	// that the device was attached to is refused.
 	Reconnect bool
+	// Warn, if set, is told when a device is connected again of which the kernel does
+	// not know what it was attached to. It is called before Attach returns.
+	Warn func(warning string)
 }
 
 // KernelDevice is an NBD device of this host's kernel.
@@ -85,7 +88,7 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 	}
 	m.backend = backend(first.description, o.Export)
 	if o.Reconnect {
-		return o.Device, k.reconnect(m, first.size)
+		return o.Device, k.reconnect(m, first.size, o.Warn)
 	}
 	m.size, m.flags, m.blockSize = first.size, first.flags, uint64(o.sector(first))
 	replies, err := k.send("attach", o.Device, nlConnect, m)

@@ -68,6 +68,16 @@ func TestReconnectToTheSameDisk(t *testing.T) {
 	}
 }
 
+// nbd-client, an earlier redoubt and kernels before 5.14 keep no name with a device: a
+// mount of before a failover cannot be refused, and must not come back without a word.
+func TestReconnectWithoutANameIsSaid(t *testing.T) {
+	for backend, said := range map[string]bool{"": true, "g/a": false} {
+		if got := (attachedDevice{1 << 20, backend}).doubt(); (got != "") != said {
+			t.Errorf("attached to %q: %q", backend, got)
+		}
+	}
+}
+
 // The sectors are the disk's, as the server tells them.
 func TestAttachedSectors(t *testing.T) {
 	for told, want := range map[uint32]int{0: 512, 1: 512, 512: 512, 4096: 4096, 65536: 512, 1000: 512} {

@@ -56,7 +56,7 @@ func (k *kernel) disconnect(index int) error {
 
 // reconnect gives a device new connections to the export that it was attached
 // to, which has size bytes now.
-func (k *kernel) reconnect(m connectMessage, size uint64) error {
+func (k *kernel) reconnect(m connectMessage, size uint64, warn func(string)) error {
 	dev := devicePath(m.index)
 	was, err := readAttached(m.index)
 	if err != nil {
@@ -64,6 +64,9 @@ func (k *kernel) reconnect(m connectMessage, size uint64) error {
 	}
 	if err := was.same(m.backend, size); err != nil {
 		return &redoubt.Error{Op: "reconnect", Object: dev, Err: err, Hint: "what is mounted from the device would be written to another disk: name its own, or unmount it, detach it and attach this one again"}
+	}
+	if doubt := was.doubt(); doubt != "" && warn != nil {
+		warn(dev + ": " + doubt)
 	}
 	if _, err := k.send("reconnect", dev, nlReconnect, m); err != nil || size == was.size {
 		return err
@@ -111,6 +114,15 @@ func (a attachedDevice) same(backend string, size uint64) error {
 		return fmt.Errorf("it was attached to a disk of %d bytes, and this one has %d: %w", a.size, size, redoubt.ErrState)
 	}
 	return nil
+}
+
+// doubt says what same cannot prove; it is empty if the kernel knows the export's name.
+func (a attachedDevice) doubt() string {
+	if a.backend != "" {
+		return ""
+	}
+	return "the kernel does not know which disk it was attached to, so only the size was compared: if this is another disk, " +
+		"or there was a failover since, what is mounted from the device damages it; then redoubt disk detach --force, and attach it again"
 }
 
 // KernelDevices lists the kernel's NBD devices.

@@ -43,6 +43,7 @@ func attachCommand(a *app) *cobra.Command {
 					o.DeadTimeout = 0
 				}
 			}
+			o.Warn = func(w string) { a.warn([]string{w}) }
 			if got.Device, err = blockdev.Attach(c.Context(), o); err != nil {
 				return err
 			}
