@@ -2,12 +2,15 @@ package systest
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
 // qemuIO is a program that stays connected to a disk and connects again by itself, as
@@ -102,5 +105,44 @@ func TestOldClientsAfterAFailback(t *testing.T) {
 	}
 	if abroad.writes() {
 		t.Error("a program at the secondary still writes")
+	}
+}
+
+// A client of a test failover that connects again by itself must not find another point.
+func TestNamesOfTestFailoversAreUsedOnce(t *testing.T) {
+	b := newBed(t)
+	b.settled()
+	n := b.site.Targets[0]
+	var first, second adminv1.TestFailoverResponse
+	b.must(b.site.Call(b.ctx, n, &first, "failover", "test", groupName))
+	b.must(b.site.Call(b.ctx, n, nil, "failover", "cleanup", groupName))
+	b.must(b.site.Call(b.ctx, n, &second, "failover", "test", groupName))
+	if id := first.GetExport().GetId(); id == second.GetExport().GetId() {
+		t.Errorf("both are %s", id)
+	}
+}
+
+// A script that takes production from a source that answers goes on, and is told so
+// by whichever node it asks.
+func TestUnplannedFailoverOfASourceThatAnswers(t *testing.T) {
+	for name, atOwner := range map[string]bool{"at the owner": true, "at another node": false} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t)
+			b.settled()
+			_, g, err := b.site.Status(b.ctx, b.site.Targets[0])
+			b.must(err)
+			n := b.site.Targets[slices.IndexFunc(b.site.Targets, func(n *site.Node) bool { return (n.Name == g.GetOwner()) == atOwner })]
+			b.wait(n, "contact with the source", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+				if !g.GetLink().GetConnected() {
+					return fmt.Errorf("link %v", g.GetLink())
+				}
+				return nil
+			})
+			r := &adminv1.UnplannedFailoverResponse{}
+			b.must(b.site.Call(b.ctx, n, r, "failover", "unplanned", groupName))
+			if said := strings.Join(r.Warnings, "\n"); !strings.Contains(said, b.site.Source.Name+" answers") || !strings.Contains(said, "redoubt failover planned") {
+				t.Errorf("warnings: %q", said)
+			}
+		})
 	}
 }
