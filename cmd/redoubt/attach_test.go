@@ -35,3 +35,11 @@ func TestAttachedDiskTellsMountOptions(t *testing.T) {
 		}
 	}
 }
+
+// The kernel gives a connection up for good at its timeout: with one, a daemon that
+// stood still comes back to I/O errors.
+func TestAttachedDiskOutwaitsAPause(t *testing.T) {
+	if d, err := attachCommand(&app{}).Flags().GetDuration("io-timeout"); err != nil || d != 0 {
+		t.Errorf("--io-timeout is %s unless it is given, %v", d, err)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -37,6 +38,16 @@ func TestUninstall(t *testing.T) {
 		}
 		if left := files(); len(left) < c.least || c.least == 1 && len(left) != 1 {
 			t.Errorf("after make %s there are %q", c.target, left)
+		}
+	}
+}
+
+// The first command of the README needs none of the packages that the tests do.
+func TestDemoAsksForNoPackages(t *testing.T) {
+	for target, asks := range map[string]bool{"demo": false, "test": true} {
+		out, err := exec.Command("make", "-C", "../..", "--dry-run", target).CombinedOutput()
+		if err != nil || strings.Contains(string(out), "deps.sh") != asks {
+			t.Errorf("make %s: %v: %s", target, err, out)
 		}
 	}
 }
