@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // raftLog is raft-wal's log and stable store, which goes on when there is room
@@ -23,15 +25,19 @@ type raftLog struct {
 	dir  string
 	log  hclog.Logger
 	meta walMetaStore
+	room reserve
 
 	mu  sync.RWMutex // held to exchange cur
 	cur *wal.WAL
 }
 
 func openRaftLog(dir string, log hclog.Logger) (*raftLog, error) {
-	l := &raftLog{dir: dir, log: log}
+	l := &raftLog{dir: dir, log: log, room: reserve{dir: dir}}
 	var err error
-	if l.cur, err = l.open(); err != nil {
+	if l.cur, err = l.open(); vfs.IsNoSpace(err) && l.room.spend() {
+		l.cur, err = l.open()
+	}
+	if err != nil {
 		return nil, errors.Join(err, l.meta.BoltMetaDB.Close())
 	}
 	return l, nil
@@ -67,6 +73,16 @@ func (l *raftLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 
 // StoreLogs implements raft.LogStore.
 func (l *raftLog) StoreLogs(es []*raft.Log) error {
+	l.room.keep()
+	err := l.append(es)
+	if vfs.IsNoSpace(err) && l.room.spend() {
+		err = l.append(es)
+	}
+	return err
+}
+
+// append stores the entries, in the next log file if raft-wal has given up making it.
+func (l *raftLog) append(es []*raft.Log) error {
 	store := func(w *wal.WAL) error { return w.StoreLogs(es) }
 	err := l.with(store)
 	if !errors.Is(err, types.ErrSealed) {
