@@ -86,6 +86,15 @@ func (n *Node) mayTalk(id redoubt.NodeID) bool {
 	return yes
 }
 
+// hasLeft reports whether the node was removed, and Raft has let it go.
+func (n *Node) hasLeft(id redoubt.NodeID) bool {
+	if servers, _, err := n.servers(); err != nil || inRaft(servers, id) {
+		return false
+	}
+	m, ok := n.catalog.Node(id)
+	return ok && m.State == catalog.NodeRemoved
+}
+
 // vouch asks the members that this node knows about another one, which tries again meanwhile.
 func (n *Node) vouch(id redoubt.NodeID, servers []raft.Server) {
 	yes := false

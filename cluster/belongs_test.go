@@ -5,8 +5,11 @@ import (
 	"errors"
 	"net"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -76,4 +79,33 @@ func TestUnknownLeaderIsHeard(t *testing.T) {
 	}, "n4 leads")
 	away.start()
 	s.eventually(func() bool { _, ok := away.node.Catalog().Node("n4"); return ok }, "hearing it")
+}
+
+// Raft does not answer a node that was removed on the connection that it had before.
+func TestRemovedNodeLosesItsConnections(t *testing.T) {
+	s := newSite(t, 4)
+	s.propose(s.leader(), createG("g"))
+	f := s.follower()
+	f.kill()
+	l := s.leader()
+	var gate atomic.Bool
+	gate.Store(true)
+	unused, err := net.Listen("tcp", "127.0.0.1:0")
+	noErr(t, err)
+	tr := raft.NewNetworkTransportWithLogger(&streams{Listener: unused, gate: &gate, log: quiet(), dial: func(ctx context.Context, _ redoubt.NodeID) (net.Conn, error) {
+		return netmux.Dial(ctx, l.addr, netmux.ProtoRaft, f.cred)
+	}}, 1, time.Minute, newRaftLogger(quiet()))
+	defer tr.Close()
+	defer tr.CloseStreams()
+	ask := func() error { // in term 0, which changes nothing; the transport keeps its connection
+		return tr.AppendEntries(raft.ServerID(l.id), raft.ServerAddress(l.id),
+			&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, &raft.AppendEntriesResponse{})
+	}
+	noErr(t, ask())
+	s.eventually(func() bool { return !l.node.Alive(f.id) }, "seen dead")
+	s.operate("remove", func(ctx context.Context) error { return s.insist(ctx, l.node, f.id) })
+	s.eventually(func() bool { return l.voters() == 3 && !l.node.mayTalk(f.id) }, "its vote gone")
+	if ask() == nil {
+		t.Error("Raft answers a node that was removed")
+	}
 }

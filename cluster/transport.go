@@ -21,6 +21,7 @@ type streams struct {
 	dial func(ctx context.Context, id redoubt.NodeID) (net.Conn, error)
 	gate *atomic.Bool
 	may  func(id redoubt.NodeID) bool
+	gone func(id redoubt.NodeID) bool
 	log  *slog.Logger
 
 	refused complaint.Causes // of those who try again with each election
@@ -44,11 +45,27 @@ func (s *streams) Accept() (net.Conn, error) {
 			who = known.Identity()
 		}
 		if who.Role == pki.RoleTarget && s.may(redoubt.NodeID(who.Name)) {
-			return c, nil
+			return memberConn{c, redoubt.NodeID(who.Name), s.gone}, nil
 		}
 		s.refused.Warn(s.log, time.Now(), who.String(), "refused a raft connection: the peer is no member", "peer", who.String(), "addr", c.RemoteAddr().String())
 		_ = c.Close()
 	}
+}
+
+// memberConn is a connection of a member, which ends with the membership.
+type memberConn struct {
+	net.Conn
+	id   redoubt.NodeID
+	gone func(id redoubt.NodeID) bool
+}
+
+// Read drops what comes after the node's removal; Raft closes the connection then.
+func (c memberConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 && c.gone(c.id) {
+		return 0, fail("listen to node", string(c.id), fmt.Errorf("it was removed from this cluster: %w", redoubt.ErrDenied), "")
+	}
+	return n, err
 }
 
 // Dial connects to the node of this name: see byName.
@@ -98,7 +115,7 @@ func newTransport(n *Node) transport {
 	o := &n.o
 	return transport{advertise: raft.ServerAddress(o.Advertise),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, log: o.Logger},
+			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger},
 
 			ServerAddressProvider: byName{},
 			Logger:                newRaftLogger(o.Logger),
