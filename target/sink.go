@@ -180,6 +180,11 @@ func (c *caller) report(ctx context.Context) (w ship.Welcome, err error) {
 // open begins the stream of a sender that may ship, and notes who it is.
 func (c *caller) open(ctx, conn context.Context) (ship.Welcome, ship.Stream, error) {
 	s, h := c.s, &c.h
+	if c.peer.Role == pki.RoleTarget { // a node that was given up stays the writer until the next failover
+		if err := s.node.Belongs(ctx, c.peer.Name); err != nil {
+			return ship.Welcome{}, nil, err
+		}
+	}
 	if c.peer.Role == pki.RoleSource {
 		if err := s.update(ctx, &c.g, h); err != nil {
 			return ship.Welcome{}, nil, err

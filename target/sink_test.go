@@ -1,12 +1,18 @@
 package target
 
 import (
+	"context"
+	"errors"
+	"net"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/seeded"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -144,4 +150,55 @@ func TestGroupsOfOneHostAreBounded(t *testing.T) {
 	noErr(t, err)
 	noErr(t, store.Forget(t.Context(), "a"))
 	noErr(t, say("web1", "c"))
+}
+
+// A node that is given up while it has a group's production stays its writer until the next
+// failover. Its certificate adds nothing to the history, calls no store, and is not named to sources.
+func TestRemovedNodeIsRefused(t *testing.T) {
+	s := newSite(t, 4)
+	src := newSource(t, s, seeded.Rand(t))
+	stop := src.run()
+	src.copyAll()
+	src.shipped()
+	noErr(t, stopped(stop()))
+	s.whole(src.group)
+	stays, gone := s.nodes[0], s.nodes[3]
+	_, err := stays.node.Propose(t.Context(), catalog.Promote{Group: src.group, Kind: catalog.PromoteUnplanned, Point: src.j.Head(), NewEpoch: 2,
+		Writer: catalog.TargetWriter(gone.id), Now: time.Now().UnixNano()})
+	noErr(t, err)
+	h := src.hello()
+	h.Epoch, h.Head = 2, src.j.Head().LSN
+	ships := func() (err error) {
+		s.eventually("the owner's answer", func() bool {
+			var st ship.Stream
+			if _, st, err = s.owner(src.group).store.Sink().Hello(t.Context(), gone.cred.Identity(), h); st != nil {
+				st.Close()
+			}
+			return st != nil || errors.Is(err, redoubt.ErrDenied)
+		})
+		return err
+	}
+	pool := rpc.NewPool(func(ctx context.Context, addr string) (net.Conn, error) {
+		return netmux.Dial(ctx, addr, netmux.ProtoPeer, gone.cred)
+	})
+	defer pool.Close()
+	calls := func() error {
+		_, err := pool.Call(t.Context(), stays.addr, "target.ping", nil)
+		return err
+	}
+	noErr(t, ships())
+	noErr(t, calls())
+
+	gone.stop()
+	s.eventually("its removal", func() bool { return stays.node.Remove(t.Context(), gone.id, true) == nil })
+	noErr(t, stays.node.Barrier(t.Context()))
+	for what, err := range map[string]error{"ships": ships(), "calls a store": calls()} {
+		if !errors.Is(err, redoubt.ErrDenied) {
+			t.Errorf("it %s: %v", what, err)
+		}
+	}
+	g, _ := stays.node.Catalog().Group(src.group)
+	if got := stays.store.welcome(&g).Nodes; !slices.Equal(got, []string{"n1", "n2", "n3"}) {
+		t.Errorf("sources hear that the members are %v", got)
+	}
 }
