@@ -120,3 +120,14 @@ func TestOneHostDoesNotFillTheSite(t *testing.T) {
 	free.Store(1 << 40)
 	big.shipped()
 }
+
+// The quota holds however much room the nodes have.
+func TestQuota(t *testing.T) {
+	s := newSiteWith(t, 3, func(o *Options) { o.Quota = 1 })
+	src := newSource(t, s, seeded.Rand(t))
+	defer src.run()()
+	src.copyAll()
+	s.eventually("the source to hear of its quota", func() bool {
+		return slices.ContainsFunc(src.send.Status().Troubles, func(x ship.Trouble) bool { return x.Code == "share" && strings.Contains(x.Text, "quota") })
+	})
+}
