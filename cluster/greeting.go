@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/pki"
@@ -90,6 +88,7 @@ func (n *Node) greeted(ctx context.Context, peer pki.Identity, raw []byte) ([]by
 
 // standing says what this node knows of another one, and where it looks for it.
 func (n *Node) standing(ctx context.Context, g greeting) (standing, string) {
+	current := n.catchUp(ctx)
 	if m, ok := n.catalog.Node(g.ID); ok {
 		if m.State == catalog.NodeInvited {
 			return "", ""
@@ -101,27 +100,26 @@ func (n *Node) standing(ctx context.Context, g greeting) (standing, string) {
 		return "", ""
 	}
 	for _, s := range servers {
-		if redoubt.NodeID(s.ID) == g.ID {
-			return n.expects(ctx, g, s)
+		switch {
+		case redoubt.NodeID(s.ID) != g.ID:
+		case current && g.Last == 0: // in Raft's configuration and not in the catalog: it has never been here
+			return standsExpected, string(s.Address)
+		default:
+			return "", string(s.Address)
 		}
 	}
 	return standsStranger, ""
 }
 
-// expects judges a node that is in Raft's configuration and not in this catalog: if the
-// catalog is up to date, the node has never been here. It matters only to one
-// without a log.
-func (n *Node) expects(ctx context.Context, g greeting, s raft.Server) (standing, string) {
-	if _, led := n.Leader(); g.Last > 0 || !led {
-		return "", string(s.Address)
+// catchUp brings the catalog up to date, and reports whether that was possible within a greeting.
+func (n *Node) catchUp(ctx context.Context) bool {
+	if n.started.Load() == nil {
+		return false
+	}
+	if _, led := n.Leader(); !led {
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, greetPatience/2)
 	defer cancel()
-	if n.Barrier(ctx) != nil {
-		return "", string(s.Address)
-	}
-	if _, ok := n.catalog.Node(g.ID); ok {
-		return standsMember, string(s.Address)
-	}
-	return standsExpected, string(s.Address)
+	return n.Barrier(ctx) == nil
 }

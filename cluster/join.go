@@ -45,7 +45,10 @@ func (n *Node) registerOnce(me catalog.NodeInfo) error {
 	defer cancel()
 	announce := catalog.AnnounceNode{Node: me, Domain: n.o.Domain}
 	if n.hasLeader(ctx) && n.isServer() {
-		old, _ := n.catalog.Node(me.ID)
+		old, err := n.registered(ctx)
+		if err != nil {
+			return err
+		}
 		if err := errors.Join(n.moved(ctx, old.Addr), n.free(ctx, me)); err != nil {
 			return err
 		}
@@ -55,7 +58,7 @@ func (n *Node) registerOnce(me catalog.NodeInfo) error {
 		if old, _ = n.catalog.Node(me.ID); old.Domain == n.o.Domain {
 			return nil
 		}
-		_, err := n.Propose(ctx, announce)
+		_, err = n.Propose(ctx, announce)
 		return err
 	}
 	if err := catalog.Validate(announce); err != nil {
@@ -82,6 +85,17 @@ func (n *Node) registerOnce(me catalog.NodeInfo) error {
 		}
 	}
 	return last
+}
+
+// registered returns what the cluster has of this node now. After a start its own catalog
+// is as it left it, and knows nothing of a copy that has taken its place meanwhile. The
+// leader may send its log to that copy: so the wait is short, and the next try asks the others.
+func (n *Node) registered(ctx context.Context) (catalog.NodeInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*n.o.Timeouts.Heartbeat)
+	defer cancel()
+	err := n.Barrier(ctx)
+	me, _ := n.catalog.Node(n.o.ID)
+	return me, err
 }
 
 // hasLeader waits a little for a leader: after a start there is none yet.
