@@ -32,11 +32,21 @@ type bed struct {
 }
 
 func newBed(t *testing.T) *bed {
+	b := newIdleBed(t)
+	b.begin()
+	return b
+}
+
+// newIdleBed has the plan, and no run of it yet.
+func newIdleBed(t *testing.T) *bed {
 	b := &bed{T: t, local: catalog.NewLocal(), act: func(context.Context, string) error { return nil }, lose: func(catalog.Command) (before, after error) { return nil, nil }}
 	b.must(catalog.PutRecoveryPlan{Name: "p", Text: []byte("text")})
+	return b
+}
+
+func (b *bed) begin() {
 	b.must(catalog.StartRun{Plan: "p", Version: 1, Number: 1, Kind: catalog.RunPlanned, Direction: catalog.RunFailover, Holder: "n1",
 		Steps: []catalog.NewStep{{Key: "a", Type: catalog.TaskScript}, {Key: "b", Type: catalog.TaskScript}, {Key: "c", Type: catalog.TaskScript}}})
-	return b
 }
 
 func (b *bed) must(c catalog.Command) {
@@ -178,7 +188,7 @@ func TestTakeOver(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBed(t)
+				b := newIdleBed(t)
 				b.dead = c.dead
 				d := b.open(c.node, func(k *Kind) {
 					k.Enter = func(context.Context, *catalog.OperationRecord) (func(), error) { return func() {}, nil }
@@ -186,6 +196,7 @@ func TestTakeOver(t *testing.T) {
 				if c.held {
 					d.Hold("p/1")
 				}
+				b.begin()
 				time.Sleep(c.after)
 				synctest.Wait()
 				r := b.run()
