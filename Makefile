@@ -33,9 +33,10 @@ crashtest: build ## the crash contract: SECONDS=60; BROKEN=1 shows that the judg
 powercut: deps ## power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
+# Never from Go's cache: it does not know that system tests depend on the programs that they build.
 .PHONY: test
 test: deps ## all tests (about 20 minutes on two cores)
-	$(GO) test -timeout 45m ./...
+	$(GO) test -count=1 -timeout 60m ./...
 
 .PHONY: fsstress
 fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root

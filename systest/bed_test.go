@@ -36,7 +36,6 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		binDir = dir
-		noteSources()
 		return end(m.Run())
 	}())
 }
@@ -60,17 +59,6 @@ func build(dir string) error {
 		return fmt.Errorf("build: %w\n%s", err, out)
 	}
 	return nil
-}
-
-// noteSources looks at every source file, so that go test's cache knows that
-// these results depend on the programs and not on this package alone.
-func noteSources() {
-	filepath.WalkDir("..", func(p string, _ os.DirEntry, err error) error {
-		if err == nil && filepath.Ext(p) == ".go" {
-			os.Stat(p)
-		}
-		return nil
-	})
 }
 
 const (
