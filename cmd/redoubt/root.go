@@ -7,7 +7,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const defaultServer = "unix:/run/redoubt/admin.sock"
+const (
+	defaultServer   = "unix:/run/redoubt/admin.sock"
+	defaultIdentity = "/etc/redoubt/identity"
+)
 
 const setUp = "Setting up, and trying out:"
 
@@ -30,7 +33,7 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 	f := root.PersistentFlags()
 	f.StringVar(&a.server, "server", env("REDOUBT_SERVER", defaultServer), "the redoubtd to ask: unix:/PATH or https://HOST:PORT (REDOUBT_SERVER)")
 	f.StringVar(&a.socket, "socket", "", "short for --server unix:PATH")
-	f.StringVar(&a.identity, "identity", env("REDOUBT_IDENTITY", "/etc/redoubt/identity"), "folder with node.crt, node.key and ca.crt, for https (REDOUBT_IDENTITY)")
+	f.StringVar(&a.identity, "identity", env("REDOUBT_IDENTITY", defaultIdentity), "folder with node.crt, node.key and ca.crt, for https (REDOUBT_IDENTITY)")
 	f.DurationVar(&a.timeout, "timeout", 2*time.Minute, "how long to wait for an answer; 0: without end")
 	f.BoolVar(&a.json, "json", false, "print one JSON document instead of text")
 	root.SetOut(a.out)
@@ -44,7 +47,7 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
 		{"Both sites compared:", []*cobra.Command{verifyCommand(a), resyncCommand(a)}},
 		{"Files of a node, without its daemon:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a)}},
-		{setUp, []*cobra.Command{caCommand(a), configCommand(a), demoCommand(a), crashtestCommand(a), crashtestWorkerCommand(a), versionCommand(a)}},
+		{setUp, []*cobra.Command{caCommand(a), configCommand(a), demoCommand(a), crashtestCommand(a), crashtestWorkerCommand(a), manCommand(a), versionCommand(a)}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, c := range g.commands {
