@@ -115,6 +115,10 @@ bench-target: deps build ## ingest of one and eight groups beside nbdcopy, and a
 generate: ## the admin RPC's code from its schema
 	bash scripts/generate.sh
 
+.PHONY: package
+package: ## .deb and .rpm in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3
+	bash scripts/package.sh $(ARCH)
+
 # It does not build: sudo has neither Go in its PATH nor a right to the checkout.
 .PHONY: install
 install: ## what "make build" made, systemd unit, docs, examples and scripts, under PREFIX (default /usr/local)
@@ -134,4 +138,4 @@ uninstall: ## remove what "make install" made, after systemctl disable --now red
 
 .PHONY: clean
 clean: ## remove what was built
-	rm -rf bin
+	rm -rf bin dist

@@ -9,7 +9,7 @@ declare -A package=(
 	[mke2fs]=e2fsprogs [e2fsck]=e2fsprogs [debugfs]=e2fsprogs [losetup]=mount [mount]=mount
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs
 	[qemu-system-x86_64]=qemu-system-x86 [pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2
-	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container
+	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm
 )
 for extra; do package[${extra%%=*}]=${extra#*=}; done
 PATH=$PATH:/usr/sbin:/sbin

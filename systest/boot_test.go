@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -50,48 +49,68 @@ stages:
     cleanup: [{name: power-off, script: vm-stop, args: [web]}]
 `
 
+// system is a clean Debian with its own systemd, for the time of one test.
+type system struct {
+	*boot.Machine
+	t   *testing.T
+	ctx context.Context
+}
+
+// newSystem makes one that is not booted yet, or skips the test.
+func newSystem(t *testing.T) *system {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute) // the first time it installs Debian
+	t.Cleanup(cancel)
+	s := &system{t: t, ctx: ctx}
+	dir, err := os.MkdirTemp("", "boot")
+	s.must(err)
+	if s.Machine, err = boot.New(ctx, dir); errors.Is(err, boot.ErrNoSystem) {
+		os.RemoveAll(dir)
+		t.Skip(err)
+	}
+	s.must(err)
+	t.Cleanup(func() { s.must(s.Close()) })
+	return s
+}
+
+func (s *system) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// do runs a line of shell in the system, and returns what it prints.
+func (s *system) do(line string) string {
+	s.t.Helper()
+	out, err := s.Run(s.ctx, line)
+	if err != nil {
+		s.t.Fatalf("%v\n%s", err, s.Console())
+	}
+	return out
+}
+
+// await runs a line until it succeeds.
+func (s *system) await(line string) {
+	s.t.Helper()
+	for deadline := time.Now().Add(3 * time.Minute); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
+		if _, err := s.Run(s.ctx, line); err == nil {
+			return
+		}
+	}
+	s.do(line + " || { journalctl -n 50; false; }")
+}
+
 // The packaged unit under a real systemd, with its data on a file system that counts
 // as remote: it is started, also after a crash, lets the packaged scripts do their
 // work, spares a machine that a plan has started, and stops after what uses its disks.
 func TestRealBoot(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the first time it installs Debian
-	defer cancel()
-	dir, err := os.MkdirTemp("", "boot")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m, err := boot.New(ctx, dir)
-	if errors.Is(err, boot.ErrNoSystem) {
-		os.RemoveAll(dir)
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := m.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	m := newSystem(t)
+	ctx, do := m.ctx, m.do
 	installBoot(t, ctx, m.Root)
-	if err := m.Boot(ctx); err != nil {
-		t.Fatal(err)
-	}
-	do := func(line string) string {
-		t.Helper()
-		out, err := m.Run(ctx, line)
-		if err != nil {
-			t.Fatalf("%v\n%s", err, m.Console())
-		}
-		return out
-	}
+	m.must(m.Boot(ctx))
 	do("findmnt /var/lib/redoubt && systemctl is-active redoubtd")
-	for !regexp.MustCompile(`web +target +Protected`).MatchString(do("redoubt status")) {
-		if ctx.Err() != nil {
-			t.Fatal("never protected")
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+	m.await("redoubt status | grep -E 'web +target +Protected'")
 	do("redoubt check run web --script e2fsck")
 	do("redoubt plan put /srv/plan.yaml && redoubt plan test shop")
 	machine := do("pidof qemu-system-x86_64")

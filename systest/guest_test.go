@@ -112,7 +112,7 @@ func bootGuest(t *testing.T) *guestBed {
 func (b *guestBed) static(name string) string {
 	b.Helper()
 	path := filepath.Join(b.dir, name)
-	build := exec.CommandContext(b.ctx, "go", "build", "-o", path, "../cmd/"+name)
+	build := exec.CommandContext(b.ctx, "go", "build", "-trimpath", "-o", path, "../cmd/"+name)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		b.Fatalf("%v: %s", err, out)

@@ -122,6 +122,9 @@ func (m *Machine) Run(ctx context.Context, line string) (string, error) {
 	return string(out), nil
 }
 
+// Path returns how this host reaches a file or socket of the running system.
+func (m *Machine) Path(name string) string { return filepath.Join("/proc", m.init, "root", name) }
+
 // PowerOff shuts the system down in its own order.
 func (m *Machine) PowerOff(ctx context.Context) error {
 	if _, err := m.Run(ctx, "systemctl poweroff"); err != nil {

@@ -1,0 +1,27 @@
+# The .deb and the .rpm. scripts/package.sh lays out root/ and runs nfpm next to it.
+name: redoubt
+version: ${VERSION}
+version_schema: none
+release: "1"
+arch: ${ARCH}
+section: admin
+maintainer: ${MAINTAINER}
+homepage: https://github.com/redoubt-dr/redoubt
+license: Apache-2.0
+description: |
+  disaster recovery for the disks of Linux hosts
+  Redoubt replicates every write to a secondary site, where any write and any
+  second of the retained history opens as a writable disk.
+depends: [systemd]
+contents:
+  # Shared folders belong to other packages: only the files in them are listed.
+  - {src: root/usr/, dst: /usr}
+  - {src: doc, dst: /usr/share/doc/redoubt, type: tree}
+  - {src: _redoubt, dst: /usr/share/zsh/vendor-completions/_redoubt, packager: deb}
+  - {src: _redoubt, dst: /usr/share/zsh/site-functions/_redoubt, packager: rpm}
+scripts:
+  postinstall: postinstall.sh
+  preremove: preremove.sh
+  postremove: postremove.sh
+rpm:
+  buildhost: localhost

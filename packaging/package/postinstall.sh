@@ -1,0 +1,28 @@
+#!/bin/sh
+# After an installation or an upgrade: dpkg says "configure", rpm counts the installed
+# versions. Nothing is enabled or started; a daemon that runs is taken over in place.
+set -e
+case $1 in configure | [1-9]) ;; *) exit 0 ;; esac
+
+systemd-sysusers redoubt.conf
+systemd-tmpfiles --create redoubt.conf || true # it needs /proc, and runs again at boot
+[ -d /run/systemd/system ] || exit 0
+systemctl daemon-reload
+
+if [ -f /etc/systemd/system/redoubtd.service ]; then
+	echo "redoubt: /etc/systemd/system/redoubtd.service is used in place of this package's unit."
+	echo "If it comes from \"make install\": see /usr/share/doc/redoubt/docs/PACKAGES.md"
+fi
+systemctl --quiet is-active redoubtd || exit 0
+
+later() {
+	echo "redoubt: the previous version goes on running: $1"
+	echo "Finish the upgrade with: systemctl reload redoubtd"
+	exit 0
+}
+disks=$(/usr/bin/redoubt --socket /run/redoubt/admin.sock --timeout 20s disk list) ||
+	later "it could not be asked for its clients."
+# Connections to a master target's exports, and those over TLS, are not handed over.
+cut=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 && ($4 != "production" || / nbds:/) { printf " %s/%s", $1, $2 }')
+[ -z "$cut" ] || later "a reload would disconnect clients of$cut."
+systemctl reload redoubtd || later "the new one would not start; journalctl -u redoubtd says why."

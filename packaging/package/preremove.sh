@@ -1,0 +1,21 @@
+#!/bin/sh
+# Before a removal (dpkg says "remove", rpm 0), not before an upgrade: the daemon is
+# stopped, unless that would take disks from under their users.
+set -e
+case $1 in remove | 0) ;; *) exit 0 ;; esac
+
+refuse() {
+	echo "redoubt is not removed: $1" >&2
+	echo "Stop or unmount what uses the disks; then: systemctl stop redoubtd" >&2
+	exit 1
+}
+if [ -d /run/systemd/system ]; then
+	if systemctl --quiet is-active redoubtd; then
+		disks=$(/usr/bin/redoubt --socket /run/redoubt/admin.sock --timeout 20s disk list) ||
+			refuse "its daemon could not be asked for its clients."
+		used=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 { printf " %s/%s", $1, $2 }')
+		[ -z "$used" ] || refuse "clients are connected to$used."
+	fi
+	systemctl stop redoubtd.socket redoubtd.service
+fi
+systemctl --quiet disable redoubtd.socket redoubtd.service || true # a masked unit

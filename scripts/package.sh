@@ -1,0 +1,87 @@
+#!/usr/bin/env bash
+# Builds a .deb and an .rpm for each architecture, with SBOMs and SHA256SUMS:
+# scripts/package.sh [ARCH...], by default amd64 and arm64. One commit and one version
+# of Go give the same bytes. OUT, VERSION, MAINTAINER: see docs/PACKAGES.md.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+umask 022
+[ $# -gt 0 ] || set -- amd64 arm64
+export LC_ALL=C TZ=UTC
+
+# A tag's version, or one that sorts behind the last tag by the commit's time.
+commit_version() {
+	local tag
+	tag=$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) || tag=v0.0.0
+	printf %s "${tag#v}" | tr - '~' # 1.0.0~rc1 sorts before 1.0.0
+	git tag --points-at HEAD | grep -xF "$tag" >/dev/null ||
+		git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=+git%cd.%h
+}
+
+# What all architectures have in common; $1 is a redoubt that runs on this host.
+lay_out() {
+	local usr=$stage/root/usr
+	cp packaging/package/{nfpm.yaml,*.sh} "$stage"
+	install -D -m 0644 -t "$usr/lib/systemd/system" packaging/redoubtd.{service,socket}
+	install -D -m 0644 packaging/redoubt.sysusers.conf "$usr/lib/sysusers.d/redoubt.conf"
+	install -D -m 0644 packaging/redoubt.tmpfiles.conf "$usr/lib/tmpfiles.d/redoubt.conf"
+	install -D -m 0644 -t "$usr/share/man/man8" packaging/package/redoubtd.8
+	"$1" man "$usr/share/man/man1" >/dev/null
+	gzip -9nr "$usr/share/man"
+	mkdir -p "$usr"/share/{bash-completion/completions,fish/vendor_completions.d}
+	"$1" completion bash >"$usr/share/bash-completion/completions/redoubt"
+	"$1" completion fish >"$usr/share/fish/vendor_completions.d/redoubt.fish"
+	"$1" completion zsh >"$stage/_redoubt"
+	install -D -m 0644 LICENSE "$stage/doc/copyright"
+	git ls-files -z ':(glob)*.md' docs packaging 'admin/v1/*.proto' ':!packaging/package' | xargs -0 cp --parents -t "$stage/doc"
+	chmod -R u=rwX,go=rX "$stage/doc"
+}
+
+build() { # ARCH DIR
+	CGO_ENABLED=0 GOARCH=$1 go build -trimpath -o "$2/" \
+		-ldflags "-s -w -X $(go list -m)/internal/version.release=$VERSION" ./cmd/redoubt ./cmd/redoubtd
+}
+
+# The licence texts of Go and of every module that is linked into the programs.
+licences() { # ARCH DIR
+	local module dir texts
+	{
+		CGO_ENABLED=0 GOARCH=$1 go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}' ./cmd/redoubt ./cmd/redoubtd
+		go list -m -f 'go {{.Dir}}' golang.org/x/sys # Go's own text, which distributions take out of GOROOT
+	} | sort -u | while read -r module dir; do
+		mapfile -t texts < <(find "$dir" -maxdepth 1 -type f -iregex '.*/\(licen[cs]e\|copying\|notice\|patents\)[^/]*')
+		[ ${#texts[@]} -gt 0 ] || { echo "package: $module has no licence text" >&2; exit 1; }
+		install -D -m 0644 -t "$2/$module" "${texts[@]}"
+	done
+}
+
+git rev-parse HEAD >/dev/null || { echo "package: packages are built from a git clone" >&2; exit 1; }
+VERSION=${VERSION:-$(commit_version)}
+MAINTAINER=${MAINTAINER:-$(git log -1 --format='%cn <%ce>')}
+SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+export VERSION MAINTAINER SOURCE_DATE_EPOCH
+[[ $VERSION =~ ^[0-9][0-9A-Za-z.+~]*$ ]] ||
+	{ echo "package: VERSION $VERSION must begin with a digit, and have only letters, digits and . + ~" >&2; exit 2; }
+
+stage=$(mktemp -d)
+trap 'rm -rf "$stage"' EXIT
+tools=$stage/tools built=$stage/built
+mkdir "$built"
+GOBIN=$tools go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+GOBIN=$tools go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0
+build "$(go env GOHOSTARCH)" "$stage/root/usr/bin"
+lay_out "$stage/root/usr/bin/redoubt"
+
+for arch; do
+	build "$arch" "$stage/root/usr/bin"
+	licences "$arch" "$stage/doc/licences"
+	for program in redoubt redoubtd; do
+		"$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "v$VERSION" \
+			-output "$built/${program}_${VERSION}_$arch.cdx.json" "$stage/root/usr/bin/$program"
+	done
+	find "$stage"/{root,doc,_redoubt} -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+	for format in deb rpm; do
+		(cd "$stage" && ARCH=$arch "$tools/nfpm" package --packager $format --target "$built" >/dev/null)
+	done
+done
+(cd "$built" && sha256sum redoubt* | tee SHA256SUMS)
+install -D -m 0644 -t "${OUT:-dist}" "$built"/*
