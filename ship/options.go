@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -139,7 +140,7 @@ func (e *LostError) Unwrap() error { return redoubt.ErrGap }
 
 // Error says which epoch has taken over.
 func (e *FencedError) Error() string {
-	return fmt.Sprintf("epoch %d of %s has taken over", e.Welcome.Epoch, e.Welcome.Writer)
+	return fmt.Sprintf("epoch %d of %s has taken over", e.Welcome.Epoch, cmp.Or(e.Welcome.Writer, "the other site"))
 }
 
 // Unwrap returns redoubt.ErrFenced.

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -92,11 +94,12 @@ func (s *health) unreadable(id redoubt.GroupID) string {
 }
 
 // speaker says what is wrong with who speaks as the group's source: two hosts do,
-// or the secondary takes nothing from this one.
+// the secondary takes nothing from this one, or it is in an epoch that this site has forgotten.
 func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	id := redoubt.GroupID(g.GetId())
 	var second *ship.Second
 	var refused error
+	var later *ship.FencedError
 	if s.source != nil && g.GetRole() == "source" {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
@@ -109,6 +112,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		if tg, ok := s.target.Node.Catalog().Group(id); ok {
 			second = s.target.Store.Second(&tg)
 		}
+		if p, ok := s.target.Exports.Production(id); ok && p.Reverse != nil {
+			later, _ = errors.AsType[*ship.FencedError](p.Reverse.LastError)
+		}
 	}
 	reason := func(code, text, hint string) []*adminv1.HealthReason {
 		return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: code, Text: text, Hint: hint}}
@@ -118,6 +124,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		return reason("second-host", second.Text(), second.Hint(id))
 	case refused != nil:
 		return reason("refused", "the secondary accepts nothing from this host: "+refused.Error(), redoubt.Hint(refused))
+	case later != nil && uint64(later.Welcome.Epoch) > g.GetEpoch():
+		return reason("outdated", fmt.Sprintf("the source is in epoch %d, which this site does not know: was it restored from a backup of before a failback?", later.Welcome.Epoch),
+			"do not use the disks here; redoubt status at the source says how to go on")
 	}
 	return nil
 }
