@@ -91,7 +91,8 @@ func (h *health) writer(down string) {
 	}
 	hint := "start redoubtd there: what was written is in its journal"
 	if h.g.GetState() == "FailoverCommitPending" {
-		hint += ". Or open it elsewhere, without what was written since the failover: redoubt failover change " + h.g.GetId() + " at another master target"
+		hint += ". If the node is lost, go on with what is stored: redoubt failover commit " + h.g.GetId() + ", then redoubt failover unplanned " + h.g.GetId() +
+			" at another master target. Or without what was written since the failover: redoubt failover change " + h.g.GetId()
 	} else {
 		hint += ". If the node is lost, open what is stored elsewhere: redoubt failover unplanned " + h.g.GetId() + " at another master target"
 	}

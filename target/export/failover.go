@@ -29,6 +29,10 @@ func (m *Manager) Failover(ctx context.Context, id redoubt.GroupID, at timeline.
 		}
 		return m.promote(ctx, g, catalog.JobUnplanned, catalog.PromoteElsewhere, at, hydrate)
 	}
+	if g.State == catalog.StateFailoverCommitPending && m.lost(g) == nil {
+		return nil, &redoubt.Error{Op: "failover unplanned of group", Object: string(id), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
+			Hint: "if production at " + g.Writer + " is lost, " + wayOn(g) + "; " + g.Instead()}
+	}
 	if err := g.Permits(catalog.OpUnplannedFailover); err != nil {
 		return nil, err
 	}
