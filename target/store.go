@@ -183,6 +183,9 @@ func (s *Store) Failed(n redoubt.NodeID) string { return s.peers.Failed(n) }
 // Room says what the node's file system has left, as far as this one knows.
 func (s *Store) Room(n redoubt.NodeID) (peers.Room, bool) { return s.peers.Room(n) }
 
+// Peers knows what the other nodes say of themselves.
+func (s *Store) Peers() *peers.Peers { return s.peers }
+
 // History says what there is of the groups' pasts.
 func (s *Store) History() *history.History { return s.history }
 

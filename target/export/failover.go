@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -24,12 +23,13 @@ func (m *Manager) Failover(ctx context.Context, id redoubt.GroupID, at timeline.
 	}
 	defer unlock()
 	if g.Moved() {
-		if err := m.lost(g); err != nil {
-			return nil, err
+		if !m.gone(ctx, g) {
+			return nil, &redoubt.Error{Op: "unplanned failover", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
+				Hint: "production is at the secondary already, at " + g.Writer + "; redoubt failback moves it to the primary"}
 		}
 		return m.promote(ctx, g, catalog.JobUnplanned, catalog.PromoteElsewhere, at, hydrate)
 	}
-	if g.State == catalog.StateFailoverCommitPending && m.lost(g) == nil {
+	if g.State == catalog.StateFailoverCommitPending && m.gone(ctx, g) {
 		return nil, &redoubt.Error{Op: "failover unplanned of group", Object: string(id), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
 			Hint: "if production at " + g.Writer + " is lost, " + wayOn(g) + "; " + g.Instead()}
 	}
@@ -37,19 +37,6 @@ func (m *Manager) Failover(ctx context.Context, id redoubt.GroupID, at timeline.
 		return nil, err
 	}
 	return m.promote(ctx, g, catalog.JobUnplanned, catalog.PromoteUnplanned, at, hydrate)
-}
-
-// lost returns nil if the node that has the group's production is not there, or has lost it.
-func (m *Manager) lost(g catalog.Group) error {
-	there := m.o.Node.Alive(redoubt.NodeID(strings.TrimPrefix(g.Writer, catalog.TargetWriter(""))))
-	if g.Writer == catalog.TargetWriter(m.o.ID) {
-		there = m.Missing(g) == nil
-	}
-	if !there {
-		return nil
-	}
-	return &redoubt.Error{Op: "unplanned failover", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
-		Hint: "production is at the secondary already, at " + g.Writer + "; redoubt failback moves it to the primary"}
 }
 
 // Change opens another point instead of the one that was failed over to. What

@@ -64,6 +64,7 @@ type Manager struct {
 	busy  map[redoubt.GroupID]chan struct{} // held while an operation on the group runs
 
 	asking map[redoubt.GroupID]bool // whether the old primary is there
+	closed map[string]error         // by folder: why an instance could not be opened again
 
 	jobs *operation.Driver
 }
@@ -86,7 +87,7 @@ func Open(o Options) (*Manager, error) {
 	if err := sweep(o.Dir); err != nil {
 		return nil, err
 	}
-	m := &Manager{o: o, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, busy: map[redoubt.GroupID]chan struct{}{}, asking: map[redoubt.GroupID]bool{}}
+	m := &Manager{o: o, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, busy: map[redoubt.GroupID]chan struct{}{}, asking: map[redoubt.GroupID]bool{}, closed: map[string]error{}}
 	m.ctx, m.end = context.WithCancel(context.Background())
 	dirs, err := filepath.Glob(filepath.Join(o.Dir, "*", "*", specFile))
 	if err != nil {
@@ -97,6 +98,7 @@ func Open(o Options) (*Manager, error) {
 	}
 	m.jobs = operation.Open(m.ctx, operation.Options{ID: o.ID, Cluster: o.Node, Kind: m.jobKind(), Logger: o.Logger, Now: o.Now})
 	m.wg.Go(m.reverseByItself)
+	o.Store.Peers().TellFaults(m.ownFaults)
 	return m, nil
 }
 
@@ -168,12 +170,14 @@ func (m *Manager) reopen(dir string) {
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			m.o.Logger.Error("an export cannot be opened again", "dir", dir, "err", err)
+			m.noteClosed(dir, err)
 		}
 		return
 	}
 	log := m.o.Logger.With("group", string(spec.Group), "export", spec.ID)
 	for {
 		over, err := m.tryReopen(spec, dir)
+		m.noteClosed(dir, err)
 		if over && err == nil {
 			err = m.drop(dir, spec)
 		}

@@ -15,10 +15,15 @@ import (
 // on disk here: the folder of exports is not mounted, or lost. It is never made anew by itself:
 // what was written since the promotion may be nowhere else.
 func (m *Manager) Missing(g catalog.Group) error {
-	if j, ok := m.o.Node.Catalog().Job(g.ID, 0); ok && (j.Running() || j.State == catalog.JobCancelling) {
-		return nil // it is being opened, or ended
+	c := m.o.Node.Catalog()
+	if j, ok := c.RunningJob(g.ID); ok && j.Step == catalog.StepExport {
+		return nil // it is being opened
 	}
-	return missing(m.o.Dir, m.o.ID, g)
+	err := missing(m.o.Dir, m.o.ID, g)
+	if now, _ := c.Group(g.ID); now.Epoch != g.Epoch {
+		return nil // it was ended meanwhile
+	}
+	return err
 }
 
 func missing(dir string, here redoubt.NodeID, g catalog.Group) error {

@@ -10,15 +10,22 @@ import (
 // condition is what a node answers to a ping. No body at all, which is what
 // earlier versions answer, says that nothing is wrong.
 type condition struct {
-	Failed string `json:"failed,omitempty"` // why its shard log takes nothing until it is opened again
-	Room   *Room  `json:"room,omitempty"`   // not said by nodes of earlier versions
+	Failed string  `json:"failed,omitempty"` // why its shard log takes nothing until it is opened again
+	Room   *Room   `json:"room,omitempty"`   // not said by nodes of earlier versions
+	Faults *Faults `json:"faults,omitempty"` // nor are these
 }
 
 // maxReason bounds what is kept of a reason, in bytes.
 const maxReason = 1 << 10
 
 // condition returns that of this node.
-func (p *Peers) condition() condition { return condition{Failed: p.Failed(p.o.Self), Room: p.o.Room()} }
+func (p *Peers) condition() condition {
+	c := condition{Failed: p.Failed(p.o.Self), Room: p.o.Room()}
+	if own := p.ownFaults.Load(); own != nil {
+		c.Faults = new((*own)())
+	}
+	return c
+}
 
 func readCondition(b []byte) (c condition, err error) {
 	if len(b) == 0 {

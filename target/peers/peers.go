@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -41,6 +42,9 @@ type Peers struct {
 	down   map[redoubt.NodeID]time.Time // since when
 	failed map[redoubt.NodeID]failure
 	room   map[redoubt.NodeID]Room
+	faults map[redoubt.NodeID]Faults
+
+	ownFaults atomic.Pointer[func() Faults]
 }
 
 // New returns the peers of a node; nobody is called yet, and no calls are taken.
@@ -55,7 +59,7 @@ func New(ctx context.Context, o Options) *Peers {
 	if o.Room == nil {
 		o.Room = func() *Room { return nil }
 	}
-	return &Peers{o: o, ctx: ctx, down: map[redoubt.NodeID]time.Time{}, failed: map[redoubt.NodeID]failure{}, room: map[redoubt.NodeID]Room{}}
+	return &Peers{o: o, ctx: ctx, down: map[redoubt.NodeID]time.Time{}, failed: map[redoubt.NodeID]failure{}, room: map[redoubt.NodeID]Room{}, faults: map[redoubt.NodeID]Faults{}}
 }
 
 // Up reports whether shards may be given to the node: it is not known to be
@@ -149,6 +153,7 @@ func (p *Peers) ask(ctx context.Context, n catalog.NodeInfo) {
 	asked := p.o.Now()
 	b, err := p.o.Pool.Call(ctx, netmux.At(n.ID, n.Addr), methodPing)
 	if err != nil {
+		p.learnFaults(n.ID, nil)
 		return
 	}
 	c, err := readCondition(b)
@@ -156,6 +161,7 @@ func (p *Peers) ask(ctx context.Context, n catalog.NodeInfo) {
 		p.o.Logger.Warn("what a node says of itself is not understood", "node", n.ID, "err", err)
 	}
 	p.learnRoom(n.ID, c.Room)
+	p.learnFaults(n.ID, c.faults())
 	p.mu.Lock()
 	since, was := p.down[n.ID]
 	delete(p.down, n.ID)

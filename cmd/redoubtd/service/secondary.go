@@ -75,9 +75,9 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 		st, f := p.Instance.Journal()
 		out.Journal = &adminv1.Journal{UsedBytes: uint64(st.UsedBytes), MaxBytes: uint64(st.MaxBytes), TailLsn: uint64(st.Tail), Figures: journalFigures(st, f)}
 		out.Reverse = reverseStatus(p.Reverse, g)
-	} else if err := s.target.Exports.Missing(g); err != nil {
-		out.Error, out.Hint = err.Error(), redoubt.Hint(err)
 	}
+	fault := s.target.Exports.Fault(g)
+	out.Error, out.Hint = fault.Text, fault.Hint
 	return out
 }
 

@@ -1,0 +1,83 @@
+package export
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/target/peers"
+)
+
+// Fault says what is wrong with the production of g at the master target that has
+// it; the zero value: nothing that is known. Of another node it is a second or so old.
+func (m *Manager) Fault(g catalog.Group) peers.Fault {
+	if at := exporter(g); at != m.o.ID {
+		if f := m.o.Store.Peers().Faults(at)[g.ID]; f.Epoch == g.Epoch {
+			return f
+		}
+		return peers.Fault{}
+	}
+	fault := func(err error, hint string, lost bool) peers.Fault {
+		return peers.Fault{Epoch: g.Epoch, Text: "master target " + string(m.o.ID) + ": " + err.Error(), Hint: hint, Lost: lost}
+	}
+	if err := m.Missing(g); err != nil {
+		return fault(err, redoubt.Hint(err), true)
+	}
+	if _, err := m.production(g.ID); err == nil {
+		return peers.Fault{}
+	}
+	err := m.whyClosed(m.dir(Spec{Group: g.ID, ID: epochID(g.Epoch)}))
+	if err == nil {
+		return peers.Fault{}
+	}
+	return fault(fmt.Errorf("production is not served: %w", err), "its log says more. If that cannot be mended, stop redoubtd there, and at another master target "+wayOn(g), false)
+}
+
+// noteClosed keeps why the instance in dir could not be opened again; nil forgets it.
+func (m *Manager) noteClosed(dir string, why error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if why == nil {
+		delete(m.closed, dir)
+	} else {
+		m.closed[dir] = why
+	}
+}
+
+func (m *Manager) whyClosed(dir string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.closed[dir]
+}
+
+// exporter returns the node that has the production of g, if one has.
+func exporter(g catalog.Group) redoubt.NodeID {
+	return redoubt.NodeID(strings.TrimPrefix(g.Writer, catalog.TargetWriter("")))
+}
+
+// ownFaults is what the other nodes are told.
+func (m *Manager) ownFaults() peers.Faults {
+	out := peers.Faults{}
+	for _, g := range m.o.Node.Catalog().Groups() {
+		if f := m.Fault(g); f.Text != "" && exporter(g) == m.o.ID {
+			out[g.ID] = f
+		}
+	}
+	return out
+}
+
+// gone reports whether the node that has the production of g is not there, or says
+// now that it has lost it.
+func (m *Manager) gone(ctx context.Context, g catalog.Group) bool {
+	at := exporter(g)
+	if at == m.o.ID {
+		return m.Fault(g).Lost
+	}
+	if !m.o.Node.Alive(at) {
+		return true
+	}
+	said, err := m.o.Store.Peers().AskFaults(ctx, at)
+	return err == nil && said[g.ID].Lost && said[g.ID].Epoch == g.Epoch
+}
