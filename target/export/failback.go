@@ -178,6 +178,9 @@ func (p *production) catchUp(ctx context.Context) error {
 		if s != nil && s.Connected && s.InSync {
 			return nil
 		}
+		if err := p.parted(); err != nil {
+			return err
+		}
 		if err := uptime.Sleep(ctx, poll); err != nil {
 			hint := "reverse replication is not running; `redoubt reverse` starts it"
 			if s != nil {

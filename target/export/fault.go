@@ -2,6 +2,7 @@ package export
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -25,12 +26,18 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 	if err := m.Missing(g); err != nil {
 		return fault(err, redoubt.Hint(err), true)
 	}
-	if _, err := m.production(g.ID); err == nil {
+	if p, err := m.production(g.ID); err == nil {
+		if err := p.parted(); err != nil {
+			return fault(err, redoubt.Hint(err), false)
+		}
 		return peers.Fault{}
 	}
 	err := m.whyClosed(m.dir(Spec{Group: g.ID, ID: epochID(g.Epoch)}))
 	if err == nil {
 		return peers.Fault{}
+	}
+	if errors.Is(err, errOlder) {
+		return fault(err, "it is not served. Is data_dir the right one? Restart redoubtd with the newest. If that is lost, "+wayOn(g), true)
 	}
 	return fault(fmt.Errorf("production is not served: %w", err), "its log says more. If that cannot be mended, stop redoubtd there, and at another master target "+wayOn(g), false)
 }

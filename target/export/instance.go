@@ -91,8 +91,9 @@ func (d viewDisk) NextData(from uint64) (redoubt.Extent, bool, error) {
 }
 
 // openInstance opens spec in dir over v, which it owns from then on, and
-// serves its disks on socket. hydrateRate is in bytes a second.
-func openInstance(spec Spec, dir, socket string, v *view.View, journalMax, hydrateRate int64, log *slog.Logger) (_ *Instance, err error) {
+// serves its disks on socket. hydrateRate is in bytes a second. vet may refuse it when
+// its journal is open.
+func openInstance(spec Spec, dir, socket string, v *view.View, journalMax, hydrateRate int64, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
 	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
 	defer func() {
 		if err != nil {
@@ -113,6 +114,9 @@ func openInstance(spec Spec, dir, socket string, v *view.View, journalMax, hydra
 		SegmentSize: 16 << 20, MaxBytes: journalMax,
 	})
 	if err != nil {
+		return nil, err
+	}
+	if err := vet(in); err != nil {
 		return nil, err
 	}
 	in.loose = nil // OpenGroup owns them, also when it fails

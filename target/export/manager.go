@@ -217,6 +217,9 @@ func (m *Manager) tryReopen(spec Spec, dir string) (over bool, err error) {
 	if spec.Kind == KindFailover && (g.Writer != catalog.TargetWriter(m.o.ID) || g.Epoch != spec.Epoch) {
 		return true, nil
 	}
+	if err := m.whyClosed(dir); errors.Is(err, errOlder) {
+		return false, err // the others are told that they may take it
+	}
 	if over, err := m.outlive(spec); over || err != nil {
 		return over, err
 	}
@@ -225,7 +228,7 @@ func (m *Manager) tryReopen(spec Spec, dir string) (over bool, err error) {
 			return false, err
 		}
 	}
-	in, err := m.open(m.ctx, spec, dir)
+	in, err := m.openVetted(m.ctx, spec, dir, true)
 	if err != nil {
 		return false, err
 	}
@@ -240,6 +243,11 @@ func (m *Manager) tryReopen(spec Spec, dir string) (over bool, err error) {
 
 // open opens an instance whose spec is durable in dir.
 func (m *Manager) open(ctx context.Context, spec Spec, dir string) (*Instance, error) {
+	return m.openVetted(ctx, spec, dir, false)
+}
+
+// openVetted is open; again says that the instance may have been open before.
+func (m *Manager) openVetted(ctx context.Context, spec Spec, dir string, again bool) (*Instance, error) {
 	view, err := m.o.Store.View(ctx, spec.Group, spec.Point)
 	if err != nil {
 		return nil, err
@@ -248,7 +256,8 @@ func (m *Manager) open(ctx context.Context, spec Spec, dir string) (*Instance, e
 	if spec.Kind == KindTest {
 		name = string(spec.Group) + "." + spec.ID + ".sock"
 	}
-	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), view, m.o.JournalMax, m.o.HydrateRate, m.o.Logger.With("group", string(spec.Group)))
+	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), view, m.o.JournalMax, m.o.HydrateRate, m.o.Logger.With("group", string(spec.Group)),
+		func(in *Instance) error { return m.vet(ctx, in, again) })
 }
 
 func (m *Manager) dir(s Spec) string { return filepath.Join(m.o.Dir, string(s.Group), s.ID) }
