@@ -184,12 +184,15 @@ type followers struct{ h *Host }
 
 // OpenImage opens the disks of a group that this host does not write, as they
 // are and will be, for the master target that does.
-func (f followers) OpenImage(_ context.Context, peer pki.Identity, a compare.Ask) (compare.Image, error) {
+func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.Ask) (compare.Image, error) {
 	deny := func(err error, hint string) (compare.Image, error) {
 		return nil, &redoubt.Error{Op: "compare group", Object: string(a.Group), Err: err, Hint: hint}
 	}
 	if peer.Role != pki.RoleTarget {
 		return deny(redoubt.ErrDenied, "only a master target compares the disks of a source")
+	}
+	if err := f.h.Belongs(ctx, peer.Name); err != nil {
+		return nil, err
 	}
 	g, err := f.h.Group(a.Group)
 	if err != nil {
