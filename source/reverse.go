@@ -113,11 +113,11 @@ func (r *reverse) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 		return
 	}
 	ws, err := d.Writes()
-	if err == nil {
-		err = r.group.disks.Replicate(r.epoch, ws)
-	}
-	if err == nil && d.Baseline != 0 {
+	if err == nil && d.Baseline != 0 { // first: a record that is in the journal does not come again
 		err = r.noteBaseline(d.Baseline)
+	}
+	if err == nil {
+		err = r.replicate(ws)
 	}
 	if err != nil {
 		done(redoubt.Position{}, err)
@@ -126,7 +126,29 @@ func (r *reverse) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 	r.acks <- reverseAck{d.Last, done}
 }
 
-// noteBaseline records that the copy is complete.
+// recordCost bounds what a record takes in the journal beside its data, in bytes.
+const recordCost = 128
+
+// replicate takes ws half a segment at a time, and lets go of each piece before the
+// next: a delta may be larger than the whole journal.
+func (r *reverse) replicate(ws []redoubt.Write) error {
+	most := r.group.journal.Stats().SegmentSize / 2
+	for {
+		n := 0
+		for bytes := int64(0); n < len(ws) && (bytes < most || ws[n].LSN == ws[n-1].LSN); n++ {
+			bytes += recordCost + int64(len(ws[n].Data))
+		}
+		if err := r.group.disks.Replicate(r.epoch, ws[:n]); err != nil || n == len(ws) {
+			return err
+		}
+		if err := r.group.secondary().Ack(ws[n-1].LSN); err != nil {
+			return err
+		}
+		ws = ws[n:]
+	}
+}
+
+// noteBaseline records from which LSN on the copy is complete.
 func (r *reverse) noteBaseline(at redoubt.LSN) error {
 	ok, err := r.group.authority.noteWhole(r.epoch, at)
 	if err == nil && !ok {

@@ -1,0 +1,55 @@
+package source
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+// reverseTo fences g by w, and opens the stream of w's writer.
+func reverseTo(t *testing.T, g *Group, w ship.Welcome) ship.Stream {
+	t.Helper()
+	if err := g.fenced().enter(w); err != nil {
+		t.Fatal(err)
+	}
+	_, s, err := g.replica().open(pki.Identity{Role: pki.RoleTarget, Name: "t1"}, ship.Hello{Epoch: w.Epoch, Lineage: w.Lineage, Disks: g.Disks(), Tail: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.Close)
+	return s
+}
+
+// The other side chooses the size of a delta, and knows nothing of this journal's.
+func TestDeltaLargerThanTheJournal(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	cfg.Groups[0].JournalMax, cfg.Groups[0].FullWait = 4<<20, 20*time.Second
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	s := reverseTo(t, g, fencedBy(g))
+	b, head := ship.NewBuilder(g.cfg.Name, 2, ship.NewCompressor(ship.CodecS2)), g.journal.Head().LSN
+	var data []byte
+	for i := range byte(20) {
+		head, data = head+1, bytes.Repeat([]byte{i + 1}, redoubt.MaxWriteData)
+		if err := b.Add(&redoubt.Write{LSN: head, Time: 1, Disk: 1, Kind: redoubt.KindWrite, Extent: redoubt.Extent{Len: redoubt.MaxWriteData}, Data: data, CRC: redoubt.Checksum(data)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d, err := b.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error, 1)
+	s.Append(d, func(_ redoubt.Position, err error) { done <- err })
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	got := make([]byte, len(data))
+	if err := g.disks.ReadCurrent(1, got, 0); err != nil || !bytes.Equal(got, data) || g.journal.Head().LSN != head {
+		t.Errorf("the disk has write %d, the journal ends at %s: %v", got[0], g.journal.Head(), err)
+	}
+}
