@@ -232,11 +232,12 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 		r.compareOn()
 		return old.Start, nil // the same old primary again: it is announced already
 	}
-	if r.unknown(&w) {
+	byHashes := func(parted Resync) (redoubt.LSN, error) {
 		resync, err := r.resyncByHashes(&w)
 		if err != nil {
 			return 0, err
 		}
+		resync.Fork, resync.Orphans = parted.Fork, parted.Orphans
 		r.mu.Lock()
 		r.resync = &resync
 		r.mu.Unlock()
@@ -245,12 +246,23 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 		r.compareOn()
 		return resync.Start, nil
 	}
-	resync, err := r.resyncByJournals(ctx, w, dirty)
+	if r.unknown(&w) {
+		return byHashes(Resync{})
+	}
+	parted, err := r.parted(w)
 	if err != nil {
 		return 0, err
 	}
-	if resync.Orphans > 0 {
-		r.keepBranch(ctx, &resync, w.DirtyAfter)
+	if parted.Orphans > 0 {
+		r.keepBranch(ctx, &parted, w.DirtyAfter)
+	}
+	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
+	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) { // never stored, or not retained
+		p.log.Warn("the history does not tell what differs at the old primary", "err", err)
+		return byHashes(parted)
+	}
+	if err != nil {
+		return 0, err
 	}
 	for _, d := range p.Disks {
 		for _, e := range resync.Dirty[d.ID] {
@@ -282,27 +294,40 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.LSN) {
 	name := branchPin(fmt.Sprintf("%d-after-%d", resync.OldHead.Epoch, resync.Fork.LSN))
 	at := redoubt.Position{Epoch: resync.OldHead.Epoch, LSN: max(after, resync.Fork.LSN)}
-	if err := r.p.m.pinBranch(ctx, r.p.Group, name, at); err != nil {
+	err := r.p.m.pinBranch(ctx, r.p.Group, name, at)
+	if errors.Is(err, redoubt.ErrNotFound) && at != resync.Fork { // then the branch begins at the fork
+		at = resync.Fork
+		err = r.p.m.pinBranch(ctx, r.p.Group, name, at)
+	}
+	if err != nil {
 		r.p.log.Warn("the point under the old primary's branch could not be pinned", "point", at.String(), "err", err)
 	}
 }
 
-func (r *reverse) resyncByJournals(ctx context.Context, w ship.Welcome, dirty map[redoubt.DiskID][]redoubt.Extent) (Resync, error) {
-	p := r.p
-	old := w.Committed
+// parted returns a Resync that says where the histories part, and not yet what differs.
+func (r *reverse) parted(w ship.Welcome) (Resync, error) {
+	p, old := r.p, w.Committed
 	p.mu.Lock()
-	lineage := p.lineage
+	fork, ok := p.lineage.ForkFrom(old.Epoch)
 	p.mu.Unlock()
-	fork, ok := lineage.ForkFrom(old.Epoch)
 	if !ok {
 		return Resync{}, &redoubt.Error{Op: "reverse replicate", Object: string(p.Group), Err: redoubt.ErrInvalid,
 			Hint: "the old primary's history is not part of this group's"}
 	}
 	fork = min(fork, old.LSN)
+	return Resync{Peer: r.peer, Journal: w.Journal, Fork: redoubt.Position{Epoch: old.Epoch, LSN: fork}, OldHead: old, Orphans: uint64(old.LSN - fork)}, nil
+}
+
+// resyncByJournals adds what differs. dirty is what the old primary wrote above dirtyAfter.
+func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfter redoubt.LSN, dirty map[redoubt.DiskID][]redoubt.Extent) (Resync, error) {
+	p, old, fork := r.p, resync.OldHead, resync.Fork.LSN
+	p.mu.Lock()
+	lineage := p.lineage
+	p.mu.Unlock()
 	union := extentSet{}
 	union.add(dirty)
-	if w.DirtyAfter > fork { // trimmed there, because it is safe here
-		known, err := p.m.o.Store.History().Changed(ctx, p.Group, redoubt.Stretch{Epoch: old.Epoch, From: fork, To: w.DirtyAfter})
+	if dirtyAfter > fork { // trimmed there
+		known, err := p.m.o.Store.History().Changed(ctx, p.Group, redoubt.Stretch{Epoch: old.Epoch, From: fork, To: dirtyAfter})
 		if err != nil {
 			return Resync{}, err
 		}
@@ -333,7 +358,7 @@ func (r *reverse) resyncByJournals(ctx context.Context, w ship.Welcome, dirty ma
 	if err := r.cursor.Ack(head); err != nil {
 		return Resync{}, err
 	}
-	resync := Resync{Peer: r.peer, Journal: w.Journal, Start: head + 1, Fork: redoubt.Position{Epoch: old.Epoch, LSN: fork}, OldHead: old, Orphans: uint64(old.LSN - fork), Dirty: within(union.merged(), p.Disks)}
+	resync.Start, resync.Dirty = head+1, within(union.merged(), p.Disks)
 	for _, es := range resync.Dirty {
 		for _, e := range es {
 			resync.Bytes += e.Len
