@@ -20,9 +20,12 @@ type Differ struct {
 }
 
 // Open opens the newest content at the server, whole or not.
-func (f *Differ) Open() error {
+func (f *Differ) Open() error { return f.OpenAt(redoubt.Position{}) }
+
+// OpenAt opens a recovery point instead, unless at is zero. redoubt.ErrNotFound: it is none.
+func (f *Differ) OpenAt(at redoubt.Position) error {
 	f.l = newLocal(f.Disks, f.Rate)
-	_, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, Torn: true})
+	_, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero()})
 	return err
 }
 

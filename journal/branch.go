@@ -33,8 +33,10 @@ func (j *Journal) SaveBranch(dir string, after redoubt.LSN) (BranchInfo, error) 
 	wrap := func(err error) (BranchInfo, error) {
 		return info, &redoubt.Error{Op: op, Object: dir, Err: err}
 	}
-	if _, err := j.fs.Stat(dir); !isMissing(err) {
-		return wrap(errors.Join(err, redoubt.ErrExists))
+	if _, err := j.fs.Stat(dir); err == nil {
+		return wrap(redoubt.ErrExists)
+	} else if !isMissing(err) {
+		return wrap(err)
 	}
 	tmp := dir + ".partial"
 	if err := j.fs.RemoveAll(tmp); err != nil {
@@ -66,6 +68,33 @@ func (j *Journal) SaveBranch(dir string, after redoubt.LSN) (BranchInfo, error) 
 		return wrap(err)
 	}
 	return info, nil
+}
+
+// MakeBranch is SaveBranch for records that the journal does not have: fill adds them.
+// They are numbered from after on, and have the time of the journal's head.
+func (j *Journal) MakeBranch(dir string, after redoubt.Position, fill func(add func(redoubt.Write) error) error) (BranchInfo, error) {
+	tmp, when := dir+".partial", j.HeadTime()
+	fail := func(err error) (BranchInfo, error) {
+		return BranchInfo{}, &redoubt.Error{Op: "make branch", Object: dir, Err: errors.Join(err, j.fs.RemoveAll(tmp))}
+	}
+	if err := j.fs.RemoveAll(tmp); err != nil {
+		return fail(err)
+	}
+	b, err := j.branchJournal(tmp, nil, &BranchInfo{After: after})
+	if err != nil {
+		return fail(err)
+	}
+	err = fill(func(w redoubt.Write) error {
+		w.LSN, w.Time = b.Head().LSN+1, when
+		return b.AppendReplica(after.Epoch, []redoubt.Write{w})
+	})
+	if err := errors.Join(err, b.Sync(context.Background(), b.Head().LSN), b.Close()); err != nil {
+		return fail(err)
+	}
+	if err := errors.Join(j.fs.Rename(tmp, dir), j.fs.SyncDir(filepath.Dir(dir))); err != nil {
+		return fail(err)
+	}
+	return DescribeBranch(dir, Options{FS: j.fs, Logger: j.log})
 }
 
 // branchJournal opens the copy. Its segments are small and none is prepared ahead.

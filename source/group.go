@@ -39,12 +39,15 @@ type Group struct {
 	// Of a fenced source and a replica.
 	nudge   chan struct{}           // holds one while it shall ask who the writer is at once
 	reverse atomic.Pointer[reverse] // the reverse stream that is open, if any
+	running context.Context         // ends with run: for what outlasts a stream's connection
+	end     context.CancelFunc
 }
 
 // newGroup gives each part what it needs. Nothing is opened.
 func newGroup(host *Config, cfg GroupConfig) *Group {
 	c := &core{cfg: cfg, host: host, log: host.Logger.With("group", string(cfg.Name))}
 	g := &Group{core: c, authority: newAuthority(c), nudge: make(chan struct{}, 1)}
+	g.running, g.end = context.WithCancel(context.Background())
 	a := g.authority
 	g.receipts = &receipts{core: c, authority: a}
 	g.branches = &branches{core: c, authority: a}
@@ -67,6 +70,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 // run moves the group between its modes until ctx is done: each mode runs
 // until the role changes, and the next one begins.
 func (g *Group) run(ctx context.Context) {
+	context.AfterFunc(ctx, g.end)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { g.outlook.watch(ctx) })

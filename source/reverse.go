@@ -76,12 +76,9 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		return err
 	}
 	if !r.start.mixture && g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch {
-		// What the journal has trimmed above the fork, the secondary keeps.
-		dir, err := g.branches.save(branchName(role.Epoch, r.start.fork), max(r.start.fork, g.journal.Tail()-1))
-		if err != nil {
+		if next.Branch, err = r.keepTail(role); err != nil {
 			return err
 		}
-		next.Branch = dir
 	}
 	if err := g.authority.setRole(next); err != nil {
 		return err
@@ -174,7 +171,7 @@ func (r *reverse) acknowledge() {
 		last := waiting[len(waiting)-1].last
 		err := r.group.flush(last)
 		if err == nil {
-			// The secondary sent it, so it is safe there: nothing holds the journal back.
+			// Nothing holds the journal back, though the secondary may not have stored it: see saveTail.
 			err = r.group.secondary().Ack(last)
 		}
 		for _, b := range waiting {

@@ -2,6 +2,9 @@ package source
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,5 +54,31 @@ func TestDeltaLargerThanTheJournal(t *testing.T) {
 	got := make([]byte, len(data))
 	if err := g.disks.ReadCurrent(1, got, 0); err != nil || !bytes.Equal(got, data) || g.journal.Head().LSN != head {
 		t.Errorf("the disk has write %d, the journal ends at %s: %v", got[0], g.journal.Head(), err)
+	}
+}
+
+// Lost writes that cannot be saved are overwritten on an operator's word only.
+func TestReverseWithoutABranch(t *testing.T) {
+	h, g := openOne(t, nbdConfig(t, ""))
+	defer h.Close()
+	w := fencedBy(g)
+	if err := g.disks.AppendControl([]redoubt.Write{{Kind: redoubt.KindBaseline}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(g.branches.dir(""), nil, 0o600); err != nil { // in the place of the folder
+		t.Fatal(err)
+	}
+	s, word := reverseTo(t, g, w), filepath.Join(g.folder(), "without-branch")
+	if err := s.Begin(10); !strings.Contains(redoubt.Hint(err), "touch "+word) || g.Role().Mode != ModeFenced {
+		t.Fatalf("%s: %v; hint: %s", g.Role().Mode, err, redoubt.Hint(err))
+	}
+	if err := os.WriteFile(word, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.Begin(10); err != nil || g.Role().Mode != ModeReplica {
+		t.Fatalf("%s: %v", g.Role().Mode, err)
+	}
+	if _, err := os.Stat(word); err == nil {
+		t.Error("the word stays for the next failover")
 	}
 }

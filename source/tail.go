@@ -1,0 +1,180 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+)
+
+// noBranchFile, in the group's folder, is an operator's word that reverse replication
+// may overwrite what only the disks have, once.
+const noBranchFile = "without-branch"
+
+// keepTail saves what this side has above the fork as a branch, and returns its folder, which
+// is empty if the operator wants none. The caller holds step.
+func (r *reverse) keepTail(role Role) (string, error) {
+	g := r.group
+	id, word := branchName(role.Epoch, r.start.fork), filepath.Join(g.folder(), noBranchFile)
+	dir := g.branches.dir(id)
+	if _, err := os.Stat(dir); err == nil { // of an earlier attempt
+		return dir, nil
+	}
+	if os.Remove(word) == nil {
+		g.log.Warn("the writes that the failover has lost are overwritten without a branch", "because", word)
+		return "", nil
+	}
+	if err := r.saveTail(g.running, id, role); err != nil {
+		return "", &redoubt.Error{Op: "keep the lost writes as branch", Object: dir, Err: err,
+			Hint: "nothing is overwritten, and it is tried again. To go on without these writes, on " + g.host.Name + ": " + touch(word)}
+	}
+	return dir, nil
+}
+
+// saveTail lays the branch on a point of the secondary. The journal's records do if
+// they reach back to one; otherwise the branch has the blocks that changed since.
+func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
+	g, fork := r.group, r.start.fork
+	trimmed := max(fork, g.journal.Tail()-1)
+	base := max(fork, min(trimmed, g.shipped()))
+	// What a writer has shipped is a point, unless it was catching up. What a replica
+	// was sent may never have been stored.
+	if gap, ok := g.journal.Gap(); !role.Replaced && base > fork && (role.Mode == ModeReplica || ok && base > gap.From) {
+		err := r.withPoint(ctx, role.position(base), func(*compare.Differ) error { return nil })
+		if errors.Is(err, redoubt.ErrNotFound) {
+			return r.saveDiffering(ctx, id, role.position(fork))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if base == trimmed || role.Replaced { // another image has none of the writes
+		_, err := g.branches.save(id, trimmed)
+		return err
+	}
+	changed, err := g.journal.Owed(base)
+	if err != nil {
+		return err
+	}
+	return g.branches.saveBlocks(ctx, id, role.position(base), r.shared(), changed)
+}
+
+// position returns the position of l in the history that leads to r's epoch.
+func (r Role) position(l redoubt.LSN) redoubt.Position {
+	e := r.Epoch
+	for f, ok := r.Lineage.Find(e); ok && f.Parent != 0 && l < f.At; f, ok = r.Lineage.Find(e) {
+		e = f.Parent
+	}
+	return redoubt.Position{Epoch: e, LSN: l}
+}
+
+// shared returns the disks as far as both sides have them.
+func (r *reverse) shared() (out []redoubt.Disk) {
+	id := r.group.authority.identity()
+	for _, d := range id.Disks {
+		if i := slices.IndexFunc(r.disks, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 && !slices.Contains(id.foreign(), d) {
+			d.Size = min(d.Size, r.disks[i].Size)
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// withPoint calls fn while a recovery point is open at the secondary.
+// redoubt.ErrNotFound: at is none.
+func (r *reverse) withPoint(ctx context.Context, at redoubt.Position, fn func(*compare.Differ) error) error {
+	g := r.group
+	client, err := g.contact.dialCompare(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	d := &compare.Differ{Client: client, Group: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.disks, Rate: g.cfg.CompareRate}
+	if err := d.OpenAt(at); err != nil {
+		return err
+	}
+	return fn(d)
+}
+
+// saveDiffering makes a branch of the blocks whose hashes differ from a point's.
+func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Position) error {
+	r.group.log.Warn("the disks are compared, to keep the lost writes as a branch", "point", at.String())
+	changed := map[redoubt.DiskID][]redoubt.Extent{}
+	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
+		for _, d := range r.shared() {
+			err := differ.Each(ctx, d, 0, func(found []redoubt.Extent, _ uint64) error {
+				changed[d.ID] = append(changed[d.ID], found...)
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.group.branches.saveBlocks(ctx, id, at, r.shared(), changed)
+}
+
+// branchReserve is what a branch of blocks leaves free of its file system, in bytes:
+// nothing but the disks bounds its size, and other groups write there.
+const branchReserve = 128 << 20
+
+// saveBlocks makes a branch on the point at, of what the disks hold in the extents.
+func (br *branches) saveBlocks(ctx context.Context, id string, at redoubt.Position, disks []redoubt.Disk, changed map[redoubt.DiskID][]redoubt.Extent) error {
+	var ws []redoubt.Write
+	var need uint64
+	for _, d := range disks {
+		for _, e := range changed[d.ID] {
+			for e = e.Intersect(redoubt.Extent{Len: d.Size}); !e.Empty(); {
+				w := redoubt.Write{Disk: d.ID, Kind: redoubt.KindZero, Extent: e}
+				if data, ok := br.disks.NextData(d.ID, e.Off); ok && data.Off > e.Off {
+					w.Extent.Len = min(e.Len, data.Off-e.Off)
+				} else if ok {
+					w.Kind, w.Extent.Len = redoubt.KindWrite, min(e.Len, redoubt.MaxWriteData)
+					need += w.Extent.Len
+				}
+				ws = append(ws, w)
+				e.Off, e.Len = w.Extent.End(), e.Len-w.Extent.Len
+			}
+		}
+	}
+	need += need/16 + uint64(len(ws))*4096 + branchReserve // the ends of segments, and a page for each record
+	if err := os.MkdirAll(br.dir(""), 0o700); err != nil {
+		return err
+	}
+	if err := vfs.OS.SyncDir(br.folder()); err != nil {
+		return err
+	}
+	info, err := br.journal.MakeBranch(br.dir(id), at, func(add func(redoubt.Write) error) error {
+		if free, _, err := vfs.Space(br.dir("")); err == nil && free < need {
+			return fmt.Errorf("it needs %d MiB of its file system, and %d are free: %w", need>>20, free>>20, redoubt.ErrState)
+		}
+		buf := make([]byte, redoubt.MaxWriteData)
+		for _, w := range ws {
+			if w.Kind == redoubt.KindWrite {
+				w.Data = buf[:w.Extent.Len]
+				if err := br.disks.ReadCurrent(w.Disk, w.Data, w.Extent.Off); err != nil {
+					return err
+				}
+				w.CRC = redoubt.Checksum(w.Data)
+			}
+			if err := errors.Join(ctx.Err(), add(w)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return noteBranch(br.dir(id), info)
+}
