@@ -57,7 +57,7 @@ func (c *contact) hello() (h ship.Hello) {
 			Disks: id.Disks, Joining: id.Joining, Gone: id.Gone, K: c.cfg.K, M: c.cfg.M,
 			Life: c.living(),
 		}
-		if last := c.receipts.last.Load(); last != nil && r.Mode != ModeWriter {
+		if last := c.receipts.last.Load(); last != nil && !last.Bound && r.Mode != ModeWriter { // what is told counts as exact
 			h.Receipt = last.summary()
 		}
 	})

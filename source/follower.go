@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -38,6 +39,11 @@ func (m follower) run(ctx context.Context) {
 				continue
 			}
 			m.fenced().repeat(w)
+			if m.authority.Role().Mode == ModeReplica && strings.HasPrefix(w.Writer, "target/") {
+				m.authority.step.Lock()
+				m.receipts.overtaken(w.Lineage)
+				m.authority.step.Unlock()
+			}
 			if w.Writer == "source/"+m.host.Name && w.Epoch > m.authority.Role().Epoch && w.Lost == "" {
 				if err := m.writer().enter(w); err == nil {
 					return

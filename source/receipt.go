@@ -29,11 +29,14 @@ type Receipt struct {
 	KeptElsewhere uint64 `json:"kept_elsewhere"`
 	// GivenUp counts records above the fork that the journal gave up when it was
 	// full: what they changed is in Extents, each of them is not known any more.
+	// Of a replica it counts all that was trimmed, and Extents lacks these.
 	GivenUp   uint64      `json:"given_up,omitempty"`
 	Writes    []LostWrite `json:"writes"`
 	Truncated bool        `json:"truncated"` // Writes stops at MaxLostWrites
 	// Extents are the bytes of each disk that the lost writes touched, merged.
 	Extents map[redoubt.DiskID][]redoubt.Extent `json:"extents"`
+	// Bound: this side was a replica. The master target that wrote may have had more.
+	Bound bool `json:"bound,omitempty"`
 }
 
 // LostWrite is one write of the orphan tail.
@@ -63,9 +66,11 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 	fork, _ := l.PartsFrom(role.Epoch)
 	head := rs.journal.Head()
 	fork = min(fork, head.LSN)
-	r := Receipt{Fork: redoubt.Position{Epoch: role.Epoch, LSN: fork}, Head: head}
+	r := Receipt{Fork: redoubt.Position{Epoch: role.Epoch, LSN: fork}, Head: head, Bound: role.Mode == ModeReplica}
 	from := fork + 1
-	if tail := rs.journal.Tail(); tail > from {
+	if tail := rs.journal.Tail(); tail > from && r.Bound {
+		r.GivenUp, from = uint64(tail-from), tail
+	} else if tail > from {
 		r.KeptElsewhere = uint64(tail - from)
 		if gap, ok := rs.journal.Gap(); ok {
 			if first, end := max(from, gap.From+1), min(gap.UpTo+1, tail); end > first {
@@ -103,16 +108,28 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 // the one that is there is of another fence: a receipt stays until the next one.
 // Without it the fence stands all the same. The caller holds step.
 func (rs *receipts) ensure() {
-	role := rs.authority.Role()
-	if role.Mode != ModeFenced {
-		return
+	if role := rs.authority.Role(); role.Mode == ModeFenced {
+		rs.ensureFor(role, role.FencedBy)
 	}
-	fork, _ := role.FencedBy.PartsFrom(role.Epoch)
+}
+
+// overtaken is ensure for a replica too, when a master target writes the last epoch of l: if that
+// is a later one, the node that it followed was lost. The caller holds step.
+func (rs *receipts) overtaken(l redoubt.Lineage) {
+	rs.ensure()
+	role, head := rs.authority.Role(), rs.journal.Head()
+	if role.Mode == ModeReplica && l.Current() > role.Epoch && head.Epoch == role.Epoch && role.Whole(head.LSN) {
+		rs.ensureFor(role, l)
+	}
+}
+
+func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
+	fork, _ := l.PartsFrom(role.Epoch)
 	head := rs.journal.Head()
 	if old := rs.last.Load(); old != nil && old.Head == head && old.Fork == (redoubt.Position{Epoch: role.Epoch, LSN: min(fork, head.LSN)}) {
 		return
 	}
-	r, err := rs.make(role.FencedBy)
+	r, err := rs.make(l)
 	if err == nil {
 		err = rs.keep(&r)
 	}
@@ -164,7 +181,7 @@ func (rs *receipts) load() error {
 }
 
 func (r *Receipt) summary() *ship.LossSummary {
-	out := &ship.LossSummary{Fork: r.Fork, Head: r.Head, Writes: r.Records, Bytes: r.Bytes}
+	out := &ship.LossSummary{Fork: r.Fork, Head: r.Head, Writes: r.Records + r.GivenUp, Bytes: r.Bytes}
 	if r.Records > 0 {
 		out.FirstTime, out.LastTime = r.First.UnixNano(), r.Last.UnixNano()
 	}

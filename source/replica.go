@@ -143,7 +143,7 @@ func (s side) equal(hello ship.Hello) bool {
 // caller holds step.
 func (m replica) follow(hello ship.Hello) error {
 	head := m.journal.Head().LSN
-	m.receipts.ensure()
+	m.receipts.overtaken(hello.Lineage)
 	if err := m.flush(head); err != nil {
 		return err
 	}

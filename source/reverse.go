@@ -69,7 +69,7 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		}
 		return nil
 	}
-	g.receipts.ensure()
+	g.receipts.overtaken(r.lineage)
 	role := g.authority.Role()
 	next, err := role.after(evCopied, cause{epoch: r.epoch, lineage: r.lineage})
 	if err != nil {

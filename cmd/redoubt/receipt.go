@@ -28,8 +28,12 @@ func receiptCommand(a *app) *cobra.Command {
 }
 
 func lost(r *adminv1.LossReceipt) string {
-	if !r.GetComplete() {
-		return fmt.Sprintf("%d writes that are known of", r.GetRecords())
+	all := r.GetRecords() + r.GetGivenUp()
+	switch {
+	case !r.GetComplete():
+		return fmt.Sprintf("%d writes that are known of", all)
+	case r.GetGivenUp() > 0:
+		return fmt.Sprintf("up to %d writes; the last %d have %s", all, r.GetRecords(), iec(r.GetBytes()))
 	}
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }
@@ -37,7 +41,7 @@ func lost(r *adminv1.LossReceipt) string {
 func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 	complete := "yes: the old source's journal was read"
 	if !r.GetComplete() {
-		complete = "NO: a bound only, until the old source returns"
+		complete = "NO: a bound only, until the old source returns; for good if a master target was the writer"
 	}
 	fields(w,
 		"group", r.GetGroup(),
@@ -54,7 +58,9 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		fmt.Fprintf(w, "%d older writes after %s are not listed: the source has trimmed them, the secondary keeps them as a branch of epoch %d\n",
 			n, position(r.GetFork()), r.GetFork().GetEpoch())
 	}
-	if n := r.GetGivenUp(); n > 0 {
+	if n := r.GetGivenUp(); n > 0 && !r.GetComplete() {
+		fmt.Fprintf(w, "%d older records after %s are not listed: the replica's journal has trimmed them\n", n, position(r.GetFork()))
+	} else if n > 0 {
 		fmt.Fprintf(w, "%d older records after %s are not listed: the source's journal was full and gave them up; what they changed is among the extents of each disk\n",
 			n, position(r.GetFork()))
 	}

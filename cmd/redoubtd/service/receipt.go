@@ -53,7 +53,7 @@ func sourceReceipt(g *source.Group, limit int) (*adminv1.GetLossReceiptResponse,
 		return nil, &redoubt.Error{Op: "loss receipt", Object: string(st.ID), Err: redoubt.ErrNotFound, Hint: "this source was not fenced: nothing was lost"}
 	}
 	out := &adminv1.LossReceipt{
-		Group: string(st.ID), Complete: true, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
+		Group: string(st.ID), Complete: !r.Bound, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
 		Records: r.Records, Bytes: r.Bytes, Branch: st.Role.Branch, Truncated: r.Truncated || len(r.Writes) > limit,
 		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp,
 	}
@@ -78,6 +78,9 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 	if g.PromotedAt == 0 {
 		return nil, &redoubt.Error{Op: "loss receipt", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the group was never failed over"}
 	}
+	if r := g.Receipt; r != nil && !atHome(g) && r.Epoch < g.Written(g.Promoted).Epoch {
+		g.Receipt = nil // of an earlier failover: this one took over from a master target
+	}
 	out := &adminv1.LossReceipt{
 		Group: string(id), Fork: admin.FromPosition(g.Promoted),
 		OldHead:      &adminv1.Position{Epoch: uint64(g.Promoted.Epoch), Lsn: uint64(g.KnownHead)},
@@ -97,6 +100,9 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil
 }
+
+// atHome reports whether the group's source writes.
+func atHome(g catalog.Group) bool { return g.Writer == catalog.SourceWriter(g.Source) }
 
 // oldHeadTime is when the old source made its write head, nil if that is unknown.
 func oldHeadTime(g catalog.Group, head uint64) *timestamppb.Timestamp {
@@ -123,6 +129,11 @@ func (s *receipts) listLost(ctx context.Context, g catalog.Group, out *adminv1.L
 		return err
 	}
 	until, _ := s.target.Node.Catalog().Head(g.ID, g.Promoted.Epoch)
+	if there != nil && !there.Complete { // a replica does not know how much of what it has trimmed was stored
+		there.KeptElsewhere = min(there.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
+		there.GivenUp -= there.KeptElsewhere
+		out.Complete, out.Fork, out.FirstTime, out.LastTime = false, there.Fork, there.FirstTime, there.LastTime
+	}
 	if there != nil { // the source lists the rest, which may overlap with what is here
 		until = min(until, g.Promoted.LSN+redoubt.LSN(there.KeptElsewhere))
 	}
@@ -134,11 +145,28 @@ func (s *receipts) listLost(ctx context.Context, g catalog.Group, out *adminv1.L
 	return nil
 }
 
-// receiptAtSource returns what the source says, or nil if the receipt is a bound.
+// replicaPatience bounds the question for a receipt that the source has not announced.
+const replicaPatience = 2 * time.Second
+
+// receiptAtSource returns what the source says, or nil if it adds nothing to the bound.
 func (s *receipts) receiptAtSource(ctx context.Context, g catalog.Group, limit int) (*adminv1.LossReceipt, error) {
-	if g.Receipt == nil {
+	if g.Receipt != nil {
+		return s.askSource(ctx, g, limit)
+	}
+	if g.Epoch <= 2 { // there was no replica yet
 		return nil, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, replicaPatience)
+	defer cancel()
+	r, _ := s.askSource(ctx, g, limit) // the bound stands without an answer
+	further := r.GetFork().GetLsn() == uint64(g.Promoted.LSN) && r.GetOldHead().GetLsn() >= uint64(g.KnownHead)
+	if r.GetComplete() || !further && !atHome(g) {
+		return nil, nil
+	}
+	return r, nil
+}
+
+func (s *receipts) askSource(ctx context.Context, g catalog.Group, limit int) (*adminv1.LossReceipt, error) {
 	c, err := s.peers.source(ctx, g.ID)
 	if err != nil {
 		return nil, err
@@ -186,7 +214,7 @@ func (l *lossList) finish(there *adminv1.LossReceipt) {
 	out.Records, out.Bytes = max(l.records, out.Records), l.bytes
 	if there != nil {
 		out.Records, out.Bytes = l.records+there.Records, l.bytes+there.Bytes
-		out.Branch, out.OldHead = there.Branch, there.OldHead
+		out.Branch, out.OldHead, out.GivenUp = there.Branch, there.OldHead, there.GivenUp
 		for _, w := range there.Writes {
 			if len(out.Writes) < l.limit {
 				out.Writes = append(out.Writes, w)
