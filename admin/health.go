@@ -163,7 +163,9 @@ func (h *health) stream() {
 	if l := g.GetLink(); l != nil && !l.GetConnected() && (h.ships() || h.follows()) {
 		h.add(false, "silent", "check that the other site runs and can be reached", "no contact with the other site")
 	}
-	if r := g.GetReverse(); r != nil && !r.GetConnected() {
+	if r := g.GetReverse(); r.GetLastError() != "" && !r.GetConnected() {
+		h.add(false, "reverse-silent", "it is tried again; if the old primary does not answer, check that it runs and can be reached", "nothing is replicated to %s: %s", r.GetPeer(), r.GetLastError())
+	} else if r != nil && !r.GetConnected() {
 		h.add(false, "reverse-silent", "check that the old primary runs and can be reached", "no contact with %s", r.GetPeer())
 	}
 	if g.LagSeconds != nil && h.ships() {

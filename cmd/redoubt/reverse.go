@@ -75,7 +75,9 @@ func (a *app) waitInSync(ctx context.Context, group string) error {
 			return nil
 		case r != nil:
 			heard = time.Now()
-			if !a.json {
+			if !a.json && r.LastError != "" {
+				fmt.Fprintln(a.err, "interrupted:", r.LastError)
+			} else if !a.json {
 				fmt.Fprintf(a.err, "%s of %s (%s)\n", iec(r.BytesCopied), iec(r.BytesToCopy), percent(r.BytesCopied, r.BytesToCopy))
 			}
 		case g.State != "ReverseReplicating":

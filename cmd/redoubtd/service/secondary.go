@@ -197,6 +197,9 @@ func reverseStatus(r *export.ReverseStatus, g catalog.Group) *adminv1.Reverse {
 	}
 	if r.LastError != nil {
 		out.LastError = r.LastError.Error()
+		if hint := redoubt.Hint(r.LastError); hint != "" {
+			out.LastError += "; " + hint
+		}
 	}
 	return out
 }
