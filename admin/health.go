@@ -106,8 +106,8 @@ func (h *health) broken() {
 	}
 	if v := h.g.GetVerify().GetLast(); v.GetDifferingBlocks() > 0 && !h.compares() {
 		hint := "redoubt verify " + h.g.Id + " lists what differs, redoubt resync " + h.g.Id + " ships it if the source is right"
-		if s := h.g.GetState(); s == "ReverseReplicating" || s == "Replica" {
-			hint = "do not fail back: stop redoubtd at the old primary, remove the group's folder there and start it; what differs is shipped then"
+		if s := h.g.GetState(); s == "FailoverCommitPending" || s == "FailedOver" || s == "ReverseReplicating" || s == "Fenced" || s == "Replica" {
+			hint = "reverse replication overwrites what differs at the old primary: after redoubt reverse " + h.g.Id + " --wait, redoubt verify " + h.g.Id + " ends this"
 		}
 		h.add(true, "differs", hint, "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
 	}

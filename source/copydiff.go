@@ -66,16 +66,6 @@ func (c *copier) Differing() (bytes uint64, comparing bool) {
 	return c.state.Copied, c.state.Resync != nil
 }
 
-// resynced returns the epoch whose resynchronisation is complete, if that is what the copy was.
-func (c *copier) resynced() (e redoubt.Epoch, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.state.Done || c.state.Resync == nil {
-		return 0, false
-	}
-	return c.state.Resync.Epoch, true
-}
-
 // differing announces what differs from what the secondary has. It compares
 // with the newest that is stored there, whole or not: what was shipped before
 // an interruption is there, and is not shipped again. A block that is equal at

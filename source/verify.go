@@ -110,8 +110,8 @@ func (v *verifier) start() error {
 	return nil
 }
 
-// mended compares once more, after the resynchronisation of an epoch, if
-// the last comparison was before and found a difference: so that it is known
+// mended compares once more, after a resynchronisation or a failback, if the last
+// comparison was before its epoch and found a difference: so that it is known
 // whether that is gone.
 func (v *verifier) mended(resynced redoubt.Epoch) {
 	if last := v.status().Last; last == nil || last.Differing == 0 || last.At.Epoch >= resynced {

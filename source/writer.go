@@ -87,8 +87,8 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 		if err != nil && ctx.Err() == nil {
 			m.log.Error("the copy of the disks stopped", "err", err)
 		}
-		if e, ok := m.copy.resynced(); ok && err == nil {
-			m.verify.mended(e)
+		if err == nil {
+			m.verify.mended(m.authority.Role().Epoch)
 		}
 	})
 	wg.Go(func() { m.overflow.run(ctx) })

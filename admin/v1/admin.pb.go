@@ -6452,6 +6452,7 @@ type ReverseReplicateResponse struct {
 	Disks         []*DiskExtents         `protobuf:"bytes,4,rep,name=disks,proto3" json:"disks,omitempty"`
 	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"` // a full resynchronisation is needed
 	Peer          string                 `protobuf:"bytes,6,opt,name=peer,proto3" json:"peer,omitempty"`
+	Compares      bool                   `protobuf:"varint,20,opt,name=compares,proto3" json:"compares,omitempty"` // the disks are compared by hashes, which may find more than dirty_bytes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6526,6 +6527,13 @@ func (x *ReverseReplicateResponse) GetPeer() string {
 		return x.Peer
 	}
 	return ""
+}
+
+func (x *ReverseReplicateResponse) GetCompares() bool {
+	if x != nil {
+		return x.Compares
+	}
+	return false
 }
 
 type FailbackRequest struct {
@@ -8117,7 +8125,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06writer\x18\x03 \x01(\tR\x06writer\"/\n" +
 	"\x17ReverseReplicateRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xef\x01\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\x8b\x02\n" +
 	"\x18ReverseReplicateResponse\x12\x1f\n" +
 	"\vdirty_bytes\x18\x01 \x01(\x04R\n" +
 	"dirtyBytes\x12.\n" +
@@ -8125,7 +8133,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x0eorphan_records\x18\x03 \x01(\x04R\rorphanRecords\x123\n" +
 	"\x05disks\x18\x04 \x03(\v2\x1d.redoubt.admin.v1.DiskExtentsR\x05disks\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x12\n" +
-	"\x04peer\x18\x06 \x01(\tR\x04peer\"'\n" +
+	"\x04peer\x18\x06 \x01(\tR\x04peer\x12\x1a\n" +
+	"\bcompares\x18\x14 \x01(\bR\bcompares\"'\n" +
 	"\x0fFailbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xb1\x01\n" +
 	"\x10FailbackResponse\x126\n" +

@@ -46,6 +46,9 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 	if r.Full {
 		differs += ", a full resynchronisation"
 	}
+	if r.Compares {
+		differs += ", and what a comparison by hashes finds"
+	}
 	orphan := ""
 	if r.OrphanRecords > 0 {
 		orphan = fmt.Sprintf("%d writes of the old primary, kept as a branch", r.OrphanRecords)

@@ -75,18 +75,14 @@ func (r *reverse) compareOn() {
 	r.wg.Go(r.compareAll)
 }
 
-// compareAll compares until everything is announced, over as many connections
-// as it takes, or until the stream ends.
+// compareAll is the comparison of a Resync by hashes.
 func (r *reverse) compareAll() {
-	c := &comparison{r: r, ctx: r.ctx}
-	for r.ctx.Err() == nil {
-		err := c.run()
-		if err == nil || r.ctx.Err() != nil {
-			break
-		}
-		r.p.log.Warn("the comparison with the old primary is interrupted", "err", err, "hint", redoubt.Hint(err))
-		r.p.wait(senderRetry)
-	}
+	c := &comparison{r: r, ctx: r.ctx, finish: r.compared, found: func(n uint64) {
+		r.mu.Lock()
+		r.resync.Bytes += n
+		r.mu.Unlock()
+	}}
+	_ = c.complete() // it fails only when the stream ends
 	r.mu.Lock()
 	r.atIt = false
 	r.mu.Unlock()
@@ -99,6 +95,9 @@ type comparison struct {
 	disk redoubt.DiskID
 	next uint64 // everything of disk below it is announced or equal
 
+	found  func(n uint64)                   // so many bytes more are announced
+	finish func(baseline redoubt.LSN) error // all are
+
 	ahead []aheadOf
 	bytes uint64 // of ahead
 }
@@ -107,6 +106,20 @@ type comparison struct {
 type aheadOf struct {
 	lsn redoubt.LSN
 	n   uint64
+}
+
+// complete compares until everything is announced, over as many connections
+// as it takes, or until the stream ends.
+func (c *comparison) complete() error {
+	for c.ctx.Err() == nil {
+		err := c.run()
+		if err == nil || c.ctx.Err() != nil {
+			return err
+		}
+		c.r.p.log.Warn("the comparison with the old primary is interrupted", "err", err, "hint", redoubt.Hint(err))
+		c.r.p.wait(senderRetry)
+	}
+	return c.ctx.Err()
 }
 
 func (c *comparison) run() error {
@@ -151,7 +164,11 @@ func (c *comparison) run() error {
 			return err
 		}
 	}
-	return c.finish()
+	ws := []redoubt.Write{{Kind: redoubt.KindBaseline}}
+	if err := p.disks.AppendControl(ws); err != nil {
+		return err
+	}
+	return c.finish(ws[0].LSN)
 }
 
 const compareDial = 10 * time.Second
@@ -169,9 +186,7 @@ func (c *comparison) announce(d redoubt.DiskID, e redoubt.Extent) error {
 		}
 		c.ahead, c.bytes = append(c.ahead, aheadOf{ws[0].LSN, n}), c.bytes+n
 		e.Off, e.Len = e.Off+n, e.Len-n
-		c.r.mu.Lock()
-		c.r.resync.Bytes += n
-		c.r.mu.Unlock()
+		c.found(n)
 	}
 	return nil
 }
@@ -192,20 +207,16 @@ func (c *comparison) room() error {
 	}
 }
 
-// finish says from where on the old primary is whole.
-func (c *comparison) finish() error {
-	ws := []redoubt.Write{{Kind: redoubt.KindBaseline}}
-	if err := c.r.p.disks.AppendControl(ws); err != nil {
+// compared notes from where on the old primary is whole.
+func (r *reverse) compared(baseline redoubt.LSN) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	resync := *r.resync
+	resync.Baseline = baseline
+	if err := r.saveResync(&resync); err != nil {
 		return err
 	}
-	c.r.mu.Lock()
-	defer c.r.mu.Unlock()
-	resync := *c.r.resync
-	resync.Baseline = ws[0].LSN
-	if err := c.r.saveResync(&resync); err != nil {
-		return err
-	}
-	c.r.resync = &resync
-	c.r.p.log.Info("the old primary is compared", "differed", resync.Bytes)
+	r.resync = &resync
+	r.p.log.Info("the old primary is compared", "differed", resync.Bytes)
 	return nil
 }

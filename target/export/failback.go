@@ -147,6 +147,9 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
+	if err := p.undamaged(); err != nil { // found meanwhile
+		return done{}, err
+	}
 	now := m.o.Now().UnixNano()
 	return done{note: fmt.Sprintf("the last write here is %d:%d", g.Epoch, head), do: catalog.Promote{
 		Group: g.ID, Kind: catalog.PromoteFailback, Point: redoubt.Position{Epoch: g.Epoch, LSN: head}, NewEpoch: g.Epoch + 1,
@@ -182,6 +185,9 @@ func (p *production) catchUp(ctx context.Context) error {
 			return err
 		}
 		if err := uptime.Sleep(ctx, poll); err != nil {
+			if err := p.undamaged(); err != nil && s != nil && s.Connected {
+				return err
+			}
 			hint := "reverse replication is not running; `redoubt reverse` starts it"
 			if s != nil {
 				hint = fmt.Sprintf("the old primary is not in sync: connected %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)

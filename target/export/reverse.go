@@ -169,6 +169,7 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 	ctx, end := context.WithCancel(p.ctx)
 	r.ctx, r.end = ctx, end
 	r.wg.Go(func() { r.run(ctx) })
+	r.wg.Go(r.mendOn)
 	p.reverse = r
 	return r, nil
 }

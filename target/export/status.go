@@ -15,6 +15,10 @@ type ReverseStatus struct {
 	Acked  redoubt.LSN // everything up to it is at the old primary
 	Copied uint64      // bytes of the Resync that are at the old primary, about
 	InSync bool        // the old primary is whole and close behind
+	// Mending: a verification found the old primary to differ, and that is not shipped yet.
+	Mending bool
+
+	resynced bool // all of Plan is at the old primary
 }
 
 // Production is a snapshot of a group's production on this node.
@@ -53,9 +57,10 @@ func (p *production) reverseStatus() *ReverseStatus {
 	if r == nil {
 		return nil
 	}
+	mending := p.damage() != nil
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := &ReverseStatus{Acked: r.cursor.Acked()}
+	s := &ReverseStatus{Acked: r.cursor.Acked(), Mending: mending}
 	if r.sender != nil {
 		s.SenderStatus = r.sender.Status()
 	}
@@ -71,7 +76,8 @@ func (p *production) reverseStatus() *ReverseStatus {
 			s.Copied = min(s.BytesRaw, r.resync.Bytes)
 		}
 	}
-	s.InSync = whole && s.Acked+inSyncLag >= p.journal.Head().LSN
+	s.resynced = whole
+	s.InSync = whole && !mending && s.Acked+inSyncLag >= p.journal.Head().LSN
 	return s
 }
 

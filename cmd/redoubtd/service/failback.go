@@ -21,8 +21,10 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 		return nil, err
 	}
 	g, _ := s.target.Node.Catalog().Group(id)
+	now, _ := s.target.Exports.Production(id)
+	compares := p.Hashed && p.Baseline == 0 || now.Reverse != nil && now.Reverse.Mending
 	return &adminv1.ReverseReplicateResponse{DirtyBytes: p.Bytes, Fork: admin.FromPosition(p.Fork), OrphanRecords: p.Orphans,
-		Disks: diskExtents(g.Disks, p.Dirty), Peer: p.Peer}, nil
+		Disks: diskExtents(g.Disks, p.Dirty), Peer: p.Peer, Compares: compares}, nil
 }
 
 // Failback moves the writer back to the old primary.
