@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -34,6 +35,7 @@ type Beside struct {
 
 	Source     []*adminv1.HealthReason // who speaks as the group's source, and whether it is heard
 	Unreadable string                  // why the newest point cannot be opened at this node of the secondary
+	WayOut     string                  // of Unreadable, if more is to be done than to bring nodes back
 	Site       []*adminv1.HealthReason // what holds for all groups of the node, or of the secondary that it ships to
 }
 
@@ -47,7 +49,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 			"an image was replaced by another file: its contents are unknown, and it is served")
 	}
 	h.reasons = append(h.reasons, b.Source...)
-	h.unreadable(b.Unreadable)
+	h.unreadable(b.Unreadable, b.WayOut)
 	if b.Open != "" {
 		h.add(false, "open-disks", "use the unix socket, or list the certificates that may connect in nbd.clients", "every user of this host may read and write the disks at %s", b.Open)
 	}
@@ -63,10 +65,10 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 }
 
 // RecoveryHealth is the part of Health that tells whether a group's points can be
-// recovered: by its last check, nil if there was none, and by Beside.Unreadable.
-func RecoveryHealth(group string, last *adminv1.Check, unreadable string) *adminv1.Health {
+// recovered: by its last check, nil if there was none, and by Unreadable and WayOut of Beside.
+func RecoveryHealth(group string, last *adminv1.Check, unreadable, wayOut string) *adminv1.Health {
 	h := &health{g: &adminv1.Group{Id: group, LastCheck: last}}
-	h.unreadable(unreadable)
+	h.unreadable(unreadable, wayOut)
 	h.check()
 	return h.sum()
 }
@@ -197,6 +199,9 @@ func (h *health) journal() {
 func (h *health) history() {
 	r := h.g.GetRedundancy()
 	switch {
+	case r.GetLostSegments() > 0:
+		h.add(true, "redundancy", "they stay as long as their points; if the source's disks are sound and no old point is wanted: redoubt group unprotect "+h.g.GetId()+" --delete-points, then redoubt group protect "+h.g.GetId(),
+			"%d of %d segments are lost: too few of their shards are left, and points that need them cannot be read", r.GetLostSegments(), r.GetSegments())
 	case r.GetBareSegments() > 0:
 		h.add(true, "redundancy", "redoubt node list shows which master targets do not answer", "%d of %d segments are without redundancy: the loss of another shard would lose them", r.GetBareSegments(), r.GetSegments())
 	case r.GetDegradedSegments() > 0:
@@ -232,9 +237,9 @@ func dated(t *timestamppb.Timestamp) string {
 func holdsBack(j *adminv1.Journal) bool { return j.GetHoldsBack() && j.GetMaxBytes() > 0 }
 
 // unreadable: why the newest point cannot be opened, if so.
-func (h *health) unreadable(why string) {
+func (h *health) unreadable(why, wayOut string) {
 	if why != "" {
-		h.add(true, "unreadable", "redoubt node list shows which master targets do not answer; an earlier point may open: redoubt failover test "+h.g.GetId()+" --at TIME", "the newest recovery point cannot be opened on this master target: %s", why)
+		h.add(true, "unreadable", cmp.Or(wayOut, "redoubt node list shows which master targets do not answer; an earlier point may open: redoubt failover test "+h.g.GetId()+" --at TIME"), "the newest recovery point cannot be opened on this master target: %s", why)
 	}
 }
 

@@ -35,6 +35,7 @@ func TestHealth(t *testing.T) {
 		"journal filling":              {func(g *adminv1.Group) { g.Journal.UsedBytes = 75 }, "Warning journal-full"},
 		"journal full":                 {func(g *adminv1.Group) { g.Journal.UsedBytes = 95 }, "Critical journal-full"},
 		"a node away":                  {func(g *adminv1.Group) { g.Redundancy.DegradedSegments = 3 }, "Warning redundancy"},
+		"lost without parity":          {func(g *adminv1.Group) { g.Redundancy.DegradedSegments, g.Redundancy.LostSegments = 1, 1 }, "Critical redundancy"},
 		"two nodes away":               {func(g *adminv1.Group) { g.Redundancy.DegradedSegments, g.Redundancy.BareSegments = 3, 1 }, "Critical redundancy"},
 		"failed":                       {func(g *adminv1.Group) { g.Error, g.LagSeconds = "disk on fire", proto.Float64(61) }, "Critical failed, Warning lag"},
 		"first copy":                   {func(g *adminv1.Group) { g.State = "InitialSync" }, "Warning copying"},
@@ -94,7 +95,7 @@ func TestHealthOfProductionThatIsGone(t *testing.T) {
 // A point that cannot be opened is critical, however well the group is replicated.
 func TestHealthOfAnUnreadablePoint(t *testing.T) {
 	const why = "too few shards"
-	for _, h := range []*adminv1.Health{Health(&adminv1.Group{Id: "db", State: "Protected"}, Beside{Unreadable: why}), RecoveryHealth("db", nil, why)} {
+	for _, h := range []*adminv1.Health{Health(&adminv1.Group{Id: "db", State: "Protected"}, Beside{Unreadable: why}), RecoveryHealth("db", nil, why, "")} {
 		if h.Level != HealthCritical || h.Reasons[0].Code != "unreadable" || !strings.Contains(h.Reasons[0].Text, why) {
 			t.Errorf("%v", h)
 		}

@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -44,6 +45,9 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	v, err := s.view(ctx, a.Group, at, check)
 	if err != nil {
 		return nil, err
+	}
+	if a.Torn && s.catalog.Redundancy(g.ID).Lost > 0 {
+		return lossyImage{pacedImage{v, s.comparing}}, nil
 	}
 	return pacedImage{v, s.comparing}, nil
 }
@@ -90,6 +94,24 @@ func (i pacedImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off ui
 		return err
 	}
 	return i.ReadThrough(d, p, off)
+}
+
+// lossyImage is what a resynchronisation compares with when segments are lost. Only its
+// hashes leave the node.
+type lossyImage struct{ pacedImage }
+
+// Read fills p with random bytes if any of it is lost: that differs from whatever the
+// source has, and so it is shipped again.
+func (i lossyImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
+	lost, err := i.Lost(d, redoubt.Extent{Off: off, Len: uint64(len(p))})
+	if err != nil {
+		return err
+	}
+	if !lost {
+		return i.pacedImage.Read(ctx, d, p, off)
+	}
+	_, err = rand.Read(p)
+	return err
 }
 
 // Root computes the root hash of a point, and remembers it.

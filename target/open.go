@@ -63,6 +63,16 @@ type trial struct {
 	next time.Time
 	lost int // in a row
 	err  error
+
+	place  uint64 // chooses what is read; the same as long as that fails
+	loss   loss   // at the last trial
+	spared bool   // the newest point needs nothing of loss; then no later one of its epoch does
+}
+
+// loss is how many segments of a group are lost, and the epoch that it is in.
+type loss struct {
+	segments uint64
+	epoch    redoubt.Epoch
 }
 
 // Unreadable says why the group's newest point cannot be opened on this node; nil: it
@@ -85,8 +95,14 @@ func (s *Store) tryPoints() {
 		of := map[redoubt.GroupID]trial{}
 		for _, g := range s.catalog.Groups() {
 			t := s.trials.of[g.ID] // no other goroutine writes it
+			if l := (loss{s.catalog.Redundancy(g.ID).Lost, g.Epoch}); l != t.loss && l.segments+t.loss.segments > 0 {
+				t.loss, t.spared, t.next = l, false, time.Time{}
+			}
 			if now := time.Now(); !now.Before(t.next) {
-				if t.err = s.tryNewest(&g); s.ctx.Err() != nil {
+				if t.err == nil {
+					t.place = rand.Uint64()
+				}
+				if t.err = s.tryNewest(&g, &t); s.ctx.Err() != nil {
 					return
 				}
 				wait := trialTicks
@@ -110,14 +126,14 @@ func (s *Store) tryPoints() {
 	}
 }
 
-// tryNewest opens the newest point and reads a place of its disks, another one each
-// time, as a failover to this node would.
-func (s *Store) tryNewest(g *catalog.Group) error {
+// tryNewest opens the newest point and reads a place of its disks, as a failover to
+// this node would. What is known to be lost is not left to that chance.
+func (s *Store) tryNewest(g *catalog.Group, t *trial) error {
 	p := g.Committed
 	if s.history.Check(g, p) != nil {
 		return nil // there is none yet, or it lies before a gap, which is said
 	}
-	if sg, ok := s.catalog.FindSegment(g.ID, p.Epoch, p.LSN); ok {
+	if sg, ok := s.catalog.FindSegment(g.ID, p.Epoch, p.LSN); ok && !sg.Lost() {
 		answer := 0
 		for _, n := range sg.Nodes {
 			if s.peers.Answers(n) {
@@ -133,9 +149,15 @@ func (s *Store) tryNewest(g *catalog.Group) error {
 		return err
 	}
 	defer func() { _ = v.Close() }()
+	if t.loss.segments > 0 && !t.spared {
+		if err := needsLost(g, v); err != nil {
+			return err
+		}
+		t.spared = true
+	}
 	disks := v.Disks()
 	for _, d := range disks[:min(len(disks), trialDisks)] {
-		e, ok, err := v.NextData(d.ID, rand.Uint64N(d.Size)&^4095)
+		e, ok, err := v.NextData(d.ID, (t.place%d.Size)&^4095)
 		if err == nil && !ok {
 			e, ok, err = v.NextData(d.ID, 0)
 		}
@@ -145,6 +167,25 @@ func (s *Store) tryNewest(g *catalog.Group) error {
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// needsLost fails if any of the point's data lies in a segment that is lost.
+func needsLost(g *catalog.Group, v *view.View) error {
+	for _, d := range v.Disks() {
+		lost, err := v.Lost(d.ID, redoubt.Extent{Len: d.Size})
+		if err != nil {
+			return err
+		}
+		if !lost {
+			continue
+		}
+		hint := "an earlier point may open: redoubt failover test " + string(g.ID) + " --at TIME"
+		if g.Permits(catalog.OpResynchronise) == nil {
+			hint = fmt.Sprintf("redoubt resync %s has the source ship it again, to at least %d nodes; %s", g.ID, g.K+g.M, hint)
+		}
+		return &redoubt.Error{Op: "read disk", Object: d.Name, Err: fmt.Errorf("some of it is in segments that are lost: %w", redoubt.ErrCorrupt), Hint: hint}
 	}
 	return nil
 }

@@ -1584,6 +1584,7 @@ type Redundancy struct {
 	DegradedSegments uint64                 `protobuf:"varint,4,opt,name=degraded_segments,json=degradedSegments,proto3" json:"degraded_segments,omitempty"` // with fewer than k+m shards at present
 	StoredBytes      uint64                 `protobuf:"varint,5,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                // all shards on all nodes
 	BareSegments     uint64                 `protobuf:"varint,20,opt,name=bare_segments,json=bareSegments,proto3" json:"bare_segments,omitempty"`            // of the degraded ones: with k shards only, or fewer
+	LostSegments     uint64                 `protobuf:"varint,21,opt,name=lost_segments,json=lostSegments,proto3" json:"lost_segments,omitempty"`            // of the degraded ones: with fewer than k shards; they cannot be read
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1656,6 +1657,13 @@ func (x *Redundancy) GetStoredBytes() uint64 {
 func (x *Redundancy) GetBareSegments() uint64 {
 	if x != nil {
 		return x.BareSegments
+	}
+	return 0
+}
+
+func (x *Redundancy) GetLostSegments() uint64 {
+	if x != nil {
+		return x.LostSegments
 	}
 	return 0
 }
@@ -7692,7 +7700,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"wire_bytes\x18\x05 \x01(\x04R\twireBytes\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x06 \x01(\tR\tlastError\x127\n" +
-	"\afigures\x18\a \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\"\xc9\x01\n" +
+	"\afigures\x18\a \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\"\xee\x01\n" +
 	"\n" +
 	"Redundancy\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\rR\x04data\x12\x16\n" +
@@ -7700,7 +7708,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bsegments\x18\x03 \x01(\x04R\bsegments\x12+\n" +
 	"\x11degraded_segments\x18\x04 \x01(\x04R\x10degradedSegments\x12!\n" +
 	"\fstored_bytes\x18\x05 \x01(\x04R\vstoredBytes\x12#\n" +
-	"\rbare_segments\x18\x14 \x01(\x04R\fbareSegments\"j\n" +
+	"\rbare_segments\x18\x14 \x01(\x04R\fbareSegments\x12#\n" +
+	"\rlost_segments\x18\x15 \x01(\x04R\flostSegments\"j\n" +
 	"\aHealing\x120\n" +
 	"\x06repair\x18\x01 \x01(\v2\x18.redoubt.admin.v1.RepairR\x06repair\x12-\n" +
 	"\x05scrub\x18\x02 \x01(\v2\x17.redoubt.admin.v1.ScrubR\x05scrub\"\xf0\x03\n" +

@@ -11,6 +11,7 @@ import (
 type tally struct {
 	degraded uint64            // segments without all of their shards
 	bare     uint64            // of these, with no shard to lose
+	lost     uint64            // with too few shards to be read
 	bytes    uint64            // of all shards that are durable
 	gone     uint64            // segments of which nothing is left; they count as nothing else
 	uses     map[uint32]uint64 // segments by place
@@ -28,14 +29,19 @@ type Redundancy struct {
 	Degraded uint64 // of these, without all of their shards
 	Bare     uint64 // of these, with no shard to lose
 	Bytes    uint64 // of all shards on all nodes
+	Lost     uint64 // of Degraded, with too few shards to be read
 }
+
+// Lost reports whether too few of the segment's shards are left to read or rebuild it.
+// Those of a node that is only away count as left.
+func (s *Segment) Lost() bool { return !s.Gone() && bits.OnesCount64(s.Stored) < int(s.K) }
 
 // subtotal is what records of one place add up to.
 type subtotal struct {
-	place                         uint32
-	records, gone, degraded, bare uint64
-	bytes                         uint64 // of durable shards
-	each                          uint64 // of all records' shards, one of each
+	place                               uint32
+	records, gone, degraded, bare, lost uint64
+	bytes                               uint64 // of durable shards
+	each                                uint64 // of all records' shards, one of each
 }
 
 // subtotals are few: most segments of a stretch of history lie alike.
@@ -63,6 +69,9 @@ func (t *subtotals) add(s *state, r *record, n uint64) {
 	if stored <= uint64(p.k) && p.m > 0 {
 		o.bare += n
 	}
+	if stored < uint64(p.k) && r.size > 0 {
+		o.lost += n
+	}
 	o.bytes += n * stored * uint64(r.shardSize)
 	o.each += n * uint64(r.shardSize)
 }
@@ -87,6 +96,7 @@ func (s *state) tell(h *history, t *subtotal, sign uint64) {
 	h.tally.gone += sign * t.gone
 	h.tally.degraded += sign * t.degraded
 	h.tally.bare += sign * t.bare
+	h.tally.lost += sign * t.lost
 	h.tally.bytes += sign * t.bytes
 	if h.tally.uses == nil {
 		h.tally.uses = map[uint32]uint64{}
@@ -141,6 +151,7 @@ func (c *Catalog) Redundancy(id redoubt.GroupID) (r Redundancy) {
 		r.Segments += h.len() - h.tally.gone
 		r.Degraded += h.tally.degraded
 		r.Bare += h.tally.bare
+		r.Lost += h.tally.lost
 		r.Bytes += h.tally.bytes
 	}
 	return r

@@ -141,8 +141,11 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	}
 	if r := g.GetRedundancy(); r != nil && r.DegradedSegments > 0 {
 		add("degraded: %d of %d segments have fewer than %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
-		if r.BareSegments > 0 {
-			add("%d of these are without redundancy: the loss of another shard would lose them", r.BareSegments)
+		if r.LostSegments > 0 {
+			add("%d of these are lost: too few of their shards are left", r.LostSegments)
+		}
+		if r.BareSegments > r.LostSegments {
+			add("%d of these are without redundancy: the loss of another shard would lose them", r.BareSegments-r.LostSegments)
 		}
 	}
 	if note := keptNote(g.GetJournal(), g.GetCommitted().GetLsn()); note != "" && g.Role == "source" && g.GetJournal().GetWholeLsn() > 0 {

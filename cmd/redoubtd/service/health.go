@@ -69,7 +69,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
 	if s.target != nil && g.GetRole() == "target" {
-		b.Unreadable = s.unreadable(redoubt.GroupID(g.GetId()))
+		b.Unreadable, b.WayOut = s.unreadable(redoubt.GroupID(g.GetId()))
 		b.Site = slices.Concat(b.Site, reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
 	}
 	if s.source == nil || g.GetRole() != "source" {
@@ -86,11 +86,14 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 }
 
 // unreadable says why the group's newest point cannot be opened here; empty if it can.
-func (s *health) unreadable(id redoubt.GroupID) string {
-	if err := s.target.Store.Unreadable(id); err != nil {
-		return err.Error()
+func (s *health) unreadable(id redoubt.GroupID) (why, wayOut string) {
+	switch err := s.target.Store.Unreadable(id); {
+	case errors.Is(err, redoubt.ErrCorrupt):
+		return err.Error(), redoubt.Hint(err)
+	case err != nil:
+		return err.Error(), ""
 	}
-	return ""
+	return "", ""
 }
 
 // speaker says what is wrong with who speaks as the group's source: two hosts do,
@@ -164,7 +167,8 @@ func (s *health) GroupTroubles(id redoubt.GroupID) (out []ship.Trouble) {
 	if s.target == nil {
 		return nil
 	}
-	for _, r := range admin.RecoveryHealth(string(id), s.lastCheck(id), s.unreadable(id)).Reasons {
+	why, wayOut := s.unreadable(id)
+	for _, r := range admin.RecoveryHealth(string(id), s.lastCheck(id), why, wayOut).Reasons {
 		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: s.node.Name + " reports: " + r.Text, Hint: r.Hint})
 	}
 	return out

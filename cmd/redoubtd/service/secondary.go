@@ -139,7 +139,7 @@ func (s *secondary) redundancy(g catalog.Group) *adminv1.Redundancy {
 	if err != nil {
 		s.node.Logger.Warn("the redundancy of a group could not be counted", "group", string(g.ID), "err", err)
 	}
-	return &adminv1.Redundancy{Data: uint32(g.K), Parity: uint32(g.M), Segments: r.Segments, DegradedSegments: r.Degraded, BareSegments: r.Bare, StoredBytes: r.Bytes}
+	return &adminv1.Redundancy{Data: uint32(g.K), Parity: uint32(g.M), Segments: r.Segments, DegradedSegments: r.Degraded, BareSegments: r.Bare, LostSegments: r.Lost, StoredBytes: r.Bytes}
 }
 
 func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus {
