@@ -123,6 +123,7 @@ func TestMismatch(t *testing.T) {
 		{"the source was installed again", func(a *all) { a.h.UUID = "" }, "lost its state"},
 		{"the journal was lost and created again", func(a *all) { a.h.Journal = "new" }, "has another one"},
 		{"the journal comes from a backup", func(a *all) { a.h.Head = 49 }, "old copy"},
+		{"the stream has overtaken a question of its own source", func(a *all) { a.h.Head, a.h.Probe = 49, true }, ""},
 		{"the journal lacks writes that are not stored", func(a *all) { a.h.Tail = 52 }, "begins at LSN 52"},
 		{"the journal was full, and has given them up", func(a *all) { a.h.Tail, a.h.GivenUp = 52, 51 }, ""},
 		{"the machine was put back to a snapshot", func(a *all) { a.behind = "an earlier state" }, "an earlier state"},
