@@ -111,6 +111,11 @@ func (c Promote) apply(s *state) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A log is replayed as it was applied: nodes of a cluster without a name took this.
+	if next == StateNone && s.cluster != "" {
+		return nil, fail("promote group", string(g.ID), fmt.Errorf("it has become %s meanwhile: %w", from, redoubt.ErrState),
+			"the source goes on; fail over when redoubt status says Protected")
+	}
 	if err := c.checkWriter(s, g, back); err != nil {
 		return nil, err
 	}

@@ -42,6 +42,19 @@ func promoteTo(head redoubt.LSN) Promote {
 	return Promote{Group: "g", Kind: PromotePlanned, Point: redoubt.Position{Epoch: 1, LSN: head}, NewEpoch: 2, Writer: "target/n2", Now: 9}
 }
 
+// A source that is found to need a resynchronisation during its planned failover stays the writer.
+func TestPlannedFailoverOfAGroupThatIsNotProtectedAnyMore(t *testing.T) {
+	m := newMachine(t, 3)
+	m.must(NameCluster{ID: "c1"})
+	plannedAt(m, StepPromote)
+	m.must(RequireResync{Group: "g", Epoch: 1, Reason: "the journal was lost"})
+	m.refused(StepJob{Job: jobOne(), Term: 1, Step: StepPromote, Finish: true, Do: promoteTo(m.group("g").Committed.LSN)}, redoubt.ErrState)
+	m.must(EndJob{Job: jobOne(), Term: 1, State: JobFailed, Error: "refused"})
+	if g := m.group("g"); g.State != StateResyncRequired || g.Epoch != 1 {
+		t.Errorf("the group is %s in epoch %d", g.State, g.Epoch)
+	}
+}
+
 // jobCommands are seeds for the decoder.
 func jobCommands(g Group) []Command {
 	return []Command{
