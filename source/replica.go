@@ -117,11 +117,12 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	_, leads := hello.Lineage.ForkFrom(mine)
 	v.unknown = r.Replaced || r.Mode == ModeReplica && mine == r.Epoch && !r.Whole(s.head.LSN)
 	v.mixture = v.unknown && r.Mode == ModeReplica
+	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch // its writer is lost: equal LSNs prove nothing
 	switch {
 	case r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch && !r.Replaced:
 	case v.mixture, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN
-	case !s.foreign && s.equal(hello):
+	case !s.foreign && !overtaken && s.equal(hello):
 		v.follows = true
 	default:
 		v.resync, v.dirtyAfter = true, max(min(v.fork, s.head.LSN), s.trimmed)

@@ -38,6 +38,7 @@ func TestReverseStart(t *testing.T) {
 		{"the copy was interrupted", side{role: copying, head: at(2, 550), trimmed: 500}, two, 501, reverseStart{unknown: true, mixture: true, fork: redoubt.LSN(math.MaxUint64)}},
 		{"a crash before the journal's reset", side{role: copying, head: at(1, 560), trimmed: 400}, two, 501, reverseStart{resync: true, fork: 500, dirtyAfter: 500}},
 		{"a replica, and a point from before its epoch", side{role: replica, head: at(2, 700), trimmed: 650}, again, 301, reverseStart{resync: true, unknown: true, fork: 300, dirtyAfter: 700}},
+		{"a replica whose writer is lost, at the same LSN", side{role: replica, head: at(2, 700), trimmed: 650}, append(two, redoubt.Fork{Epoch: 3, Parent: 2, At: 700}), 701, reverseStart{resync: true, fork: 700, dirtyAfter: 700}},
 		{"an unfinished copy, and a later failover", side{role: copying, head: at(2, 550), trimmed: 500}, again, 301, reverseStart{resync: true, unknown: true, mixture: true, fork: 300, dirtyAfter: 550}},
 	} {
 		if got := c.side.meets(ship.Hello{Epoch: c.lineage.Current(), Lineage: c.lineage, Tail: c.tail}); got != c.want {

@@ -184,3 +184,24 @@ func TestProductionOlderThanTheOldPrimary(t *testing.T) {
 	})
 	b.comesHome(want)
 }
+
+// The older copy has used LSNs again that the old primary has, and is lost before they
+// meet. The node that takes over cannot know that from their numbers.
+func TestOlderProductionIsLostToo(t *testing.T) {
+	for name, again := range map[string]int{"as many writes": 5, "more writes": 10} {
+		t.Run(name, func(t *testing.T) {
+			b := newAbroad(t).reversed()
+			b.store(5)
+			b.offline(keepDataDir, b.site.Targets...)
+			b.store(5)
+			b.site.Source.Kill()
+			b.offline(putDataDirBack, b.site.Targets...)
+			want := b.store(again)
+			b.prod.Kill()
+			b.critical(b.peer, "elsewhere: redoubt failover unplanned g")
+			b.goesOnAt(b.peer, want)
+			b.must(b.site.Source.Start())
+			b.comesHome(want)
+		})
+	}
+}

@@ -257,6 +257,9 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if parted.Orphans > 0 {
 		r.keepBranch(ctx, &parted, w.DirtyAfter)
 	}
+	if w.State == "replica" { // of a node that is lost, and may have been an older copy that used LSNs twice
+		return byHashes(parted)
+	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
 	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) { // never stored, or not retained
 		p.log.Warn("the history does not tell what differs at the old primary", "err", err)
