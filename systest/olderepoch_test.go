@@ -2,6 +2,7 @@ package systest
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -38,10 +39,21 @@ func wayHomeFromAnOlderEpoch(t *testing.T, alive bool) {
 		b.must(src.Start())
 	}
 	b.fenced()
+	lost := uint64(b.head().LSN-good.LSN) + uint64(len(b.disks))
+	receipt := func(*adminv1.GetStatusResponse, *adminv1.Group) error {
+		r := &adminv1.GetLossReceiptResponse{}
+		err := b.site.Call(b.ctx, prod, r, "failover", "receipt", groupName, "--max", "1")
+		if got := r.GetReceipt(); err == nil && (!got.GetComplete() || got.GetFork().GetEpoch() != 1 || got.GetFork().GetLsn() != uint64(good.LSN) || got.GetRecords() != lost) {
+			err = fmt.Errorf("want %d writes after %s: %v", lost, good, got)
+		}
+		return err
+	}
+	b.wait(prod, "the receipt", receipt)
 	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName))
 	b.wait(prod, "the old primary in sync", inSync)
 	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName))
 	b.writable(5)
+	b.wait(prod, "the same receipt after the failback", receipt)
 	_, g, err := b.site.Status(b.ctx, src)
 	b.must(err)
 	b.judge(g.Disks, good)

@@ -81,6 +81,9 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 	if r := g.Receipt; r != nil && !atHome(g) && r.Epoch < g.Written(g.Promoted).Epoch {
 		g.Receipt = nil // of an earlier failover: this one took over from a master target
 	}
+	if r := g.Receipt; r != nil && atHome(g) && r.Epoch < g.Promoted.Epoch {
+		g.Promoted = parting(g, r.Epoch) // not the failback's point, which lost nothing
+	}
 	out := &adminv1.LossReceipt{
 		Group: string(id), Fork: admin.FromPosition(g.Promoted),
 		OldHead:      &adminv1.Position{Epoch: uint64(g.Promoted.Epoch), Lsn: uint64(g.KnownHead)},
@@ -104,6 +107,17 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 // atHome reports whether the group's source writes.
 func atHome(g catalog.Group) bool { return g.Writer == catalog.SourceWriter(g.Source) }
 
+// parting returns the last write that the promoted point shares with the history of epoch e.
+func parting(g catalog.Group, e redoubt.Epoch) redoubt.Position {
+	at, _ := g.Lineage.PartsFrom(e)
+	for _, st := range g.Lineage.Path(g.Promoted) {
+		if st.From < at && at <= st.To {
+			return redoubt.Position{Epoch: st.Epoch, LSN: at}
+		}
+	}
+	return g.Promoted
+}
+
 // oldHeadTime is when the old source made its write head, nil if that is unknown.
 func oldHeadTime(g catalog.Group, head uint64) *timestamppb.Timestamp {
 	switch {
@@ -119,16 +133,13 @@ func oldHeadTime(g catalog.Group, head uint64) *timestamppb.Timestamp {
 func (s *receipts) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossReceipt, limit int) error {
 	c := s.target.Node.Catalog()
 	l := lossList{out: out, limit: limit, disks: c.DisksEver(g.ID), leaves: map[redoubt.LSN]redoubt.DiskID{}}
-	for _, v := range c.DiskEvents(g.ID) {
-		if v.Epoch == g.Promoted.Epoch && v.Disk.Size == 0 {
-			l.leaves[v.LSN] = v.Disk.ID
-		}
-	}
 	there, err := s.receiptAtSource(ctx, g, limit)
 	if err != nil {
 		return err
 	}
-	until, _ := s.target.Node.Catalog().Head(g.ID, g.Promoted.Epoch)
+	old := redoubt.Position{Epoch: redoubt.Epoch(out.OldHead.Epoch)}
+	old.LSN, _ = c.Head(g.ID, old.Epoch)
+	until := old.LSN
 	if there != nil && !there.Complete { // a replica does not know how much of what it has trimmed was stored
 		there.KeptElsewhere = min(there.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
 		there.GivenUp -= there.KeptElsewhere
@@ -137,9 +148,17 @@ func (s *receipts) listLost(ctx context.Context, g catalog.Group, out *adminv1.L
 	if there != nil { // the source lists the rest, which may overlap with what is here
 		until = min(until, g.Promoted.LSN+redoubt.LSN(there.KeptElsewhere))
 	}
-	err = s.target.Store.History().Writes(ctx, g.ID, redoubt.Stretch{Epoch: g.Promoted.Epoch, From: g.Promoted.LSN, To: until}, l.add)
-	if err != nil {
-		return err
+	for _, st := range slices.Backward(g.Lineage.Path(old)) { // the point may be of an earlier epoch
+		st.From, st.To = max(st.From, g.Promoted.LSN), min(st.To, until)
+		clear(l.leaves)
+		for _, v := range c.DiskEvents(g.ID) {
+			if v.Epoch == st.Epoch && v.Disk.Size == 0 {
+				l.leaves[v.LSN] = v.Disk.ID
+			}
+		}
+		if err := s.target.Store.History().Writes(ctx, g.ID, st, l.add); err != nil {
+			return err
+		}
 	}
 	l.finish(there)
 	return nil
