@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -129,7 +130,9 @@ func TestStrangeClusterIsRefused(t *testing.T) {
 	if l == f {
 		l = s.nodes[1]
 	}
-	s.eventually(func() bool { return strings.Contains(l.log.String(), "of cluster") }, "being refused")
+	s.eventually(func() bool { // the one that leads logs it
+		return slices.ContainsFunc(s.nodes, func(h *host) bool { return h != f && strings.Contains(h.log.String(), "of cluster") })
+	}, "being refused")
 	s.eventually(func() bool { return !l.node.Alive(f.id) }, "the stranger is not taken for the node")
 	if _, ok := f.node.Catalog().Group("g"); ok {
 		t.Error("the catalog of the others came over")
