@@ -196,7 +196,7 @@ func (n *Node) barrierHere(ctx context.Context) (uint64, []byte, error) {
 // own errors mean "unknown, try again".
 func await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
-	go func() { done <- f.Error() }() // ends with the future, at the latest when Raft shuts down
+	go func() { done <- f.Error() }() // stays if Raft shuts down with the future in a queue
 	select {
 	case err := <-done:
 		if err != nil {
