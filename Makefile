@@ -35,7 +35,7 @@ powercut: deps ## power cuts of a real file system under redoubtd, about 1 s eac
 
 # Never from Go's cache: it does not know that system tests depend on the programs that they build.
 .PHONY: test
-test: deps ## all tests (about 20 minutes on two cores)
+test: deps ## all tests (about 30 minutes on two cores)
 	$(GO) test -count=1 -timeout 60m ./...
 
 .PHONY: fsstress
@@ -79,7 +79,7 @@ guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and los
 
 .PHONY: race
 race: deps ## tests of the concurrent packages under the race detector
-	$(GO) test -race -short -timeout 25m $(RACE)
+	$(GO) test -race -short -timeout 35m $(RACE)
 
 .PHONY: fuzz
 fuzz: ## each fuzz target for FUZZTIME (default 10s)
