@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -30,11 +29,11 @@ func TestSecondaryOfBeforeAFailback(t *testing.T) {
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "planned", groupName, "--node", prod.Name))
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
 	b.wait(prod, "the old primary in sync", inSync)
-	offline(func(data string) error { return exec.Command("cp", "-a", data, data+".backup").Run() })
+	offline(keepDataDir)
 	b.wait(prod, "the old primary in sync", inSync)
 	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName))
 	b.writable(3)
-	offline(func(data string) error { return errors.Join(os.RemoveAll(data), os.Rename(data+".backup", data)) })
+	offline(putDataDirBack)
 
 	b.healthIs(prod, "Critical", "outdated")
 	b.wait(src, "a hint", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
