@@ -85,7 +85,7 @@ func TestLostJournalIsFoundOut(t *testing.T) {
 // off at the beginning by that.
 func TestOldJournalIsFoundOut(t *testing.T) {
 	for name, change := range map[string]func(h *ship.Hello){
-		"old copy": func(h *ship.Hello) { h.Head -= 10 },
+		"old copy": func(h *ship.Hello) { h.Probe, h.Head = false, h.Head-10 },
 		"cut":      func(h *ship.Hello) { h.Tail, h.Head = h.Head+10, h.Head+20 },
 	} {
 		s := newSite(t, 3)
