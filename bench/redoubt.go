@@ -48,6 +48,9 @@ func startRedoubt(ctx context.Context, o options, j job, replicate bool) (*targe
 		}
 		return os.RemoveAll(dir)
 	}
+	if err := site.Reuse(img); err != nil {
+		return nil, errors.Join(err, clean())
+	}
 	s, err := site.New(ctx, site.Options{BinDir: o.bin, Dir: dir, Group: "bench", JournalMax: fmt.Sprintf("%dMiB", o.journalMax(j)>>20),
 		JournalDir: journal, Preallocate: true, Disks: []site.Disk{{Name: "disk", Path: img}}})
 	if err != nil {
@@ -73,7 +76,7 @@ func startRedoubt(ctx context.Context, o options, j job, replicate bool) (*targe
 func (t *target) connect(ctx context.Context, s *site.Site, replicate bool) error {
 	g, err := s.Wait(ctx, s.Source, patience, "the disk's socket", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g == nil || len(g.Disks) != 1 || g.Disks[0].Socket == "" {
-			return errors.New("not served yet")
+			return fmt.Errorf("not served yet: %v", g.GetHealth())
 		}
 		return nil
 	})

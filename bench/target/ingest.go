@@ -47,7 +47,7 @@ func ingest(ctx context.Context, o options, dir string, j job, round int) (c cos
 		s.Close()
 		err = errors.Join(err, os.RemoveAll(work))
 	}()
-	if err := manyGroups(s, j.images); err != nil {
+	if err := errors.Join(site.Reuse(j.images...), manyGroups(s, j.images)); err != nil {
 		return c, nil, err
 	}
 	for _, n := range s.Targets {

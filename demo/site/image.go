@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 )
 
 // FindTree returns a folder of real files of this host whose content is 40 to
@@ -122,4 +123,15 @@ func replay(ctx context.Context, image string) error {
 	}
 	_, err = command(ctx, "umount", dir)
 	return err
+}
+
+// Reuse lets a new site protect images that an earlier one has marked as its own. Its
+// source would refuse them, as it does when its data_dir is not mounted.
+func Reuse(images ...string) error {
+	for _, path := range images {
+		if err := syscall.Removexattr(path, "user.redoubt"); err != nil && !errors.Is(err, syscall.ENODATA) && !errors.Is(err, syscall.ENOTSUP) {
+			return &os.PathError{Op: "removexattr", Path: path, Err: err}
+		}
+	}
+	return nil
 }
