@@ -35,7 +35,7 @@ func (c *Catalog) Cluster() string {
 // as new as these, and a node that does not know a command ends at it.
 func Waits(c Command) bool {
 	switch c := c.(type) {
-	case SetLives, FollowEpoch, ForgetGroup, NoteSectors:
+	case SetLives, FollowEpoch, ForgetGroup, NoteSectors, PutDocuments:
 		return true
 	case Promote:
 		return c.Kind == PromoteElsewhere

@@ -94,6 +94,7 @@ const (
 	kindAdvanceRun      kind = 95
 	kindReopenRun       kind = 96
 	kindNoteSectors     kind = 97
+	kindPutDocuments    kind = 98
 )
 
 func (k kind) String() string {
@@ -110,7 +111,7 @@ func (k kind) String() string {
 		kindBeginJob: "BeginJob", kindClaimJob: "ClaimJob", kindStepJob: "StepJob", kindEndJob: "EndJob", kindTellJob: "TellJob",
 		kindOperate: "Operate", kindEraseDone: "EraseDone", kindNoteDisks: "NoteDisks", kindChangeDisks: "ChangeDisks", kindRenewGroup: "RenewGroup",
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
-		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors",
+		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
@@ -270,6 +271,8 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return decodeChangeDisks(d), true
 	case kindNoteSectors:
 		return decodeNoteSectors(d), true
+	case kindPutDocuments:
+		return decodePutDocuments(d), true
 	case kindRenewGroup:
 		return RenewGroup(decodeCreateGroup(d)), true
 	case kindOpenGap:

@@ -18,6 +18,9 @@ func (p *Snapshot) Dump(out *json.Encoder, path string) error {
 	for _, id := range s.nodeIDs() {
 		err = errors.Join(err, out.Encode(map[string]any{"node": s.nodes[id]}))
 	}
+	for _, d := range s.documents.sorted() {
+		err = errors.Join(err, out.Encode(map[string]any{"document": d.Kind, "name": d.Name, "version": d.Version, "body": string(d.Body)}))
+	}
 	c := &Catalog{s: s, changed: make(chan struct{})}
 	for _, plan := range c.RecoveryPlans() {
 		err = errors.Join(err, out.Encode(map[string]any{"recovery_plan": plan}))

@@ -52,6 +52,9 @@ const (
 	recVerified = 80 // what comparisons of a group found
 	recBinding  = 81 // the journal of a group's source
 	recLives    = 82 // which life of it is the right one
+
+	recRevision = 98 // of the documents
+	recDocument = 99
 )
 
 // freeze captures the state for a snapshot. What it shares with the live
@@ -63,6 +66,7 @@ func (s *state) freeze() *state {
 		epochs: make(map[epochKey]*history, len(s.epochs)), clients: make(map[ClientID]*client, len(s.clients)), moves: maps.Clone(s.moves), stands: maps.Clone(s.stands), resized: maps.Clone(s.resized),
 		marks: maps.Clone(s.marks), sets: maps.Clone(s.sets), checks: maps.Clone(s.checks),
 		verified: maps.Clone(s.verified), bindings: maps.Clone(s.bindings), lives: maps.Clone(s.lives), sectors: maps.Clone(s.sectors), forgotten: maps.Clone(s.forgotten), plans: maps.Clone(s.plans), runs: maps.Clone(s.runs)}
+	f.documents = documents{s.documents.revision, maps.Clone(s.documents.by)}
 	for k, h := range s.epochs {
 		frozen := h.freeze()
 		f.epochs[k] = &frozen
@@ -185,6 +189,7 @@ func writeSnapshot(out io.Writer, s *state) error {
 	w.lives(s)
 	w.forgotten(s)
 	w.recovery(s)
+	w.documents(s)
 	ids := slices.SortedFunc(maps.Keys(s.clients), func(a, b ClientID) int { return slices.Compare(a[:], b[:]) })
 	for _, id := range ids {
 		w.client(id, s.clients[id])

@@ -176,6 +176,10 @@ func (s *state) load(typ uint8, d *decoder) {
 		s.loadLives(d)
 	case recForgotten:
 		s.loadForgotten(d)
+	case recRevision:
+		s.loadRevision(d)
+	case recDocument:
+		s.loadDocument(d)
 	case recNamed:
 		s.loadNamed(d)
 	case recCluster:

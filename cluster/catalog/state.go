@@ -40,6 +40,7 @@ type state struct {
 	sectors  map[redoubt.GroupID]Sectors // never changed in place either
 
 	forgotten map[string]redoubt.Epoch // by UUID, of groups that are not there: the last one that they had
+	documents documents
 }
 
 type epochKey struct {
@@ -74,6 +75,7 @@ func newState() *state {
 		sectors:  map[redoubt.GroupID]Sectors{},
 
 		forgotten: map[string]redoubt.Epoch{},
+		documents: documents{by: map[documentKey]Document{}},
 	}
 }
 
