@@ -103,6 +103,9 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 	if src != nil {
 		src.start()
 	}
+	if tgt != nil {
+		tgt.serveHosts(n)
+	}
 	undo.add(serveShipping(n, sinks, svc))
 	undo.add(serveComparisons(n, compared))
 	stopAdmin, err := serveAdmin(n, svc, members(tgt, src))

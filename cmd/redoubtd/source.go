@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -13,6 +15,7 @@ import (
 type sourceRole struct {
 	node *node
 	host *source.Host
+	site *rpc.Any // asks the secondary site
 	end  context.CancelFunc
 	runs bool
 	done chan struct{}
@@ -32,6 +35,7 @@ func openSource(n *node) (*sourceRole, error) {
 	}
 	n.source = h
 	s := &sourceRole{node: n, host: h, done: make(chan struct{})}
+	s.site = &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: func() []string { return c.Targets }, Patience: 10 * time.Second}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -71,6 +75,7 @@ func (s *sourceRole) start() {
 
 func (s *sourceRole) close() error {
 	s.end()
+	_ = s.site.Pool.Close() // it only hangs up
 	if s.runs {
 		<-s.done
 	}

@@ -27,6 +27,7 @@ type targetRole struct {
 	store   *target.Store
 	exports *export.Manager
 	checker *check.Checker
+	hosts   *rpc.Server // answers what hosts ask of the site
 	undo    cleanup
 }
 
@@ -113,7 +114,15 @@ func openTarget(n *node) (t *targetRole, err error) {
 		return t, err
 	}
 	t.undo.add(t.checker.Close)
+	t.hosts = rpc.NewServer(n.log)
+	t.undo.add(t.hosts.Close)
 	return t, nil
+}
+
+// serveHosts comes when t.hosts has all its methods.
+func (t *targetRole) serveHosts(n *node) {
+	l := n.mux.Listener(netmux.ProtoSite, pki.RoleSource, pki.RoleTarget)
+	go n.report("calls of hosts", func() error { return t.hosts.Serve(l) })
 }
 
 func openChecker(n *node, t *targetRole) (*check.Checker, error) {
