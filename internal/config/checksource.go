@@ -16,9 +16,6 @@ func (k *checker) source(c *Config) {
 	for i, t := range s.Targets {
 		k.hostPort(fmt.Sprintf("source.targets[%d]", i), t, true)
 	}
-	if len(s.Groups) == 0 {
-		k.add("source.groups", "is missing", "a source protects at least one group of disks")
-	}
 	names, dirs, paths := map[string]string{}, map[string]string{}, map[string]string{}
 	for i, g := range s.Groups {
 		key := fmt.Sprintf("source.groups[%d]", i)
@@ -27,23 +24,29 @@ func (k *checker) source(c *Config) {
 		if s := c.NBDSocket(g.Name); s == c.AdminSocket() || "unix:"+s == c.Metrics.Listen {
 			k.add(key+".name", strconv.Quote(g.Name)+" is the name of one of the daemon's own sockets", "choose another name")
 		}
-		k.journal(key+".journal", g.Journal)
+		k.settings(key, g)
+		k.labels(key+".labels", g.Labels)
 		k.unique(dirs, clean(g.Journal.Dir), key+".journal.dir")
-		k.redundancy(key+".redundancy", g.Redundancy)
-		k.size(key+".memory", g.Memory, 16*MiB, TiB)
-		k.nbd(key+".nbd", g.NBD)
-		k.size(key+".verify.rate", g.Verify.Rate, MiB, 16*GiB)
-		if g.Verify.Every != 0 {
-			k.duration(key+".verify.every", g.Verify.Every, Duration(time.Minute), Duration(365*24*time.Hour))
-		}
 		k.disks(key+".disks", g.Disks, paths)
-		k.hooks(key+".hooks", g.Hooks)
-		if g.Lease != 0 {
-			k.duration(key+".lease", g.Lease, Duration(15*time.Second), Duration(24*time.Hour))
-		}
-		if g.BookmarkEvery != 0 {
-			k.duration(key+".bookmark_every", g.BookmarkEvery, Duration(time.Minute), Duration(7*24*time.Hour))
-		}
+	}
+}
+
+// settings checks the values of GroupKeys.
+func (k *checker) settings(key string, g Group) {
+	k.journal(key+".journal", g.Journal)
+	k.redundancy(key+".redundancy", g.Redundancy)
+	k.size(key+".memory", g.Memory, 16*MiB, TiB)
+	k.nbd(key+".nbd", g.NBD)
+	k.size(key+".verify.rate", g.Verify.Rate, MiB, 16*GiB)
+	if g.Verify.Every != 0 {
+		k.duration(key+".verify.every", g.Verify.Every, Duration(time.Minute), Duration(365*24*time.Hour))
+	}
+	k.hooks(key+".hooks", g.Hooks)
+	if g.Lease != 0 {
+		k.duration(key+".lease", g.Lease, Duration(15*time.Second), Duration(24*time.Hour))
+	}
+	if g.BookmarkEvery != 0 {
+		k.duration(key+".bookmark_every", g.BookmarkEvery, Duration(time.Minute), Duration(7*24*time.Hour))
 	}
 }
 

@@ -53,6 +53,10 @@ type Group struct {
 	BookmarkEvery Duration `yaml:"bookmark_every"`
 	// Lease is after how long without the secondary the disks take no writes; 0: they do.
 	Lease Duration `yaml:"lease"`
+	// Labels are what site policies choose the group by.
+	Labels map[string]string `yaml:"labels"`
+	// Said are those of GroupKeys that the file names, with their values: no site policy changes them.
+	Said map[string]string `yaml:"-"`
 }
 
 // Hooks says what brings a group's applications to rest for a bookmark.

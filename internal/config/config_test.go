@@ -256,7 +256,9 @@ func TestEveryKeyIsDocumented(t *testing.T) {
 		case reflect.Struct:
 			var out []string
 			for i := range ty.NumField() {
-				out = append(out, walk(ty.Field(i).Type, join(key, ty.Field(i).Tag.Get("yaml")))...)
+				if name := ty.Field(i).Tag.Get("yaml"); name != "-" {
+					out = append(out, walk(ty.Field(i).Type, join(key, name))...)
+				}
 			}
 			return out
 		}

@@ -77,8 +77,8 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 
 func (d *decoder) value(n ast.Node, key string, v reflect.Value) {
 	d.where[key] = positionOf(n)
-	if u, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
-		d.scalar(n, key, func(s string) error { return u.UnmarshalText([]byte(s)) })
+	if _, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
+		d.scalar(n, key, func(s string) error { return setScalar(v, s) })
 		return
 	}
 	switch v.Kind() {
@@ -92,31 +92,38 @@ func (d *decoder) value(n ast.Node, key string, v reflect.Value) {
 		d.mapping(n, key, v)
 	case reflect.Slice:
 		d.sequence(n, key, v)
-	case reflect.String:
-		d.scalar(n, key, func(s string) error { v.SetString(s); return nil })
-	case reflect.Int:
-		d.scalar(n, key, func(s string) error {
-			i, err := strconv.ParseInt(s, 10, 32)
-			v.SetInt(i)
-			return number(err)
-		})
-	case reflect.Uint16:
-		d.scalar(n, key, func(s string) error {
-			i, err := strconv.ParseUint(s, 10, 16)
-			v.SetUint(i)
-			return number(err)
-		})
-	case reflect.Bool:
-		d.scalar(n, key, func(s string) error {
-			if s != "true" && s != "false" {
-				return &redoubt.Error{Hint: "true or false", Err: redoubt.ErrInvalid}
-			}
-			v.SetBool(s == "true")
-			return nil
-		})
+	case reflect.Map:
+		d.dictionary(n, key, v)
 	default:
-		panic("config: no way to read a " + v.Type().String()) // a field's type that nobody taught us
+		d.scalar(n, key, func(s string) error { return setScalar(v, s) })
 	}
+}
+
+// setScalar reads a single value.
+func setScalar(v reflect.Value, s string) error {
+	if u, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
+		return u.UnmarshalText([]byte(s))
+	}
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString(s)
+		return nil
+	case reflect.Int:
+		i, err := strconv.ParseInt(s, 10, 32)
+		v.SetInt(i)
+		return number(err)
+	case reflect.Uint16:
+		i, err := strconv.ParseUint(s, 10, 16)
+		v.SetUint(i)
+		return number(err)
+	case reflect.Bool:
+		if s != "true" && s != "false" {
+			return &redoubt.Error{Hint: "true or false", Err: redoubt.ErrInvalid}
+		}
+		v.SetBool(s == "true")
+		return nil
+	}
+	panic("config: no way to read a " + v.Type().String()) // a field's type that nobody taught us
 }
 
 func number(err error) error {
@@ -126,25 +133,38 @@ func number(err error) error {
 	return nil
 }
 
-func (d *decoder) mapping(n ast.Node, key string, v reflect.Value) {
-	var pairs []*ast.MappingValueNode
+// pairs returns the keys below n with their values.
+func (d *decoder) pairs(n ast.Node, key string) []*ast.MappingValueNode {
 	switch m := n.(type) {
 	case *ast.MappingNode:
-		pairs = m.Values
+		return m.Values
 	case *ast.MappingValueNode:
-		pairs = []*ast.MappingValueNode{m}
-	default:
-		d.faultAt(n, key, "needs keys below it, has "+describe(n), "")
-		return
+		return []*ast.MappingValueNode{m}
 	}
+	d.faultAt(n, key, "needs keys below it, has "+describe(n), "")
+	return nil
+}
+
+// dictionary reads keys that the user chooses.
+func (d *decoder) dictionary(n ast.Node, key string, v reflect.Value) {
+	v.Set(reflect.MakeMap(v.Type()))
+	for _, p := range d.pairs(n, key) {
+		name, e := p.Key.GetToken().Value, reflect.New(v.Type().Elem()).Elem()
+		d.value(p.Value, join(key, name), e)
+		v.SetMapIndex(reflect.ValueOf(name), e)
+	}
+}
+
+func (d *decoder) mapping(n ast.Node, key string, v reflect.Value) {
 	fields := map[string]reflect.Value{}
 	var names []string
 	for i := range v.NumField() {
-		name := v.Type().Field(i).Tag.Get("yaml")
-		fields[name] = v.Field(i)
-		names = append(names, name)
+		if name := v.Type().Field(i).Tag.Get("yaml"); name != "-" {
+			fields[name] = v.Field(i)
+			names = append(names, name)
+		}
 	}
-	for _, p := range pairs {
+	for _, p := range d.pairs(n, key) {
 		name := p.Key.GetToken().Value
 		f, ok := fields[name]
 		if !ok {

@@ -63,7 +63,15 @@ func (c *Config) derive() {
 	for i := range c.Source.Groups {
 		g := &c.Source.Groups[i]
 		if g.Journal.Dir == "" && redoubt.ValidName("group", g.Name) == nil {
-			g.Journal.Dir = filepath.Join(c.DataDir, "groups", g.Name, "journal")
+			g.Journal.Dir = c.NewGroup(g.Name).Journal.Dir
 		}
 	}
+}
+
+// NewGroup returns a group of this host that has all defaults, and no disks.
+func (c *Config) NewGroup(name string) Group {
+	g := Group{Name: name}
+	g.preset()
+	g.Journal.Dir = filepath.Join(c.DataDir, "groups", name, "journal")
+	return g
 }

@@ -58,3 +58,19 @@ func (fs Faults) sorted() Faults {
 	})
 	return fs
 }
+
+// below has the faults name their keys as seen from key.
+func (fs Faults) below(key string) Faults {
+	for i := range fs {
+		fs[i].Key = strings.TrimPrefix(fs[i].Key, key+".")
+		fs[i].Hint = strings.Replace(fs[i].Hint, "first at "+key+".", "first at ", 1)
+	}
+	return fs
+}
+
+func (fs Faults) orNil() error {
+	if len(fs) == 0 {
+		return nil
+	}
+	return fs
+}

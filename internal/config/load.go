@@ -44,9 +44,10 @@ func Load(path string) (*Config, error) {
 // Parse reads a configuration, fills in defaults and checks it. The error is
 // of type Faults.
 func Parse(b []byte) (*Config, error) {
-	c := &Config{}
-	if err := Decode(b, c, func() Faults { c.derive(); return Check(c) }); err != nil {
+	c, d := &Config{}, &decoder{}
+	if err := decode(d, b, c, func() Faults { c.derive(); return Check(c) }); err != nil {
 		return nil, err
 	}
+	c.noteSaid(d.where)
 	return c, nil
 }

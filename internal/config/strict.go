@@ -3,7 +3,7 @@ package config
 import "reflect"
 
 // Decode reads one YAML document strictly into v, a pointer to a struct whose
-// fields have yaml tags: structs, slices, pointers, strings, ints, bools and
+// fields have yaml tags: structs, maps by string, slices, pointers, strings, ints, bools and
 // encoding.TextUnmarshaler. check is called when v is filled as far as it could
 // be, and returns what is wrong with it by Key (such as stages[0].name); each of
 // its faults gets the place of that key, and is left out if the key's value could not

@@ -1,0 +1,27 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+// maxLabels is how many labels a group may have.
+const maxLabels = 32
+
+var labelWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$`)
+
+func (k *checker) labels(key string, labels map[string]string) {
+	if len(labels) > maxLabels {
+		k.add(key, fmt.Sprintf("there are %d", len(labels)), fmt.Sprintf("at most %d", maxLabels))
+	}
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		for _, word := range []string{name, labels[name]} {
+			if !labelWord.MatchString(word) {
+				k.add(join(key, name), strconv.Quote(word)+" is not valid", "1 to 63 letters, digits, dots, dashes, slashes and underscores; a letter or digit first")
+			}
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package config
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// GroupKeys returns the dotted keys of a group's settings, such as journal.max: all
+// that a group has but its name, disks and labels.
+func GroupKeys() (keys []string) {
+	for key := range new(Group).settings() {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// HostOnly reports whether a key names something that the daemon opens or runs with
+// its rights on the host. The secondary site has no say in those.
+func HostOnly(key string) bool {
+	return slices.Contains([]string{"journal.dir", "hooks.scripts", "hooks.mounts", "nbd.listen"}, key)
+}
+
+// Set gives one of GroupKeys a value as the file would have it; a list is "a,b". It
+// does not check ranges. The error is of type Faults, and g is unchanged then.
+func (g *Group) Set(key, value string) error {
+	return g.set(key, value).orNil()
+}
+
+func (g *Group) set(key, value string) Faults {
+	for k, field := range g.settings() {
+		if k != key {
+			continue
+		}
+		v := reflect.New(field.Type()).Elem()
+		if list, ok := v.Addr().Interface().(*[]string); ok {
+			for item := range strings.SplitSeq(value, ",") {
+				if item = strings.TrimSpace(item); item != "" {
+					*list = append(*list, item)
+				}
+			}
+		} else if err := setScalar(v, value); err != nil {
+			return Faults{{Key: key, Message: fmt.Sprintf("%q is not valid", value), Hint: redoubt.Hint(err)}}
+		}
+		field.Set(v)
+		return nil
+	}
+	return Faults{{Key: key, Message: "unknown key", Hint: suggestion(nearestName(key, GroupKeys()), GroupKeys())}}
+}
+
+// Values returns each of GroupKeys with its value, as Set reads it. Equal sizes and
+// durations have equal texts.
+func (g *Group) Values() map[string]string {
+	out := map[string]string{}
+	for key, field := range g.settings() {
+		if list, ok := field.Interface().([]string); ok {
+			out[key] = strings.Join(list, ",")
+		} else {
+			out[key] = fmt.Sprint(field.Interface())
+		}
+	}
+	return out
+}
+
+// settings yields each of GroupKeys with its field.
+func (g *Group) settings() iter.Seq2[string, reflect.Value] {
+	return func(yield func(string, reflect.Value) bool) { leaves("", reflect.ValueOf(g).Elem(), yield) }
+}
+
+func leaves(key string, v reflect.Value, yield func(string, reflect.Value) bool) bool {
+	switch {
+	case key == "name", key == "disks", key == "labels", key == "-":
+		return true
+	case v.Kind() != reflect.Struct:
+		return yield(key, v)
+	}
+	for i := range v.NumField() {
+		if !leaves(join(key, v.Type().Field(i).Tag.Get("yaml")), v.Field(i), yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// CheckSettings returns what is wrong with the settings of a site policy, laid over
+// the defaults. Keys that are HostOnly are refused. The error is of type Faults.
+func CheckSettings(settings map[string]string) error {
+	var g Group
+	g.preset()
+	g.NBD.Listen = "127.0.0.1:10809" // clients need an address, which is the host's to say
+	k := &checker{}
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if HostOnly(key) {
+			k.add(key, "only the host itself says this", "there: redoubt group set GROUP "+key+"=VALUE")
+			continue
+		}
+		k.faults = append(k.faults, g.set(key, settings[key])...)
+	}
+	k.settings("", g)
+	return k.faults.below("").orNil()
+}
+
+// CheckGroup returns what would be wrong with g as the only group of the source c.
+// The error is of type Faults, whose keys are those within the group.
+func (c *Config) CheckGroup(g Group) error {
+	alone := *c
+	alone.Source = &Source{Targets: c.Source.Targets, Groups: []Group{g}}
+	k := &checker{}
+	k.sockets(&alone)
+	k.source(&alone)
+	return k.faults.below("source.groups[0]").orNil()
+}
+
+// noteSaid fills Said of each group, from the keys that were seen in the file.
+func (c *Config) noteSaid(seen map[string]position) {
+	if c.Source == nil {
+		return
+	}
+	for i := range c.Source.Groups {
+		g := &c.Source.Groups[i]
+		said := g.Values()
+		maps.DeleteFunc(said, func(key, _ string) bool {
+			_, ok := seen[fmt.Sprintf("source.groups[%d].%s", i, key)]
+			return !ok
+		})
+		if len(said) > 0 {
+			g.Said = said
+		}
+	}
+}
