@@ -19,10 +19,12 @@ import (
 // Machine is a system whose files can be changed until it boots. It is for one
 // goroutine.
 type Machine struct {
-	Root string // its files
+	Root    string // its files
+	Network string // the path of a network namespace to boot in; empty: loopback only
 
 	dir     string
 	console string
+	cgroup  cgroup
 	nspawn  *exec.Cmd
 	ended   chan struct{} // closed when it is off
 	init    string        // its first process, as this host numbers it
@@ -61,15 +63,28 @@ func (m *Machine) Boot(ctx context.Context) error {
 		return err
 	}
 	defer console.Close()
-	m.nspawn = exec.Command("systemd-nspawn", "--directory="+m.Root, "--boot", "--keep-unit", "--register=no", "--console=pipe", "--private-network",
-		"--capability=all", "--system-call-filter=bpf @mount", "--machine=redoubt-"+strconv.Itoa(os.Getpid()))
-	m.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1")
-	m.nspawn.Stdout, m.nspawn.Stderr = console, console
-	m.nspawn.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM} // it shuts the system down then
-	if err := m.nspawn.Start(); err != nil {
+	if m.cgroup, err = newCgroup(); err != nil {
+		return fmt.Errorf("%w: %w", ErrNoSystem, err)
+	}
+	group, err := os.Open(string(m.cgroup))
+	if err != nil {
 		return err
 	}
-	m.ended = make(chan struct{})
+	defer group.Close()
+	network := "--private-network"
+	if m.Network != "" {
+		network = "--network-namespace-path=" + m.Network
+	}
+	nspawn := exec.Command("systemd-nspawn", "--directory="+m.Root, "--boot", "--keep-unit", "--register=no", "--console=pipe", network,
+		"--capability=all", "--system-call-filter=bpf @mount", "--machine="+filepath.Base(string(m.cgroup)))
+	nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1")
+	nspawn.Stdout, nspawn.Stderr = console, console
+	nspawn.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM} // it shuts the system down then
+	nspawn.SysProcAttr.UseCgroupFD, nspawn.SysProcAttr.CgroupFD = true, int(group.Fd())
+	if err := nspawn.Start(); err != nil {
+		return err
+	}
+	m.nspawn, m.ended = nspawn, make(chan struct{})
 	go func() { m.nspawn.Wait(); close(m.ended) }()
 	for m.init == "" {
 		if err := m.pause(ctx); err != nil {
@@ -125,13 +140,15 @@ func (m *Machine) Run(ctx context.Context, line string) (string, error) {
 // Path returns how this host reaches a file or socket of the running system.
 func (m *Machine) Path(name string) string { return filepath.Join("/proc", m.init, "root", name) }
 
-// PowerOff shuts the system down in its own order.
+// PowerOff shuts the system down in its own order. It can be booted again.
 func (m *Machine) PowerOff(ctx context.Context) error {
-	if _, err := m.Run(ctx, "systemctl poweroff"); err != nil {
+	if err := m.nspawn.Process.Signal(syscall.SIGTERM); err != nil { // the power button
 		return err
 	}
 	select {
 	case <-m.ended:
+		m.nspawn, m.init = nil, ""
+		m.cgroup.remove()
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("power off: %w:\n%s", ctx.Err(), m.Console())
@@ -150,8 +167,10 @@ func (m *Machine) Close() error {
 		if pid, err := strconv.Atoi(m.init); err == nil {
 			_ = unix.Kill(pid, unix.SIGKILL) // and with it all that runs there
 		}
-		_ = m.nspawn.Process.Kill()
+		force := time.AfterFunc(10*time.Second, func() { _ = m.nspawn.Process.Kill() })
 		<-m.ended
+		force.Stop()
+		m.cgroup.remove()
 	}
 	if err := unix.Unmount(m.Root, unix.MNT_DETACH); err != nil {
 		return fmt.Errorf("unmount %s: %w", m.Root, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,8 +14,9 @@ import (
 // ErrNoSystem means that this host cannot boot one.
 var ErrNoSystem = errors.New("no system can be booted here")
 
-// packages are what a node of the secondary site has, beside systemd.
-const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86"
+// packages are what a node of the secondary site has, beside systemd, and what a push
+// installation meets.
+const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm"
 
 // fetch installs Debian into the user's cache folder, once, and returns its root,
 // which nobody writes to. Remove the folder for newer packages.
@@ -24,7 +26,7 @@ func fetch(ctx context.Context) (string, error) {
 		return "", err
 	}
 	dir := filepath.Join(cache, "redoubt", "boot")
-	root := filepath.Join(dir, "root")
+	root := filepath.Join(dir, fmt.Sprintf("root-%08x", crc32.ChecksumIEEE([]byte(packages))))
 	if _, err := os.Stat(root); err == nil {
 		return root, nil
 	}

@@ -115,6 +115,9 @@ func (l *LAN) Close() error {
 // In returns the beginning of a command line that runs a program at the host.
 func (h *Host) In() []string { return []string{"ip", "netns", "exec", h.ns} }
 
+// Namespace returns the path of the host's network namespace.
+func (h *Host) Namespace() string { return "/run/netns/" + h.ns }
+
 func newHost(i, n, mtu int) (h *Host, err error) {
 	h = &Host{Index: i, Addr: addr(i), ns: fmt.Sprintf("%s%d-%d", nsPrefix, os.Getpid(), i)}
 	tap := fmt.Sprintf("rl%dx%d", os.Getpid()%1e6, i)
