@@ -42,6 +42,7 @@ func (k *checker) settings(key string, g Group) {
 		k.duration(key+".verify.every", g.Verify.Every, Duration(time.Minute), Duration(365*24*time.Hour))
 	}
 	k.hooks(key+".hooks", g.Hooks)
+	k.link(key+".link", g.Link)
 	if g.Lease != 0 {
 		k.duration(key+".lease", g.Lease, Duration(15*time.Second), Duration(24*time.Hour))
 	}

@@ -47,6 +47,7 @@ type Group struct {
 	Memory     Size       `yaml:"memory"` // bound on writes held in memory until they are applied
 	NBD        NBD        `yaml:"nbd"`
 	Verify     Verify     `yaml:"verify"`
+	Link       Link       `yaml:"link"`
 	Disks      []Disk     `yaml:"disks"`
 	Hooks      Hooks      `yaml:"hooks"`
 	// BookmarkEvery is the time between two bookmarks that nobody asks for; 0: none.
