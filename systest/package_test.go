@@ -59,19 +59,54 @@ func TestPackages(t *testing.T) {
 	s.must(errors.Join(stop(), disk.Close()))
 }
 
+// The .rpm from installation to removal, by Debian's rpm.
+func TestPackagesRPM(t *testing.T) {
+	s := packaged{newSystem(t)}
+	s.build("1.0.0", "old")
+	s.build("1.0.1", "new")
+	s.must(s.Boot(s.ctx))
+	s.says("! rpm --install /srv/old/*.rpm", "systemd is needed")
+	s.useRPM()
+	s.do("rpm --install /srv/old/*.rpm && rpm --verify redoubt")
+	s.do("! systemctl is-enabled redoubtd && ! systemctl is-active redoubtd && id redoubt")
+	s.protect()
+
+	disk := s.dial("/run/redoubt/web.sock")
+	stop := s.keepWriting(disk)
+	s.do("rpm --upgrade /srv/new/*.rpm && systemctl is-enabled redoubtd")
+	s.runs("1.0.1")
+	s.says("! rpm --erase redoubt", "clients are connected to web/data")
+	s.must(errors.Join(stop(), disk.Close()))
+
+	s.await(`! redoubt --json disk list | grep -E '"clients": *[1-9]'`)
+	s.says("rpm --erase redoubt", "/var/lib/redoubt are kept")
+	s.do("! systemctl is-active redoubtd && test ! -e /usr/bin/redoubtd && test ! -e /usr/share/doc/redoubt && test -f /etc/redoubt/redoubtd.yaml")
+}
+
 // packaged is a system with packages in folders of /srv.
 type packaged struct{ *system }
 
-// build makes the packages of a version in /srv/dir, and returns their checksums.
+// build puts the packages of a version into /srv/dir, and returns their checksums.
+// Tests that name the same dir share one build.
 func (s packaged) build(version, dir string) string {
 	s.t.Helper()
-	dir = filepath.Join(s.Root, "srv", dir)
-	if out, err := exec.CommandContext(s.ctx, "make", "-C", "..", "package", "ARCH="+runtime.GOARCH, "VERSION="+version, "OUT="+dir).CombinedOutput(); err != nil {
-		s.t.Fatalf("make package: %v\n%s", err, out)
+	built := filepath.Join(binDir, "packages", version, dir)
+	if _, err := os.Stat(built); err != nil {
+		if out, err := exec.CommandContext(s.ctx, "make", "-C", "..", "package", "ARCH="+runtime.GOARCH, "VERSION="+version, "OUT="+built).CombinedOutput(); err != nil {
+			s.t.Fatalf("make package: %v\n%s", err, out)
+		}
 	}
-	sums, err := os.ReadFile(filepath.Join(dir, "SHA256SUMS"))
+	s.must(os.CopyFS(filepath.Join(s.Root, "srv", dir), os.DirFS(built)))
+	sums, err := os.ReadFile(filepath.Join(built, "SHA256SUMS"))
 	s.must(err)
 	return string(sums)
+}
+
+// useRPM tells rpm of what dpkg has installed, so that it can check dependencies.
+func (s packaged) useRPM() {
+	s.t.Helper()
+	s.do(`cd /tmp && printf '%s\n' 'Name: systemd' 'Version: 1' 'Release: 1' 'Summary: -' 'License: -' 'Provides: /bin/sh' %description %files >base.spec &&
+		rpmbuild -bb --define '_topdir /tmp/base' base.spec && rpm --install base/RPMS/*/*.rpm`)
 }
 
 // checkRPM holds the .rpm against its digests, and its files against those of the .deb.

@@ -130,7 +130,9 @@ func (m *Machine) pause(ctx context.Context) error {
 // Run has the system's shell run a line and returns what it prints; a status other
 // than 0 is an error.
 func (m *Machine) Run(ctx context.Context, line string) (string, error) {
-	out, err := exec.CommandContext(ctx, "nsenter", "-t", m.init, "-a", "sh", "-c", line).CombinedOutput()
+	sh := exec.CommandContext(ctx, "nsenter", "-t", m.init, "-a", "sh", "-c", line)
+	sh.Env = []string{"HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	out, err := sh.CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("%s: %w: %s", line, err, out)
 	}
