@@ -1,0 +1,70 @@
+package push
+
+import (
+	"cmp"
+	"strings"
+	"unicode"
+)
+
+// Reason is the kind of a Failure. Scripts read it: docs/PACKAGES.md lists them.
+type Reason string
+
+// Why a host was not finished.
+const (
+	Unreachable  Reason = "unreachable"
+	Denied       Reason = "denied"
+	Unsupported  Reason = "unsupported"
+	Full         Reason = "full"
+	OtherVersion Reason = "version"
+	Failed       Reason = "failed"
+)
+
+// Failure says why a host was not finished, and what the operator can do.
+type Failure struct {
+	Reason  Reason `json:"reason"`
+	Message string `json:"message"`
+	Hint    string `json:"hint"`
+}
+
+// Error returns the message.
+func (f *Failure) Error() string { return f.Message }
+
+// loginFailure explains what ssh or sudo said in place of running a script.
+func loginFailure(stderr string) *Failure {
+	said := lastLines(stderr, 2)
+	switch {
+	case strings.Contains(said, "Host key verification failed"):
+		return &Failure{Denied, said, "log in with ssh once, and compare the key that it shows with the host's"}
+	case strings.Contains(said, "sudo"):
+		return &Failure{Denied, said, "log in as root, or as a user who may run sudo without a password"}
+	case strings.Contains(said, "Permission denied"):
+		return &Failure{Denied, said, "no password is asked for: give the host your key with ssh-copy-id, and unlock it with ssh-add"}
+	}
+	return &Failure{Unreachable, cmp.Or(said, "ssh ended without a message"), "check the name, the network, and that sshd runs there"}
+}
+
+// scriptFailure takes the error and the hint of a redoubt command, or else the last
+// words of whatever failed.
+func scriptFailure(stderr string, exit error) *Failure {
+	said, hint, _ := strings.Cut("\n"+stderr, "\nhint: ")
+	if _, message, ok := strings.Cut(said, "\nerror: "); ok {
+		said = message
+	}
+	return &Failure{Failed, cmp.Or(lastLines(said, 6), exit.Error()), lastLines(hint, 6)}
+}
+
+// lastLines returns at most n lines as one.
+func lastLines(text string, n int) string {
+	var lines []string
+	for line := range strings.Lines(text) {
+		if line = printable(line); line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return strings.Join(lines[max(0, len(lines)-n):], " ")
+}
+
+// printable keeps what a host says from controlling the operator's terminal.
+func printable(s string) string {
+	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
+}

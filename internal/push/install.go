@@ -1,0 +1,149 @@
+package push
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+//go:embed install.sh
+var installScript string
+
+//go:embed takenover.sh
+var takenOverScript string
+
+// Installation is what is to become of hosts.
+type Installation struct {
+	Packages  *Packages
+	Upgrade   bool          // replace an older version
+	Protect   []string      // absolute paths of disks
+	SSHConfig string        // a file; empty: the user's own configuration
+	Timeout   time.Duration // of the survey, and of each redoubt command at a host; 0: none
+
+	// WithToken calls join with a token for one host, which is void afterwards.
+	WithToken func(ctx context.Context, join func(token string) error) error
+}
+
+// Step is a part of an installation.
+type Step string
+
+// The steps, in their order.
+const (
+	Survey  Step = "survey"
+	Install Step = "install"
+	Join    Step = "join"
+	Protect Step = "protect"
+	Done    Step = "done"
+)
+
+// Result is how far a host has come.
+type Result struct {
+	Host      string   `json:"host"`
+	Step      Step     `json:"step"` // Done, or the one that failed
+	System    string   `json:"system"`
+	Arch      string   `json:"arch"`
+	Version   string   `json:"version"`   // of the package that it has now
+	Installed bool     `json:"installed"` // by this run
+	Warnings  []string `json:"warnings"`
+	Failure   *Failure `json:"error"`
+}
+
+// Run takes [USER@]HOST as far as it can, and tells progress of each step that it
+// begins. It may be called for many hosts at once.
+func (in *Installation) Run(ctx context.Context, host string, progress func(Step)) Result {
+	v := visit{Installation: in, shell: shell{host, in.SSHConfig}, result: Result{Host: host, Warnings: []string{}}, progress: progress}
+	for _, step := range []func(context.Context) error{v.survey, v.install, v.join, v.protect} {
+		if err := step(ctx); err != nil {
+			if !errors.As(err, &v.result.Failure) {
+				v.result.Failure = &Failure{Failed, err.Error(), redoubt.Hint(err)}
+			}
+			return v.result
+		}
+	}
+	v.result.Step = Done
+	return v.result
+}
+
+// visit is one run at one host.
+type visit struct {
+	*Installation
+	shell    shell
+	progress func(Step)
+	result   Result
+	found    survey
+	missing  *packageFile
+}
+
+func (v *visit) begin(s Step) {
+	v.result.Step = s
+	v.progress(s)
+}
+
+func (v *visit) survey(ctx context.Context) error {
+	v.begin(Survey)
+	if v.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, v.Timeout, &Failure{Unreachable, fmt.Sprint("no answer within ", v.Timeout), "--timeout gives it longer"})
+		defer cancel()
+	}
+	out, err := v.shell.run(ctx, nil, surveyScript, folders()...)
+	if err != nil {
+		return err
+	}
+	v.found = parseSurvey(out.stdout)
+	v.result.System, v.result.Arch, v.result.Version = v.found.system, v.found.arch, v.found.version
+	v.missing, err = v.found.needs(v.Packages, v.Upgrade)
+	return err
+}
+
+func (v *visit) install(ctx context.Context) error {
+	if v.missing != nil {
+		v.begin(Install)
+		f, err := os.Open(v.missing.path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if _, err := v.shell.run(ctx, f, installScript, v.found.format, v.missing.sha256, v.Packages.Version); err != nil {
+			return err
+		}
+		v.result.Version, v.result.Installed = v.Packages.Version, true
+	}
+	if v.found.version == "" {
+		return nil
+	}
+	v.result.Step = Install
+	_, err := v.shell.run(ctx, nil, takenOverScript, v.Packages.Version)
+	return err
+}
+
+func (v *visit) join(ctx context.Context) error {
+	v.begin(Join)
+	return v.WithToken(ctx, func(token string) error { return v.redoubt(ctx, strings.NewReader(token+"\n"), "join", "-") })
+}
+
+func (v *visit) protect(ctx context.Context) error {
+	if len(v.Protect) == 0 {
+		return nil
+	}
+	v.begin(Protect)
+	return v.redoubt(ctx, nil, append([]string{"protect", "--"}, v.Protect...)...)
+}
+
+// redoubt runs a command at the host, and keeps what it warns of.
+func (v *visit) redoubt(ctx context.Context, input io.Reader, args ...string) error {
+	out, err := v.shell.run(ctx, input, `exec redoubt "$@"`, append([]string{"--timeout", v.Timeout.String()}, args...)...)
+	for line := range strings.Lines(out.stderr) {
+		if warning, ok := strings.CutPrefix(line, "warning: "); ok {
+			v.result.Warnings = append(v.result.Warnings, printable(warning))
+		}
+	}
+	return err
+}

@@ -1,0 +1,119 @@
+package push
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// here runs a script as sshd would: through a login shell.
+func here(t *testing.T, input, script string, args ...string) (string, error) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		t.Skip("it takes root")
+	}
+	c := exec.Command("sh", "-c", asRoot)
+	c.Dir, c.Stdin = t.TempDir(), request(strings.NewReader(input), script, args)
+	out, err := c.CombinedOutput()
+	return strings.TrimPrefix(string(out), begun+"\n"), err
+}
+
+func TestArgumentsAndInputArriveAsTheyAre(t *testing.T) {
+	args := []string{"two words", "it's", `"$HOME"`, "$(echo x)", "`echo x`", `back\slash\`, "a\nb\n", "/*", "-n", "", "größe;!"}
+	input := strings.Repeat("\x00\xff\n~.", 50000)
+	out, err := here(t, input, `printf '%s|' "$@"; cat`, args...)
+	if err != nil || out != strings.Join(args, "|")+"|"+input {
+		t.Errorf("%v: %.200q", err, out)
+	}
+}
+
+func TestACopyThatIsCutShortIsNotInstalled(t *testing.T) {
+	out, err := here(t, "half", installScript, "deb", fmt.Sprintf("%x", sha256.Sum256([]byte("half and half"))), "1.0.0")
+	if err == nil {
+		t.Fatal(out)
+	}
+	if f := scriptFailure(out, err); *f != (Failure{Failed, "the copy of the package does not match its checksum", "run the command again"}) {
+		t.Errorf("%#v", f)
+	}
+}
+
+func TestOpenPackages(t *testing.T) {
+	const deb, rpm, later = "redoubt_1.0.0~rc1+git7.ab-1_arm64.deb", "redoubt-1.0.0~rc1+git7.ab-1.x86_64.rpm", "redoubt_2-1_amd64.deb"
+	dir := t.TempDir()
+	if _, err := OpenPackages(dir); !errors.Is(err, fs.ErrNotExist) || redoubt.Hint(err) == "" {
+		t.Errorf("an empty folder: %v", err)
+	}
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{deb, rpm, later} {
+		write(name, "content")
+	}
+	sum := fmt.Sprintf("%x ", sha256.Sum256([]byte("content")))
+	both, absent := sum+" "+deb+"\n"+sum+" "+rpm+"\n", sum+" redoubt_3-1_amd64.deb\n"
+	for sums, want := range map[string]error{
+		both + absent: nil,
+		"\ufeff" + strings.ToUpper(sum) + "*" + deb + "\r\n\r\n" + sum + " ./" + rpm: nil,
+		both + sum + " " + later:             redoubt.ErrInvalid,
+		strings.Repeat("0", 64) + "  " + deb: redoubt.ErrCorrupt,
+		absent:                               redoubt.ErrNotFound,
+	} {
+		write("SHA256SUMS", sums)
+		p, err := OpenPackages(dir)
+		if !errors.Is(err, want) {
+			t.Errorf("%q: %v, want %v", sums, err, want)
+		}
+		if err == nil && (p.Version != "1.0.0~rc1+git7.ab" || p.files[platform{"deb", "arm64"}].size != 7 || p.files[platform{"rpm", "x86_64"}].size != 7) {
+			t.Errorf("%q: %+v", sums, p)
+		}
+	}
+}
+
+func TestWhatAHostNeeds(t *testing.T) {
+	p := &Packages{Version: "2", files: map[platform]packageFile{{"deb", "amd64"}: {path: "deb", size: 1 << 20}, {"rpm", "aarch64"}: {path: "rpm"}}}
+	for _, c := range []struct {
+		host    string
+		upgrade bool
+		want    string
+	}{
+		{"", false, "deb"},
+		{"format=rpm arch=aarch64", false, "rpm"},
+		{"arch=arm64", false, "unsupported"},
+		{"format=", false, "unsupported"},
+		{"systemd=", false, "unsupported"},
+		{"/usr=6143", false, "full"},
+		{"/usr=6144", false, "deb"},
+		{"version=2-1 intact=yes /usr=0", false, "nothing"},
+		{"version=2-1", false, "deb"},
+		{"version=1-1 intact=yes", false, "version"},
+		{"version=1-1 intact=yes", true, "deb"},
+		{"unpackaged=yes", true, "version"},
+	} {
+		file, err := parseSurvey(strings.ReplaceAll("systemd=yes format=deb arch=amd64 "+c.host, " ", "\n")).needs(p, c.upgrade)
+		got := "nothing"
+		if f, ok := errors.AsType[*Failure](err); ok {
+			got = string(f.Reason)
+		} else if file != nil {
+			got = file.path
+		}
+		if got != c.want {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}
+
+func TestAHostCannotControlTheTerminal(t *testing.T) {
+	if got := loginFailure("banner\nfirst\r\n\x1b[2Jsecond\a\n").Message; got != "first [2Jsecond" {
+		t.Errorf("%q", got)
+	}
+}

@@ -1,0 +1,74 @@
+package push
+
+import (
+	_ "embed"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+//go:embed survey.sh
+var surveyScript string
+
+// folders are where the copy of the package, its files and the daemon's state go.
+func folders() []string { return []string{"/var/tmp", "/usr", "/var/lib", "/var/lib/redoubt"} }
+
+// roomFactor times a package's size holds the copy and what it unpacks to, with a margin.
+const roomFactor = 6
+
+// survey is what a host is and has.
+type survey struct {
+	platform
+	system     string
+	systemd    bool
+	unpackaged bool             // "make install" was here
+	version    string           // of its package; empty: none
+	intact     bool             // that is configured, and has all its programs and units
+	free       map[string]int64 // bytes, by folder
+}
+
+func parseSurvey(text string) survey {
+	said := map[string]string{}
+	for line := range strings.Lines(text) {
+		key, value, _ := strings.Cut(line, "=")
+		said[key] = printable(value)
+	}
+	s := survey{
+		platform: platform{said["format"], said["arch"]}, system: said["system"], systemd: said["systemd"] != "",
+		unpackaged: said["unpackaged"] != "", intact: said["intact"] != "", free: map[string]int64{},
+	}
+	s.version, _, _ = strings.Cut(said["version"], "-")
+	for _, folder := range folders() {
+		if kib, err := strconv.ParseInt(said[folder], 10, 64); err == nil {
+			s.free[folder] = kib << 10
+		}
+	}
+	return s
+}
+
+// needs returns the package to install at the host, nil if it is there, or why the host
+// is left alone.
+func (s survey) needs(p *Packages, upgrade bool) (*packageFile, error) {
+	file, offered := p.files[s.platform]
+	switch {
+	case s.format == "":
+		return nil, &Failure{Unsupported, s.system + " is not of the Debian, Red Hat or SUSE family", `install there with "make install", then: redoubt join`}
+	case !s.systemd:
+		return nil, &Failure{Unsupported, "systemd does not run there", `install there with "make install", then: redoubt join --no-start`}
+	case s.unpackaged:
+		return nil, &Failure{OtherVersion, "it has /usr/local/bin/redoubtd, which is from no package", `docs/PACKAGES.md tells how to go from "make install" to a package`}
+	case s.version == p.Version && s.intact:
+		return nil, nil
+	case s.version != "" && s.version != p.Version && !upgrade:
+		return nil, &Failure{OtherVersion, fmt.Sprintf("it has version %s, not %s", s.version, p.Version), "--upgrade replaces an older version"}
+	case !offered:
+		return nil, &Failure{Unsupported, fmt.Sprintf("there is no .%s for %s among the packages", s.format, s.arch), `"make package" builds them for amd64 and arm64`}
+	}
+	need := roomFactor * file.size
+	for _, folder := range folders() {
+		if free, known := s.free[folder]; known && free < need {
+			return nil, &Failure{Full, fmt.Sprintf("%s has %d MiB free, and %d MiB are needed", folder, free>>20, need>>20+1), "make room there"}
+		}
+	}
+	return &file, nil
+}
