@@ -52,6 +52,9 @@ type Options struct {
 
 	Quota int64 // bytes that all groups of one source may have on all nodes; 0: no bound but the nodes' room
 
+	// Allotted returns what site policies give a group in place of Policy; nil, and a nil result: nothing.
+	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
+
 	Tick time.Duration // of repair, contact exchange and probing of nodes that are down; default 500 ms
 }
 

@@ -198,7 +198,7 @@ func (s *Store) group(id redoubt.GroupID) (catalog.Group, error) { return s.hist
 func (s *Store) thinning() thin.Options {
 	return thin.Options{Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.storeThinned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
-		Pace: s.repair.Pace(), Free: func() (uint64, error) { return s.o.Free(s.o.Dir) }}
+		Pace: s.repair.Pace(), Free: func() (uint64, error) { return s.o.Free(s.o.Dir) }, Allotted: s.o.Allotted}
 }
 
 // serve registers what other nodes may call.

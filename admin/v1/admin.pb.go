@@ -4195,6 +4195,7 @@ type GetRetentionResponse struct {
 	FreedBytes      uint64                 `protobuf:"varint,10,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`
 	Stopped         string                 `protobuf:"bytes,11,opt,name=stopped,proto3" json:"stopped,omitempty"` // why nothing is thinned; empty: nothing is wrong, or another node owns the group
 	Hint            string                 `protobuf:"bytes,12,opt,name=hint,proto3" json:"hint,omitempty"`
+	BySitePolicy    bool                   `protobuf:"varint,13,opt,name=by_site_policy,json=bySitePolicy,proto3" json:"by_site_policy,omitempty"` // not chosen, and site policies give it in place of the default
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4311,6 +4312,13 @@ func (x *GetRetentionResponse) GetHint() string {
 		return x.Hint
 	}
 	return ""
+}
+
+func (x *GetRetentionResponse) GetBySitePolicy() bool {
+	if x != nil {
+		return x.BySitePolicy
+	}
+	return false
 }
 
 type PlanRetentionRequest struct {
@@ -7543,7 +7551,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/resync.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/resync.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -7971,7 +7979,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x0e\n" +
 	"\x02by\x18\x06 \x01(\tR\x02by\"+\n" +
 	"\x13GetRetentionRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xa5\x03\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xcb\x03\n" +
 	"\x14GetRetentionResponse\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x16\n" +
 	"\x06chosen\x18\x02 \x01(\bR\x06chosen\x120\n" +
@@ -7986,7 +7994,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"freedBytes\x12\x18\n" +
 	"\astopped\x18\v \x01(\tR\astopped\x12\x12\n" +
-	"\x04hint\x18\f \x01(\tR\x04hint\"D\n" +
+	"\x04hint\x18\f \x01(\tR\x04hint\x12$\n" +
+	"\x0eby_site_policy\x18\r \x01(\bR\fbySitePolicy\"D\n" +
 	"\x14PlanRetentionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\"\xa9\x01\n" +
@@ -8214,7 +8223,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xae-\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xa53\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8270,7 +8279,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tDrainNode\x12\".redoubt.admin.v1.DrainNodeRequest\x1a#.redoubt.admin.v1.DrainNodeResponse\x12Z\n" +
 	"\vReplaceNode\x12$.redoubt.admin.v1.ReplaceNodeRequest\x1a%.redoubt.admin.v1.ReplaceNodeResponse\x12W\n" +
 	"\n" +
-	"RemoveNode\x12#.redoubt.admin.v1.RemoveNodeRequest\x1a$.redoubt.admin.v1.RemoveNodeResponse\x12N\n" +
+	"RemoveNode\x12#.redoubt.admin.v1.RemoveNodeRequest\x1a$.redoubt.admin.v1.RemoveNodeResponse\x12T\n" +
+	"\tPutPolicy\x12\".redoubt.admin.v1.PutPolicyRequest\x1a#.redoubt.admin.v1.PutPolicyResponse\x12e\n" +
+	"\rPreviewPolicy\x12&.redoubt.admin.v1.PreviewPolicyRequest\x1a'.redoubt.admin.v1.PreviewPolicyResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\tGetPolicy\x12\".redoubt.admin.v1.GetPolicyRequest\x1a#.redoubt.admin.v1.GetPolicyResponse\"\x03\x90\x02\x01\x12b\n" +
+	"\fListPolicies\x12%.redoubt.admin.v1.ListPoliciesRequest\x1a&.redoubt.admin.v1.ListPoliciesResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\fDeletePolicy\x12%.redoubt.admin.v1.DeletePolicyRequest\x1a&.redoubt.admin.v1.DeletePolicyResponse\x12e\n" +
+	"\rExplainPolicy\x12&.redoubt.admin.v1.ExplainPolicyRequest\x1a'.redoubt.admin.v1.ExplainPolicyResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\fAcceptPolicy\x12%.redoubt.admin.v1.AcceptPolicyRequest\x1a&.redoubt.admin.v1.AcceptPolicyResponse\x12T\n" +
+	"\tLabelHost\x12\".redoubt.admin.v1.LabelHostRequest\x1a#.redoubt.admin.v1.LabelHostResponse\x12N\n" +
 	"\aPutPlan\x12 .redoubt.admin.v1.PutPlanRequest\x1a!.redoubt.admin.v1.PutPlanResponse\x12b\n" +
 	"\fValidatePlan\x12%.redoubt.admin.v1.ValidatePlanRequest\x1a&.redoubt.admin.v1.ValidatePlanResponse\"\x03\x90\x02\x01\x12Y\n" +
 	"\tListPlans\x12\".redoubt.admin.v1.ListPlansRequest\x1a#.redoubt.admin.v1.ListPlansResponse\"\x03\x90\x02\x01\x12S\n" +
@@ -8433,56 +8450,72 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ListChecksRequest)(nil),           // 128: redoubt.admin.v1.ListChecksRequest
 	(*GrowDiskRequest)(nil),             // 129: redoubt.admin.v1.GrowDiskRequest
 	(*RemoveDiskRequest)(nil),           // 130: redoubt.admin.v1.RemoveDiskRequest
-	(*PutPlanRequest)(nil),              // 131: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 132: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 133: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 134: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 135: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 136: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 137: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 138: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 139: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 140: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 141: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 142: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 143: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 144: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*AddBookmarkSetResponse)(nil),      // 145: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 146: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 147: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 148: redoubt.admin.v1.ResynchroniseResponse
-	(*VerifyResponse)(nil),              // 149: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 150: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 151: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 152: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 153: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 154: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 155: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 156: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 157: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 158: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 159: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 160: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 161: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 162: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 163: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 164: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 165: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 166: redoubt.admin.v1.RemoveDiskResponse
-	(*PutPlanResponse)(nil),             // 167: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 168: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 169: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 170: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 171: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 172: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 173: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 174: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 175: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 176: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 177: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 178: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 179: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 180: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*PutPolicyRequest)(nil),            // 131: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 132: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 133: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 134: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 135: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 136: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 137: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 138: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 139: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 140: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 141: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 142: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 143: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 144: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 145: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 146: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 147: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 148: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 149: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 150: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 151: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 152: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*AddBookmarkSetResponse)(nil),      // 153: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 154: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 155: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 156: redoubt.admin.v1.ResynchroniseResponse
+	(*VerifyResponse)(nil),              // 157: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 158: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 159: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 160: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 161: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 162: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 163: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 164: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 165: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 166: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 167: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 168: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 169: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 170: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 171: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 172: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 173: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 174: redoubt.admin.v1.RemoveDiskResponse
+	(*PutPolicyResponse)(nil),           // 175: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 176: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 177: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 178: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 179: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 180: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 181: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 182: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 183: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 184: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 185: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 186: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 187: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 188: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 189: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 190: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 191: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 192: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 193: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 194: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 195: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 196: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	94,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8677,84 +8710,100 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	82,  // 189: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
 	84,  // 190: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
 	86,  // 191: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	131, // 192: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	132, // 193: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	133, // 194: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	134, // 195: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	135, // 196: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	136, // 197: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	137, // 198: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	138, // 199: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	139, // 200: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	140, // 201: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	141, // 202: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	142, // 203: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	143, // 204: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	144, // 205: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 206: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	34,  // 207: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	56,  // 208: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	89,  // 209: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	37,  // 210: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	145, // 211: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	146, // 212: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	147, // 213: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	41,  // 214: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	44,  // 215: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	46,  // 216: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	48,  // 217: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	50,  // 218: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	52,  // 219: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	54,  // 220: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	65,  // 221: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	67,  // 222: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	69,  // 223: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	71,  // 224: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	73,  // 225: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	75,  // 226: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	77,  // 227: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	20,  // 228: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	60,  // 229: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	148, // 230: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	149, // 231: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	150, // 232: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	79,  // 233: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	151, // 234: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	152, // 235: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	153, // 236: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	154, // 237: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	155, // 238: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	156, // 239: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	157, // 240: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	158, // 241: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	159, // 242: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	160, // 243: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	161, // 244: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	162, // 245: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	163, // 246: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	164, // 247: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	165, // 248: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	166, // 249: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	81,  // 250: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	83,  // 251: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	85,  // 252: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	87,  // 253: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	167, // 254: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	168, // 255: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	169, // 256: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	170, // 257: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	171, // 258: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	172, // 259: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	173, // 260: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	174, // 261: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	175, // 262: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	176, // 263: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	177, // 264: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	178, // 265: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	179, // 266: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	180, // 267: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	206, // [206:268] is the sub-list for method output_type
-	144, // [144:206] is the sub-list for method input_type
+	131, // 192: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	132, // 193: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	133, // 194: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	134, // 195: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	135, // 196: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	136, // 197: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	137, // 198: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	138, // 199: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	139, // 200: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	140, // 201: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	141, // 202: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	142, // 203: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	143, // 204: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	144, // 205: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	145, // 206: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	146, // 207: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	147, // 208: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	148, // 209: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	149, // 210: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	150, // 211: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	151, // 212: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	152, // 213: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 214: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	34,  // 215: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	56,  // 216: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	89,  // 217: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	37,  // 218: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	153, // 219: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	154, // 220: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	155, // 221: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	41,  // 222: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	44,  // 223: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	46,  // 224: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	48,  // 225: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	50,  // 226: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	52,  // 227: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	54,  // 228: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	65,  // 229: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	67,  // 230: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	69,  // 231: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	71,  // 232: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	73,  // 233: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	75,  // 234: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	77,  // 235: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	20,  // 236: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	60,  // 237: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	156, // 238: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	157, // 239: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	158, // 240: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	79,  // 241: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	159, // 242: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	160, // 243: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	161, // 244: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	162, // 245: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	163, // 246: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	164, // 247: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	165, // 248: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	166, // 249: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	167, // 250: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	168, // 251: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	169, // 252: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	170, // 253: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	171, // 254: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	172, // 255: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	173, // 256: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	174, // 257: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	81,  // 258: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	83,  // 259: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	85,  // 260: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	87,  // 261: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	175, // 262: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	176, // 263: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	177, // 264: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	178, // 265: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	179, // 266: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	180, // 267: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	181, // 268: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	182, // 269: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	183, // 270: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	184, // 271: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	185, // 272: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	186, // 273: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	187, // 274: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	188, // 275: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	189, // 276: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	190, // 277: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	191, // 278: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	192, // 279: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	193, // 280: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	194, // 281: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	195, // 282: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	196, // 283: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	214, // [214:284] is the sub-list for method output_type
+	144, // [144:214] is the sub-list for method input_type
 	144, // [144:144] is the sub-list for extension type_name
 	144, // [144:144] is the sub-list for extension extendee
 	0,   // [0:144] is the sub-list for field type_name
@@ -8771,6 +8820,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_states_proto_init()
 	file_admin_v1_branch_proto_init()
 	file_admin_v1_plan_proto_init()
+	file_admin_v1_policy_proto_init()
 	file_admin_v1_job_proto_init()
 	file_admin_v1_gap_proto_init()
 	file_admin_v1_bookmark_proto_init()

@@ -22,6 +22,8 @@ func examples() map[string]string {
 		"check run":          "redoubt check run shop --script e2fsck",
 		"retention set":      "redoubt retention plan shop --policy every=1h,1m=7d\nredoubt retention set shop every=1h,1m=7d",
 		"retention hold":     "redoubt retention hold shop audit --until 2027-06-01T00:00:00Z",
+		"policy put":         "redoubt policy dry-run gold.yaml\nredoubt policy put gold.yaml\nredoubt policy status",
+		"host label":         "redoubt host label host1 env=prod rack-",
 		"plan put":           "redoubt plan put shop.yaml\nredoubt plan dry-run shop\nredoubt plan test shop",
 		"plan run":           "redoubt plan run shop --kind planned",
 		"ca issue":           "redoubt ca issue --ca ca --role target --name t1 --host t1.example.org --out t1\nredoubt ca issue --ca ca --role operator --name alice --out alice",

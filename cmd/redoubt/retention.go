@@ -35,6 +35,8 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	by := "the default"
 	if r.Chosen {
 		by = "chosen"
+	} else if r.BySitePolicy {
+		by = "by site policy"
 	}
 	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s\nplans    %d, %d segments dropped, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {

@@ -209,7 +209,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	}
 	var t *service.Target
 	if tgt != nil {
-		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Checker: tgt.checker}
+		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Checker: tgt.checker, Policies: tgt.policies}
 	}
 	s := service.New(service.Node{
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,

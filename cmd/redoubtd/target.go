@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/check"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -29,6 +30,8 @@ type targetRole struct {
 	checker *check.Checker
 	hosts   *rpc.Server // answers what hosts ask of the site
 	undo    cleanup
+
+	policies *store.Store
 }
 
 func (t *targetRole) close() error { return t.undo.run() }
@@ -89,7 +92,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	}
 	t.store, err = target.Open(target.Options{
 		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool,
-		Logger: n.log, Policy: policy, Quota: int64(c.Quota),
+		Logger: n.log, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota),
 		CacheBytes: int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
 		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
 	})
@@ -116,6 +119,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(t.checker.Close)
 	t.hosts = rpc.NewServer(n.log)
 	t.undo.add(t.hosts.Close)
+	t.keepPolicies(n, policy)
 	return t, nil
 }
 

@@ -139,6 +139,12 @@ func (c *Checker) begin(id string) (end func()) {
 	}
 }
 
+// Has reports whether this node can run the script of that name.
+func (c *Checker) Has(script string) bool {
+	_, _, err := c.script(script)
+	return err == nil
+}
+
 // Request says what is checked.
 type Request struct {
 	Group  redoubt.GroupID

@@ -1,6 +1,7 @@
 package thin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -82,10 +83,8 @@ func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) 
 	if err != nil || g.Owner != th.o.Self || g.Baseline == 0 {
 		return false, err
 	}
-	if r := th.o.Catalog.Retention(id); th.o.Policy != nil && !r.Set && r.Policy.String() != th.o.Policy.String() {
-		if _, err := th.o.Cluster.Propose(ctx, catalog.SetPolicy{Group: id, Policy: *th.o.Policy, Default: true}); err != nil {
-			return false, err
-		}
+	if err := th.setDefault(ctx, &g); err != nil {
+		return false, err
 	}
 	now := th.o.History.Clock(&g)
 	if now > th.o.Catalog.Retention(id).Clock {
@@ -104,6 +103,21 @@ func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) 
 	_, err = th.o.Cluster.Propose(ctx, catalog.BeginPlan{Group: id, OwnerTerm: o.g.OwnerTerm, ID: o.r.Plans + 1, Gen: o.r.Gen, Now: o.now,
 		Changes: changes, Marks: o.marksKept(changes), Work: o.work(th, changes)})
 	return err == nil, err
+}
+
+// setDefault gives a group for which no operator chose a policy that of the site, else this node's.
+func (th *Thinner) setDefault(ctx context.Context, g *catalog.Group) (err error) {
+	var p *catalog.Policy
+	if th.o.Allotted != nil {
+		if p, err = th.o.Allotted(th.o.Catalog, g); err != nil {
+			return err
+		}
+	}
+	p = cmp.Or(p, th.o.Policy)
+	if r := th.o.Catalog.Retention(g.ID); p != nil && !r.Set && !r.Policy.Equal(*p) {
+		_, err = th.o.Cluster.Propose(ctx, catalog.SetPolicy{Group: g.ID, Policy: *p, Default: true})
+	}
+	return err
 }
 
 // runPass carries out the pass under way.

@@ -30,7 +30,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Thinner. All but Policy and Batch are required.
+// Options of a Thinner. All but Policy, Allotted and Batch are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Catalog *catalog.Catalog
@@ -54,6 +54,9 @@ type Options struct {
 	Batch  uint64                 // segments that one step looks at at most; default 256
 	Pace   *pace.Pacer            // of what is written; repair's, so that both share a rate
 	Free   func() (uint64, error) // bytes that this node has left
+
+	// Allotted returns what site policies give a group in place of Policy; nil, and a nil result: nothing.
+	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
 }
 
 // Thinner thins the history of the groups that this node owns, as their policies

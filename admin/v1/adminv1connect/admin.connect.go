@@ -167,6 +167,27 @@ const (
 	AdminServiceReplaceNodeProcedure = "/redoubt.admin.v1.AdminService/ReplaceNode"
 	// AdminServiceRemoveNodeProcedure is the fully-qualified name of the AdminService's RemoveNode RPC.
 	AdminServiceRemoveNodeProcedure = "/redoubt.admin.v1.AdminService/RemoveNode"
+	// AdminServicePutPolicyProcedure is the fully-qualified name of the AdminService's PutPolicy RPC.
+	AdminServicePutPolicyProcedure = "/redoubt.admin.v1.AdminService/PutPolicy"
+	// AdminServicePreviewPolicyProcedure is the fully-qualified name of the AdminService's
+	// PreviewPolicy RPC.
+	AdminServicePreviewPolicyProcedure = "/redoubt.admin.v1.AdminService/PreviewPolicy"
+	// AdminServiceGetPolicyProcedure is the fully-qualified name of the AdminService's GetPolicy RPC.
+	AdminServiceGetPolicyProcedure = "/redoubt.admin.v1.AdminService/GetPolicy"
+	// AdminServiceListPoliciesProcedure is the fully-qualified name of the AdminService's ListPolicies
+	// RPC.
+	AdminServiceListPoliciesProcedure = "/redoubt.admin.v1.AdminService/ListPolicies"
+	// AdminServiceDeletePolicyProcedure is the fully-qualified name of the AdminService's DeletePolicy
+	// RPC.
+	AdminServiceDeletePolicyProcedure = "/redoubt.admin.v1.AdminService/DeletePolicy"
+	// AdminServiceExplainPolicyProcedure is the fully-qualified name of the AdminService's
+	// ExplainPolicy RPC.
+	AdminServiceExplainPolicyProcedure = "/redoubt.admin.v1.AdminService/ExplainPolicy"
+	// AdminServiceAcceptPolicyProcedure is the fully-qualified name of the AdminService's AcceptPolicy
+	// RPC.
+	AdminServiceAcceptPolicyProcedure = "/redoubt.admin.v1.AdminService/AcceptPolicy"
+	// AdminServiceLabelHostProcedure is the fully-qualified name of the AdminService's LabelHost RPC.
+	AdminServiceLabelHostProcedure = "/redoubt.admin.v1.AdminService/LabelHost"
 	// AdminServicePutPlanProcedure is the fully-qualified name of the AdminService's PutPlan RPC.
 	AdminServicePutPlanProcedure = "/redoubt.admin.v1.AdminService/PutPlan"
 	// AdminServiceValidatePlanProcedure is the fully-qualified name of the AdminService's ValidatePlan
@@ -309,6 +330,22 @@ type AdminServiceClient interface {
 	ReplaceNode(context.Context, *v1.ReplaceNodeRequest) (*v1.ReplaceNodeResponse, error)
 	// RemoveNode takes a node out of the cluster for good.
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
+	// PutPolicy stores a site policy.
+	PutPolicy(context.Context, *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error)
+	// PreviewPolicy says what is wrong with a policy, or what it would change.
+	PreviewPolicy(context.Context, *v1.PreviewPolicyRequest) (*v1.PreviewPolicyResponse, error)
+	// GetPolicy returns a version's text, and the list of versions.
+	GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error)
+	// ListPolicies returns the policies, and how far they are in force.
+	ListPolicies(context.Context, *v1.ListPoliciesRequest) (*v1.ListPoliciesResponse, error)
+	// DeletePolicy ends a policy.
+	DeletePolicy(context.Context, *v1.DeletePolicyRequest) (*v1.DeletePolicyResponse, error)
+	// ExplainPolicy says which policies hold for a group, and why.
+	ExplainPolicy(context.Context, *v1.ExplainPolicyRequest) (*v1.ExplainPolicyResponse, error)
+	// AcceptPolicy lets a shorter retention that is held come into force.
+	AcceptPolicy(context.Context, *v1.AcceptPolicyRequest) (*v1.AcceptPolicyResponse, error)
+	// LabelHost changes the labels of a host.
+	LabelHost(context.Context, *v1.LabelHostRequest) (*v1.LabelHostResponse, error)
 	// PutPlan stores a plan.
 	PutPlan(context.Context, *v1.PutPlanRequest) (*v1.PutPlanResponse, error)
 	// ValidatePlan says everything that is wrong with a plan.
@@ -651,6 +688,58 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RemoveNode")),
 			connect.WithClientOptions(opts...),
 		),
+		putPolicy: connect.NewClient[v1.PutPolicyRequest, v1.PutPolicyResponse](
+			httpClient,
+			baseURL+AdminServicePutPolicyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("PutPolicy")),
+			connect.WithClientOptions(opts...),
+		),
+		previewPolicy: connect.NewClient[v1.PreviewPolicyRequest, v1.PreviewPolicyResponse](
+			httpClient,
+			baseURL+AdminServicePreviewPolicyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("PreviewPolicy")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getPolicy: connect.NewClient[v1.GetPolicyRequest, v1.GetPolicyResponse](
+			httpClient,
+			baseURL+AdminServiceGetPolicyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetPolicy")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		listPolicies: connect.NewClient[v1.ListPoliciesRequest, v1.ListPoliciesResponse](
+			httpClient,
+			baseURL+AdminServiceListPoliciesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListPolicies")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		deletePolicy: connect.NewClient[v1.DeletePolicyRequest, v1.DeletePolicyResponse](
+			httpClient,
+			baseURL+AdminServiceDeletePolicyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DeletePolicy")),
+			connect.WithClientOptions(opts...),
+		),
+		explainPolicy: connect.NewClient[v1.ExplainPolicyRequest, v1.ExplainPolicyResponse](
+			httpClient,
+			baseURL+AdminServiceExplainPolicyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ExplainPolicy")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		acceptPolicy: connect.NewClient[v1.AcceptPolicyRequest, v1.AcceptPolicyResponse](
+			httpClient,
+			baseURL+AdminServiceAcceptPolicyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("AcceptPolicy")),
+			connect.WithClientOptions(opts...),
+		),
+		labelHost: connect.NewClient[v1.LabelHostRequest, v1.LabelHostResponse](
+			httpClient,
+			baseURL+AdminServiceLabelHostProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("LabelHost")),
+			connect.WithClientOptions(opts...),
+		),
 		putPlan: connect.NewClient[v1.PutPlanRequest, v1.PutPlanResponse](
 			httpClient,
 			baseURL+AdminServicePutPlanProcedure,
@@ -794,6 +883,14 @@ type adminServiceClient struct {
 	drainNode           *connect.Client[v1.DrainNodeRequest, v1.DrainNodeResponse]
 	replaceNode         *connect.Client[v1.ReplaceNodeRequest, v1.ReplaceNodeResponse]
 	removeNode          *connect.Client[v1.RemoveNodeRequest, v1.RemoveNodeResponse]
+	putPolicy           *connect.Client[v1.PutPolicyRequest, v1.PutPolicyResponse]
+	previewPolicy       *connect.Client[v1.PreviewPolicyRequest, v1.PreviewPolicyResponse]
+	getPolicy           *connect.Client[v1.GetPolicyRequest, v1.GetPolicyResponse]
+	listPolicies        *connect.Client[v1.ListPoliciesRequest, v1.ListPoliciesResponse]
+	deletePolicy        *connect.Client[v1.DeletePolicyRequest, v1.DeletePolicyResponse]
+	explainPolicy       *connect.Client[v1.ExplainPolicyRequest, v1.ExplainPolicyResponse]
+	acceptPolicy        *connect.Client[v1.AcceptPolicyRequest, v1.AcceptPolicyResponse]
+	labelHost           *connect.Client[v1.LabelHostRequest, v1.LabelHostResponse]
 	putPlan             *connect.Client[v1.PutPlanRequest, v1.PutPlanResponse]
 	validatePlan        *connect.Client[v1.ValidatePlanRequest, v1.ValidatePlanResponse]
 	listPlans           *connect.Client[v1.ListPlansRequest, v1.ListPlansResponse]
@@ -1234,6 +1331,78 @@ func (c *adminServiceClient) RemoveNode(ctx context.Context, req *v1.RemoveNodeR
 	return nil, err
 }
 
+// PutPolicy calls redoubt.admin.v1.AdminService.PutPolicy.
+func (c *adminServiceClient) PutPolicy(ctx context.Context, req *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error) {
+	response, err := c.putPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// PreviewPolicy calls redoubt.admin.v1.AdminService.PreviewPolicy.
+func (c *adminServiceClient) PreviewPolicy(ctx context.Context, req *v1.PreviewPolicyRequest) (*v1.PreviewPolicyResponse, error) {
+	response, err := c.previewPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetPolicy calls redoubt.admin.v1.AdminService.GetPolicy.
+func (c *adminServiceClient) GetPolicy(ctx context.Context, req *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error) {
+	response, err := c.getPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListPolicies calls redoubt.admin.v1.AdminService.ListPolicies.
+func (c *adminServiceClient) ListPolicies(ctx context.Context, req *v1.ListPoliciesRequest) (*v1.ListPoliciesResponse, error) {
+	response, err := c.listPolicies.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DeletePolicy calls redoubt.admin.v1.AdminService.DeletePolicy.
+func (c *adminServiceClient) DeletePolicy(ctx context.Context, req *v1.DeletePolicyRequest) (*v1.DeletePolicyResponse, error) {
+	response, err := c.deletePolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ExplainPolicy calls redoubt.admin.v1.AdminService.ExplainPolicy.
+func (c *adminServiceClient) ExplainPolicy(ctx context.Context, req *v1.ExplainPolicyRequest) (*v1.ExplainPolicyResponse, error) {
+	response, err := c.explainPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AcceptPolicy calls redoubt.admin.v1.AdminService.AcceptPolicy.
+func (c *adminServiceClient) AcceptPolicy(ctx context.Context, req *v1.AcceptPolicyRequest) (*v1.AcceptPolicyResponse, error) {
+	response, err := c.acceptPolicy.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// LabelHost calls redoubt.admin.v1.AdminService.LabelHost.
+func (c *adminServiceClient) LabelHost(ctx context.Context, req *v1.LabelHostRequest) (*v1.LabelHostResponse, error) {
+	response, err := c.labelHost.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PutPlan calls redoubt.admin.v1.AdminService.PutPlan.
 func (c *adminServiceClient) PutPlan(ctx context.Context, req *v1.PutPlanRequest) (*v1.PutPlanResponse, error) {
 	response, err := c.putPlan.CallUnary(ctx, connect.NewRequest(req))
@@ -1464,6 +1633,22 @@ type AdminServiceHandler interface {
 	ReplaceNode(context.Context, *v1.ReplaceNodeRequest) (*v1.ReplaceNodeResponse, error)
 	// RemoveNode takes a node out of the cluster for good.
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
+	// PutPolicy stores a site policy.
+	PutPolicy(context.Context, *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error)
+	// PreviewPolicy says what is wrong with a policy, or what it would change.
+	PreviewPolicy(context.Context, *v1.PreviewPolicyRequest) (*v1.PreviewPolicyResponse, error)
+	// GetPolicy returns a version's text, and the list of versions.
+	GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error)
+	// ListPolicies returns the policies, and how far they are in force.
+	ListPolicies(context.Context, *v1.ListPoliciesRequest) (*v1.ListPoliciesResponse, error)
+	// DeletePolicy ends a policy.
+	DeletePolicy(context.Context, *v1.DeletePolicyRequest) (*v1.DeletePolicyResponse, error)
+	// ExplainPolicy says which policies hold for a group, and why.
+	ExplainPolicy(context.Context, *v1.ExplainPolicyRequest) (*v1.ExplainPolicyResponse, error)
+	// AcceptPolicy lets a shorter retention that is held come into force.
+	AcceptPolicy(context.Context, *v1.AcceptPolicyRequest) (*v1.AcceptPolicyResponse, error)
+	// LabelHost changes the labels of a host.
+	LabelHost(context.Context, *v1.LabelHostRequest) (*v1.LabelHostResponse, error)
 	// PutPlan stores a plan.
 	PutPlan(context.Context, *v1.PutPlanRequest) (*v1.PutPlanResponse, error)
 	// ValidatePlan says everything that is wrong with a plan.
@@ -1802,6 +1987,58 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RemoveNode")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServicePutPolicyHandler := connect.NewUnaryHandlerSimple(
+		AdminServicePutPolicyProcedure,
+		svc.PutPolicy,
+		connect.WithSchema(adminServiceMethods.ByName("PutPolicy")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServicePreviewPolicyHandler := connect.NewUnaryHandlerSimple(
+		AdminServicePreviewPolicyProcedure,
+		svc.PreviewPolicy,
+		connect.WithSchema(adminServiceMethods.ByName("PreviewPolicy")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetPolicyHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetPolicyProcedure,
+		svc.GetPolicy,
+		connect.WithSchema(adminServiceMethods.ByName("GetPolicy")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListPoliciesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListPoliciesProcedure,
+		svc.ListPolicies,
+		connect.WithSchema(adminServiceMethods.ByName("ListPolicies")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDeletePolicyHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDeletePolicyProcedure,
+		svc.DeletePolicy,
+		connect.WithSchema(adminServiceMethods.ByName("DeletePolicy")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceExplainPolicyHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceExplainPolicyProcedure,
+		svc.ExplainPolicy,
+		connect.WithSchema(adminServiceMethods.ByName("ExplainPolicy")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceAcceptPolicyHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceAcceptPolicyProcedure,
+		svc.AcceptPolicy,
+		connect.WithSchema(adminServiceMethods.ByName("AcceptPolicy")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceLabelHostHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceLabelHostProcedure,
+		svc.LabelHost,
+		connect.WithSchema(adminServiceMethods.ByName("LabelHost")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServicePutPlanHandler := connect.NewUnaryHandlerSimple(
 		AdminServicePutPlanProcedure,
 		svc.PutPlan,
@@ -1990,6 +2227,22 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceReplaceNodeHandler.ServeHTTP(w, r)
 		case AdminServiceRemoveNodeProcedure:
 			adminServiceRemoveNodeHandler.ServeHTTP(w, r)
+		case AdminServicePutPolicyProcedure:
+			adminServicePutPolicyHandler.ServeHTTP(w, r)
+		case AdminServicePreviewPolicyProcedure:
+			adminServicePreviewPolicyHandler.ServeHTTP(w, r)
+		case AdminServiceGetPolicyProcedure:
+			adminServiceGetPolicyHandler.ServeHTTP(w, r)
+		case AdminServiceListPoliciesProcedure:
+			adminServiceListPoliciesHandler.ServeHTTP(w, r)
+		case AdminServiceDeletePolicyProcedure:
+			adminServiceDeletePolicyHandler.ServeHTTP(w, r)
+		case AdminServiceExplainPolicyProcedure:
+			adminServiceExplainPolicyHandler.ServeHTTP(w, r)
+		case AdminServiceAcceptPolicyProcedure:
+			adminServiceAcceptPolicyHandler.ServeHTTP(w, r)
+		case AdminServiceLabelHostProcedure:
+			adminServiceLabelHostHandler.ServeHTTP(w, r)
 		case AdminServicePutPlanProcedure:
 			adminServicePutPlanHandler.ServeHTTP(w, r)
 		case AdminServiceValidatePlanProcedure:
@@ -2217,6 +2470,38 @@ func (UnimplementedAdminServiceHandler) ReplaceNode(context.Context, *v1.Replace
 
 func (UnimplementedAdminServiceHandler) RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveNode is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) PutPolicy(context.Context, *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.PutPolicy is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) PreviewPolicy(context.Context, *v1.PreviewPolicyRequest) (*v1.PreviewPolicyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.PreviewPolicy is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetPolicy is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListPolicies(context.Context, *v1.ListPoliciesRequest) (*v1.ListPoliciesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListPolicies is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DeletePolicy(context.Context, *v1.DeletePolicyRequest) (*v1.DeletePolicyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DeletePolicy is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ExplainPolicy(context.Context, *v1.ExplainPolicyRequest) (*v1.ExplainPolicyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ExplainPolicy is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) AcceptPolicy(context.Context, *v1.AcceptPolicyRequest) (*v1.AcceptPolicyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.AcceptPolicy is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) LabelHost(context.Context, *v1.LabelHostRequest) (*v1.LabelHostResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.LabelHost is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) PutPlan(context.Context, *v1.PutPlanRequest) (*v1.PutPlanResponse, error) {

@@ -118,6 +118,15 @@ var routes = map[string]route{
 	"RemoveNode":  {masterTarget, "remove node", nil},
 	"Scrub":       {masterTarget, "scrub", toNode(client.Scrub)},
 
+	"PutPolicy":     {masterTarget, "put policy", nil},
+	"PreviewPolicy": {masterTarget, "validate policy", nil},
+	"GetPolicy":     {masterTarget, "show policy", nil},
+	"ListPolicies":  {masterTarget, "list policies", nil},
+	"DeletePolicy":  {masterTarget, "delete policy", nil},
+	"ExplainPolicy": {protectorOrTarget, "explain policy of group", nil},
+	"AcceptPolicy":  {masterTarget, "accept policy", nil},
+	"LabelHost":     {masterTarget, "label host", nil},
+
 	"PutPlan":          {masterTarget, "put plan", nil},
 	"ValidatePlan":     {masterTarget, "validate plan", nil},
 	"ListPlans":        {masterTarget, "list plans", nil},

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/plan"
+	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -45,6 +46,8 @@ type Target struct {
 	Store   *target.Store
 	Exports *export.Manager
 	Checker *check.Checker
+
+	Policies *store.Store
 }
 
 // Service implements admin.Service: each part answers the requests about one thing. A part
@@ -57,6 +60,7 @@ type Service struct {
 	*bookmarks
 	*points
 	*retention
+	*policies
 	*tests
 	*failovers
 	*branches
@@ -90,6 +94,7 @@ func New(n Node, src Source, t *Target) *Service {
 		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
 		points:      &points{target: t, tests: ts},
 		retention:   &retention{target: t},
+		policies:    &policies{target: t},
 		tests:       ts,
 		failovers:   &failovers{secondary: here, source: src, peers: p},
 		branches:    b,

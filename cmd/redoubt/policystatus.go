@@ -1,0 +1,141 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/policy"
+)
+
+func policyListCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "the policies, and how many groups have applied each", Args: args(),
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) {
+				t := newTable(w, "POLICY", "VERSION", "PRIORITY", "HOSTS", "GROUPS", "APPLIED")
+				for _, p := range r.Policies {
+					t.row(p.Name, number(p.Version), fmt.Sprint(p.Priority), labelsOr(p.HostLabels, "all"), labelsOr(p.GroupLabels, "all"), fmt.Sprintf("%d/%d", p.Applied, p.Groups))
+				}
+				t.flush()
+			})
+		}),
+	}
+}
+
+func policyStatusCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "where policies are not in force, and why", Args: args(),
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) {
+				if len(r.Exceptions) > 0 {
+					t := newTable(w, "GROUP", "HOST", "KEY", "POLICY", "STATE")
+					for _, x := range r.Exceptions {
+						t.row(x.Group, x.Host, x.Key, x.Policy, settingState(x))
+					}
+					t.flush()
+				}
+				fmt.Fprintf(w, "groups that are as their policies say: %d of %d\n", r.Applied, r.Groups)
+			})
+		}),
+	}
+}
+
+func policyExplainCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "explain GROUP", Short: "which policies hold for a group, why, and what is in force", Args: args("GROUP"),
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).ExplainPolicy, &adminv1.ExplainPolicyRequest{Group: args[0]})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) { printExplanation(w, r) })
+		}),
+	}
+}
+
+func printExplanation(w io.Writer, r *adminv1.ExplainPolicyResponse) {
+	fmt.Fprintf(w, "group %s (%s) of host %s (%s)\n\n", r.Group, labelsOr(r.GroupLabels, "no labels"), r.Host, labelsOr(r.HostLabels, "no labels"))
+	if len(r.Verdicts) == 0 {
+		fmt.Fprintln(w, "there is no policy for it")
+	} else {
+		t := newTable(w, "POLICY", "PRIORITY", "MATCHES", "WHY")
+		for _, v := range r.Verdicts {
+			t.row(v.Policy, fmt.Sprint(v.Priority), yes(v.Matches), v.Why)
+		}
+		t.flush()
+	}
+	if len(r.Settings) > 0 {
+		fmt.Fprintln(w)
+		t := newTable(w, "KEY", "POLICY", "SAYS", "STATE")
+		for _, x := range r.Settings {
+			t.row(x.Key, cmp.Or(x.Policy, "default"), x.Wanted, settingState(x))
+		}
+		t.flush()
+	}
+	if r.Local {
+		fmt.Fprintln(w, "\nas this host knows it; for redundancy, retention and checks ask a node of the secondary site")
+	}
+}
+
+func settingState(x *adminv1.PolicySetting) string {
+	s := x.State
+	if x.InForce != "" && x.InForce != x.Wanted {
+		s += ": it is " + x.InForce
+	}
+	if x.Note != "" {
+		s += " (" + x.Note + ")"
+	}
+	return s
+}
+
+// printPolicyChanges lists those of a dry run, and counts the groups.
+func printPolicyChanges(w io.Writer, changes []*adminv1.PolicyChange, dryRun bool) {
+	if dryRun && len(changes) > 0 {
+		t := newTable(w, "GROUP", "HOST", "KEY", "FROM", "TO", "NOTE")
+		for _, c := range changes {
+			t.row(c.Group, c.Host, c.Key, cmp.Or(c.From, "default"), cmp.Or(c.To, "default"), changeNote(c))
+		}
+		t.flush()
+	}
+	changed, deviating := map[string]bool{}, map[string]bool{}
+	for _, c := range changes {
+		if c.NoEffect == "" {
+			changed[c.Group] = true
+		} else {
+			deviating[c.Group] = true
+		}
+	}
+	verb := "change"
+	if dryRun {
+		verb = "would change"
+	}
+	fmt.Fprintf(w, "groups that %s: %d\n", verb, len(changed))
+	if len(deviating) > 0 {
+		fmt.Fprintf(w, "groups that keep a value of their own: %d\n", len(deviating))
+	}
+}
+
+func changeNote(c *adminv1.PolicyChange) string {
+	switch {
+	case c.Shortens:
+		return "points go sooner"
+	case c.NoEffect != "":
+		return "no effect: " + c.NoEffect
+	}
+	return ""
+}
+
+func labelsOr(l policy.Labels, none string) string { return cmp.Or(l.String(), none) }

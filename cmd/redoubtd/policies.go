@@ -1,0 +1,40 @@
+package main
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/policy/store"
+	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// keepPolicies has a master target give site policies out, and carry its part of them out.
+func (t *targetRole) keepPolicies(n *node, retention *timeline.Policy) {
+	t.policies = store.New(store.Options{Cluster: t.node, Retention: retention, Check: t.check, Logger: n.log, Now: time.Now})
+	t.policies.Serve(t.hosts)
+	t.undo.add(inBackground(t.policies.Run))
+}
+
+func (t *targetRole) check(ctx context.Context, group redoubt.GroupID, c policy.Check) error {
+	at, err := timeline.ParsePoint(c.At)
+	if err == nil {
+		_, err = t.checker.Run(ctx, check.Request{Group: group, At: at, Script: c.Script, NoHash: !c.Hash})
+	}
+	return err
+}
+
+// inBackground begins run; stop ends it and waits.
+func inBackground(run func(context.Context)) (stop func() error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx) })
+	return func() error {
+		cancel()
+		running.Wait()
+		return nil
+	}
+}

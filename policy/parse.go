@@ -1,0 +1,197 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+const (
+	// MaxText is the size of a policy's text at most, in bytes.
+	MaxText = 16 << 10
+
+	maxChecks = 8
+)
+
+// text is a policy as it is written. What it does not say is nil.
+type text struct {
+	Name        string `yaml:"name"`
+	Description string `yaml:"description"`
+	Priority    int    `yaml:"priority"`
+	Match       Match  `yaml:"match"`
+
+	Journal struct {
+		Max      *string `yaml:"max"`
+		Segment  *string `yaml:"segment"`
+		OnFull   *string `yaml:"on_full"`
+		FullWait *string `yaml:"full_wait"`
+	} `yaml:"journal"`
+	Redundancy struct {
+		Data   *string `yaml:"data"`
+		Parity *string `yaml:"parity"`
+	} `yaml:"redundancy"`
+	BookmarkEvery *string `yaml:"bookmark_every"`
+	Verify        struct {
+		Every *string `yaml:"every"`
+		Rate  *string `yaml:"rate"`
+	} `yaml:"verify"`
+	Link struct {
+		Limit     *string `yaml:"limit"`
+		FirstCopy *string `yaml:"first_copy"`
+	} `yaml:"link"`
+	NBD struct {
+		Clients []string `yaml:"clients"`
+	} `yaml:"nbd"`
+
+	Retention *string `yaml:"retention"`
+	Checks    []struct {
+		Script string           `yaml:"script"`
+		At     *string          `yaml:"at"`
+		Every  *config.Duration `yaml:"every"`
+		Hash   *bool            `yaml:"hash"`
+	} `yaml:"checks"`
+}
+
+// forHost lists all that a policy can say to a host: no path, script or address.
+func (t *text) forHost() map[string]*string {
+	var clients *string
+	if t.NBD.Clients != nil {
+		clients = new(strings.Join(t.NBD.Clients, ","))
+	}
+	return map[string]*string{
+		"journal.max": t.Journal.Max, "journal.segment": t.Journal.Segment, "journal.on_full": t.Journal.OnFull, "journal.full_wait": t.Journal.FullWait,
+		"redundancy.data": t.Redundancy.Data, "redundancy.parity": t.Redundancy.Parity,
+		"bookmark_every": t.BookmarkEvery, "verify.every": t.Verify.Every, "verify.rate": t.Verify.Rate,
+		"link.limit": t.Link.Limit, "link.first_copy": t.Link.FirstCopy, "nbd.clients": clients,
+	}
+}
+
+// HostKey reports whether a host takes this key of a group from a policy.
+func HostKey(key string) bool {
+	_, ok := new(text).forHost()[key]
+	return ok
+}
+
+// Parse reads a policy. The error is of type config.Faults: all that is wrong, with
+// line and column.
+func Parse(b []byte) (*Policy, error) {
+	if len(b) > MaxText {
+		return nil, config.Faults{{Message: fmt.Sprintf("a policy has at most %d bytes", MaxText)}}
+	}
+	var r reader
+	if err := config.Decode(b, &r.text, r.read); err != nil {
+		return nil, err
+	}
+	return &r.policy, nil
+}
+
+// reader makes a Policy of a text.
+type reader struct {
+	text
+	policy Policy
+	faults config.Faults
+}
+
+func (r *reader) read() config.Faults {
+	r.policy = Policy{Name: r.Name, Description: r.Description, Priority: r.Priority, Match: r.Match, Values: map[string]string{}}
+	r.name("name", "policy", r.Name)
+	r.take(config.CheckLabels("match.hosts", r.Match.Hosts))
+	r.take(config.CheckLabels("match.groups", r.Match.Groups))
+	r.settings()
+	r.retention()
+	r.checks()
+	return r.faults
+}
+
+func (r *reader) settings() {
+	values := r.policy.Values
+	for key, value := range r.forHost() {
+		if value != nil {
+			values[key] = *value
+		}
+	}
+	r.take(config.CheckSettings(values))
+	var g config.Group
+	for key, value := range values {
+		if g.Set(key, value) == nil {
+			values[key] = g.Values()[key]
+		}
+	}
+	if (r.Redundancy.Data == nil) != (r.Redundancy.Parity == nil) {
+		r.add("redundancy", "needs both data and parity", "such as {data: 2, parity: 1}")
+	}
+	if clients, said := values["nbd.clients"]; said && clients == "" {
+		r.add("nbd.clients", "is empty, which would turn TLS off", "name a client, or leave it out")
+	}
+}
+
+func (r *reader) retention() {
+	if r.Retention == nil {
+		return
+	}
+	keep, err := timeline.ParsePolicy(*r.Retention)
+	if e, ok := errors.AsType[*redoubt.Error](err); ok {
+		r.add(KeyRetention, e.Err.Error(), e.Hint)
+	} else if err != nil {
+		r.add(KeyRetention, err.Error(), "")
+	}
+	r.policy.Values[KeyRetention] = keep.String()
+}
+
+func (r *reader) checks() {
+	if r.Checks == nil {
+		return
+	}
+	if len(r.Checks) > maxChecks {
+		r.add(KeyChecks, fmt.Sprintf("there are %d", len(r.Checks)), fmt.Sprintf("at most %d", maxChecks))
+	}
+	var all []string
+	for i, t := range r.Checks {
+		key := fmt.Sprintf("checks[%d]", i)
+		c := Check{Script: t.Script, At: or(t.At, "latest"), Every: or(t.Every, config.Duration(timeline.Day)).Std(), Hash: or(t.Hash, true)}
+		r.name(key+".script", "script", c.Script)
+		if slices.ContainsFunc(r.policy.Checks, func(other Check) bool { return other.Script == c.Script }) {
+			r.add(key+".script", strconv.Quote(c.Script)+" is used twice", "")
+		}
+		if c.At != "latest" && c.At != "latest-app" {
+			r.add(key+".at", strconv.Quote(c.At)+" is not valid", "one of latest, latest-app")
+		}
+		if c.Every < time.Minute || c.Every > 365*timeline.Day {
+			r.add(key+".every", c.Every.String()+" is out of range", "1m to 365d")
+		}
+		r.policy.Checks, all = append(r.policy.Checks, c), append(all, c.String())
+	}
+	r.policy.Values[KeyChecks] = strings.Join(all, ", ")
+}
+
+func (r *reader) name(key, what, s string) {
+	if s == "" {
+		r.add(key, "is missing", "")
+	} else if err := redoubt.ValidName(what, s); err != nil {
+		r.add(key, strconv.Quote(s)+" is not valid", redoubt.Hint(err))
+	}
+}
+
+func (r *reader) add(key, message, hint string) {
+	r.faults = append(r.faults, config.Fault{Key: key, Message: message, Hint: hint})
+}
+
+// take adds what a check of package config has found.
+func (r *reader) take(err error) {
+	faults, _ := errors.AsType[config.Faults](err)
+	r.faults = append(r.faults, faults...)
+}
+
+func or[T any](said *T, otherwise T) T {
+	if said == nil {
+		return otherwise
+	}
+	return *said
+}

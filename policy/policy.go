@@ -1,0 +1,77 @@
+package policy
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// The keys that the secondary site carries out. All others are keys of a group on its host.
+const (
+	KeyRetention = "retention"
+	KeyChecks    = "checks"
+)
+
+// Policy is one version of a site policy.
+type Policy struct {
+	Name        string `json:"name"`
+	Version     uint64 `json:"version"` // from 1; 0 until it is stored
+	Description string `json:"description,omitempty"`
+	Priority    int    `json:"priority,omitempty"`
+	Match       Match  `json:"match"`
+	// Values are what it says, by dotted key. Equal values have equal texts.
+	Values map[string]string `json:"values"`
+	// Checks are those that Values[KeyChecks] describes.
+	Checks []Check `json:"checks,omitempty"`
+}
+
+// String returns the name with the version, as gold@3.
+func (p *Policy) String() string { return fmt.Sprintf("%s@%d", p.Name, p.Version) }
+
+// Match chooses the groups that have all of these labels, on hosts that have all of those.
+type Match struct {
+	Hosts  Labels `json:"hosts,omitempty" yaml:"hosts"`
+	Groups Labels `json:"groups,omitempty" yaml:"groups"`
+}
+
+func (m Match) size() int { return len(m.Hosts) + len(m.Groups) }
+
+// Labels are those of a host or of a group. No value is empty.
+type Labels map[string]string
+
+// String returns them by name, as env=prod,tier=gold.
+func (l Labels) String() string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(l)) {
+		pairs = append(pairs, name+"="+l[name])
+	}
+	return strings.Join(pairs, ",")
+}
+
+// lacks returns those of wanted that l does not have.
+func (l Labels) lacks(wanted Labels) Labels {
+	out := maps.Clone(wanted)
+	maps.DeleteFunc(out, func(name, value string) bool { return l[name] == value })
+	return out
+}
+
+// Check is a recovery check that a group's owner repeats.
+type Check struct {
+	Script string        `json:"script"` // a name in the node's target.checks.scripts
+	At     string        `json:"at"`     // latest or latest-app
+	Every  time.Duration `json:"every"`
+	Hash   bool          `json:"hash"` // read all of the disks
+}
+
+// String says all of it, as "e2fsck of latest every 1d".
+func (c Check) String() string {
+	s := fmt.Sprintf("%s of %s every %s", c.Script, c.At, timeline.FormatSpan(c.Every))
+	if !c.Hash {
+		s += " without hash"
+	}
+	return s
+}

@@ -1,0 +1,98 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/policy"
+)
+
+// Explain says which policies hold for a group, and how far they are in force.
+func (s *Store) Explain(ctx context.Context, group string) (policy.Explanation, error) {
+	d, err := s.newest(ctx)
+	if err != nil {
+		return policy.Explanation{}, err
+	}
+	g, err := s.group(group)
+	if err != nil {
+		return policy.Explanation{}, err
+	}
+	return s.explain(d, g), nil
+}
+
+// Survey returns the policies by name, and Explain of every group.
+func (s *Store) Survey(ctx context.Context) (policies []policy.Policy, groups []policy.Explanation, err error) {
+	d, err := s.newest(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, g := range s.o.Cluster.Catalog().Groups() {
+		groups = append(groups, s.explain(d, &g))
+	}
+	return d.policies(), groups, nil
+}
+
+func (s *Store) group(name string) (*catalog.Group, error) {
+	g, ok := s.o.Cluster.Catalog().Group(redoubt.GroupID(name))
+	if !ok {
+		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+	}
+	return &g, nil
+}
+
+const fixedRedundancy = "a group keeps the redundancy of its first contact"
+
+// redundancy returns the keys that no host can change, with their values.
+func redundancy(g *catalog.Group) map[string]string {
+	return map[string]string{"redundancy.data": strconv.Itoa(g.K), "redundancy.parity": strconv.Itoa(g.M)}
+}
+
+func (s *Store) explain(d *documents, g *catalog.Group) policy.Explanation {
+	said, heard := d.reported(g)
+	e := d.set(g.Source).Explain(g.Source, string(g.ID), said)
+	for i := range e.Settings {
+		x := &e.Settings[i]
+		switch has, fixed := redundancy(g)[x.Key]; {
+		case fixed && (has == x.Wanted || x.Policy == nil):
+			x.InForce, x.State, x.Note = has, policy.Applied, ""
+		case fixed:
+			x.InForce, x.State, x.Note = has, policy.Deviation, fixedRedundancy
+		case !heard:
+			x.Note = "the host has not told of this group: it is away, or needs an upgrade"
+		}
+	}
+	if r := s.retention(d, g); r.concerned() {
+		e.Settings = append(e.Settings, r.setting())
+	}
+	if p := e.By[policy.KeyChecks]; p != nil && g.State != catalog.StateUnprotected {
+		e.Settings = append(e.Settings, s.checks(g, p))
+	}
+	return e
+}
+
+func (r retention) setting() policy.Setting {
+	x := policy.Setting{Key: policy.KeyRetention, Policy: r.by, Wanted: r.wants.String(), InForce: r.inForce.Policy.String(), State: policy.Pending}
+	switch {
+	case r.held():
+		x.State, x.Note = policy.Held, "points would go sooner; if that is meant: redoubt policy accept "+string(r.g.ID)
+	case x.InForce == x.Wanted:
+		x.State = policy.Applied
+	case r.inForce.Set:
+		x.State, x.Note = policy.Deviation, chosenRetention
+	}
+	return x
+}
+
+// checks are applied as long as none has missed a turn.
+func (s *Store) checks(g *catalog.Group, p *policy.Policy) policy.Setting {
+	x := policy.Setting{Key: policy.KeyChecks, Policy: p, Wanted: p.Values[policy.KeyChecks], InForce: p.Values[policy.KeyChecks], State: policy.Applied}
+	for _, c := range p.Checks {
+		if !s.checkedWithin(g, c.Script, 2*c.Every) {
+			x.InForce, x.State, x.Note = "", policy.Pending, fmt.Sprintf("%s is due on node %s; if it stays so, see that node's log", c.Script, g.Owner)
+		}
+	}
+	return x
+}

@@ -1,0 +1,184 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+	"github.com/redoubt-dr/redoubt/policy"
+)
+
+// What a host may have the site store, besides catalog.MaxDocument.
+const (
+	maxReported = 4096     // groups
+	reportRate  = 32 << 10 // bytes a second through one node, in at most one report
+)
+
+// report is what a host said last.
+type report struct {
+	Format format   `json:"format"`
+	Digest string   `json:"digest"`
+	Groups reported `json:"groups"`
+}
+
+// reported are groups by name. They are stored as a policy.Report.
+type reported map[string]policy.Group
+
+func (r reported) MarshalJSON() ([]byte, error) { return json.Marshal(policy.NewReport(r)) }
+
+func (r *reported) UnmarshalJSON(b []byte) error {
+	var packed policy.Report
+	err := json.Unmarshal(b, &packed)
+	*r = packed.Groups()
+	return err
+}
+
+// Serve answers hosts, each about itself. A master target may be a host too.
+func (s *Store) Serve(hosts *rpc.Server) {
+	rpc.HandleJSON(hosts, policy.MethodFetch, forHosts(s.fetch))
+	rpc.HandleJSON(hosts, policy.MethodReport, forHosts(func(ctx context.Context, host string, r policy.Report) (any, error) {
+		return nil, s.report(ctx, host, r)
+	}))
+}
+
+func forHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(context.Context, pki.Identity, Q) (A, error) {
+	return func(ctx context.Context, peer pki.Identity, question Q) (none A, _ error) {
+		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget {
+			return none, &redoubt.Error{Op: "tell policies to", Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only hosts ask this way: redoubt policy list"}
+		}
+		return h(ctx, peer.Name, question)
+	}
+}
+
+// fetch gives an edition out only behind a barrier, so a host never gets an older one than
+// it has. That nothing has changed is said without.
+func (s *Store) fetch(ctx context.Context, host string, q policy.Question) (policy.Answer, error) {
+	if _, ok := s.o.Cluster.Leader(); !ok {
+		return policy.Answer{}, &redoubt.Error{Op: "tell policies to", Object: host, Err: fmt.Errorf("this node knows no leader: %w", redoubt.ErrUnavailable), Hint: "are most of the nodes up?"}
+	}
+	d, err := s.read()
+	if err != nil {
+		return policy.Answer{}, err
+	}
+	if a := d.answer(host); a.Digest == q.Have {
+		a.Edition = nil
+		return a, nil
+	}
+	if d, err = s.newest(ctx); err != nil {
+		return policy.Answer{}, err
+	}
+	return d.answer(host), nil
+}
+
+func (d *documents) answer(host string) policy.Answer {
+	e := policy.Edition{Set: d.set(host).Narrow(), Used: len(d.records) > 0}
+	return policy.Answer{Edition: &e, Digest: policy.Digest(e), Report: d.reports[host].body.Digest}
+}
+
+// report stores what a host says. A group that it leaves out keeps its labels as long as
+// the site has the group: its points still need their retention.
+func (s *Store) report(ctx context.Context, host string, r policy.Report) error {
+	err := checkReport(r)
+	if err == nil {
+		err = s.admit(host, r)
+	}
+	if err != nil {
+		return &redoubt.Error{Op: "take report of host", Object: host, Err: err}
+	}
+	return s.amend(ctx, func(d *documents) ([]catalog.Document, error) {
+		old, next := d.reports[host].body, report{Digest: policy.Digest(r), Groups: r.Groups()}
+		if old.Digest == next.Digest {
+			return nil, nil
+		}
+		var docs []catalog.Document
+		for name, was := range old.Groups {
+			g, ok := s.o.Cluster.Catalog().Group(redoubt.GroupID(name))
+			if !ok || g.Source != host {
+				continue
+			}
+			is, ok := next.Groups[name]
+			if !ok {
+				next.Groups[name] = policy.Group{Labels: was.Labels, Gone: true}
+			}
+			if len(d.records) > 0 && !was.Gone && !maps.Equal(was.Labels, is.Labels) { // the old ones have their say first
+				docs = append(docs, d.allotments.document(kindAllotment, g.UUID, s.retention(d, &g).next()))
+			}
+		}
+		return append(docs, d.reports.document(kindReport, host, next)), nil
+	})
+}
+
+// checkReport refuses what no honest host says: operators read it on their terminals.
+func checkReport(r policy.Report) error {
+	n := 0
+	for _, a := range r {
+		if n += len(a.Names); n > maxReported {
+			return fmt.Errorf("more than %d groups: %w", maxReported, redoubt.ErrInvalid)
+		}
+		if err := config.CheckLabels("labels", a.Labels); err != nil {
+			return err
+		}
+		for _, values := range []map[string]string{a.Own, a.Taken, a.Failed} {
+			size := 0
+			for key, value := range values {
+				if size += len(key) + len(value); size > policy.MaxText || strings.ContainsFunc(value, unicode.IsControl) {
+					return fmt.Errorf("the value of %.64q is too long, or no text: %w", key, redoubt.ErrInvalid)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// admit bounds what a host adds to the Raft log.
+func (s *Store) admit(host string, r policy.Report) error {
+	b, _ := json.Marshal(r) // strings
+	if len(b) > catalog.MaxDocument {
+		return fmt.Errorf("%d bytes, at most %d: %w", len(b), catalog.MaxDocument, redoubt.ErrInvalid)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := s.o.Now()
+	if now.Before(s.quiet[host]) {
+		return fmt.Errorf("too soon after the last one: %w", redoubt.ErrUnavailable)
+	}
+	s.quiet[host] = now.Add(time.Duration(1+len(b)/reportRate) * time.Second)
+	return nil
+}
+
+// Label sets and removes labels of a host, and returns those that it has then.
+func (s *Store) Label(ctx context.Context, host string, set policy.Labels, remove []string, o Order) (labels policy.Labels, changes []Change, err error) {
+	const op = "label host"
+	if err := redoubt.ValidName("host", host); err != nil {
+		return nil, nil, err
+	}
+	changes, err = s.change(ctx, op, host, o, func(d *documents) ([]catalog.Document, error) {
+		labels = policy.Labels{}
+		maps.Copy(labels, d.labels[host].body)
+		maps.DeleteFunc(labels, func(name, _ string) bool { return slices.Contains(remove, name) })
+		maps.Copy(labels, set)
+		if maps.Equal(labels, d.labels[host].body) {
+			return nil, nil
+		}
+		if err := config.CheckLabels("labels", labels); err != nil {
+			return nil, &redoubt.Error{Op: op, Object: host, Err: err}
+		}
+		return d.labels.put(kindLabels, host, labels), nil
+	})
+	return labels, changes, err
+}
+
+// Heard reports whether a host has ever told this site of its groups.
+func (s *Store) Heard(host string) bool {
+	return s.o.Cluster.Catalog().Document(kindReport, host).Version != 0
+}

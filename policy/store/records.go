@@ -1,0 +1,102 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/policy"
+)
+
+const (
+	maxPolicies = 256
+	maxVersions = 32 // of one policy; older texts are forgotten
+)
+
+// Record is a policy with its past. What it holds is shared: do not change it.
+type Record struct {
+	Format   format         `json:"format"`
+	Policy   *policy.Policy `json:"policy"`   // nil: deleted
+	Versions []Version      `json:"versions"` // the oldest first
+}
+
+// Version is a text that was put, or a deletion.
+type Version struct {
+	Number uint64    `json:"number"`
+	By     string    `json:"by"`
+	At     time.Time `json:"at"`
+	Text   []byte    `json:"text"` // none: the deletion
+}
+
+// Last returns the newest version.
+func (r Record) Last() Version {
+	if len(r.Versions) == 0 {
+		return Version{}
+	}
+	return r.Versions[len(r.Versions)-1]
+}
+
+// then returns the record with one more version.
+func (r Record) then(p *policy.Policy, v Version) Record {
+	v.Number = r.Last().Number + 1
+	kept := r.Versions[max(0, len(r.Versions)+1-maxVersions):]
+	return Record{Policy: p, Versions: append(slices.Clone(kept), v)}
+}
+
+// Put stores a text as the next version of the policy that it names; the same text again
+// makes none. Unless replaces is 0, it must be the stored version: else ErrExists. A bad
+// text gives an error that wraps config.Faults.
+func (s *Store) Put(ctx context.Context, text []byte, replaces uint64, o Order) (*policy.Policy, []Change, error) {
+	const op = "put policy"
+	p, err := policy.Parse(text)
+	if err != nil {
+		return nil, nil, &redoubt.Error{Op: op, Err: err, Hint: "every key is explained in docs/POLICIES.md"}
+	}
+	changes, err := s.change(ctx, op, p.Name, o, func(d *documents) ([]catalog.Document, error) {
+		r := d.records[p.Name].body
+		p.Version = r.Last().Number
+		switch {
+		case bytes.Equal(r.Last().Text, text):
+			return nil, nil
+		case replaces != 0 && replaces != p.Version:
+			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("its version is %d, not %d: %w", p.Version, replaces, redoubt.ErrExists), Hint: "see what was changed: redoubt policy show " + p.Name}
+		case r.Policy == nil && len(d.policies()) >= maxPolicies:
+			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("a site has at most %d: %w", maxPolicies, redoubt.ErrState), Hint: "redoubt policy list shows which match no group"}
+		}
+		p.Version++
+		return d.records.put(kindPolicy, p.Name, r.then(p, Version{By: o.By, At: s.o.Now(), Text: text})), nil
+	})
+	return p, changes, err
+}
+
+// Delete ends a policy. Its versions stay, so that one can be put again.
+func (s *Store) Delete(ctx context.Context, name string, o Order) ([]Change, error) {
+	return s.change(ctx, "delete policy", name, o, func(d *documents) ([]catalog.Document, error) {
+		r := d.records[name].body
+		if r.Policy == nil {
+			return nil, noPolicy(name)
+		}
+		return d.records.put(kindPolicy, name, r.then(nil, Version{By: o.By, At: s.o.Now()})), nil
+	})
+}
+
+// Record returns a policy, also a deleted one, or ErrNotFound.
+func (s *Store) Record(ctx context.Context, name string) (Record, error) {
+	d, err := s.newest(ctx)
+	if err != nil {
+		return Record{}, err
+	}
+	r, ok := d.records[name]
+	if !ok {
+		return Record{}, noPolicy(name)
+	}
+	return r.body, nil
+}
+
+func noPolicy(name string) error {
+	return &redoubt.Error{Op: "find policy", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt policy list names the policies"}
+}

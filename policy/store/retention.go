@@ -1,0 +1,204 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// youth is how long after a group's first contact its first labels may choose any retention.
+const youth = 10 * time.Minute
+
+const chosenRetention = "chosen by redoubt retention set"
+
+// allotment is the retention that policies have given a group. By itself it only grows.
+type allotment struct {
+	Format    format           `json:"format"`
+	Retention *timeline.Policy `json:"retention"`          // nil: policies leave the group alone
+	Labelled  bool             `json:"labelled,omitempty"` // its first labels have had their say
+}
+
+func (a allotment) equal(b allotment) bool {
+	return a.Labelled == b.Labelled && (a.Retention == nil) == (b.Retention == nil) && (a.Retention == nil || a.Retention.Equal(*b.Retention))
+}
+
+// Allotted returns the retention that policies have given a group, nil if none. After an
+// error nothing of the group may be pruned.
+func Allotted(c *catalog.Catalog, g *catalog.Group) (*timeline.Policy, error) {
+	doc := c.Document(kindAllotment, g.UUID)
+	if doc.Version == 0 {
+		return nil, nil
+	}
+	var a allotment
+	err := decode(doc, &a)
+	return a.Retention, err
+}
+
+// Allots reports whether policies have given the group a retention.
+func (s *Store) Allots(id redoubt.GroupID) bool {
+	c := s.o.Cluster.Catalog()
+	g, _ := c.Group(id)
+	keep, _ := Allotted(c, &g)
+	return keep != nil
+}
+
+// retention is where the retention of one group stands.
+type retention struct {
+	d          *documents
+	g          *catalog.Group
+	allotted   allotment
+	inForce    catalog.Retention
+	by         *policy.Policy  // nil: none says it, and the default is wanted
+	has, wants timeline.Policy // has is in force at the next pass
+	labelled   bool            // the host has told the group's labels
+	young      bool
+}
+
+func (s *Store) retention(d *documents, g *catalog.Group) retention {
+	r := retention{d: d, g: g, allotted: d.allotments[g.UUID].body, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.decide(g).By[policy.KeyRetention]}
+	said, ok := d.reported(g)
+	r.labelled, r.young = ok && !said.Gone, s.o.Now().Sub(time.Unix(0, g.CreatedAt)).Abs() < youth
+	r.has, r.wants = r.inForce.Policy, timeline.DefaultPolicy()
+	if s.o.Retention != nil {
+		r.has, r.wants = *s.o.Retention, *s.o.Retention
+	}
+	if r.allotted.Retention != nil {
+		r.has = *r.allotted.Retention
+	}
+	if r.by != nil {
+		var err error
+		if r.wants, err = timeline.ParsePolicy(r.by.Values[policy.KeyRetention]); err != nil {
+			r.wants = r.has // a later version wrote it
+		}
+	}
+	return r
+}
+
+// concerned reports whether policies have, or had, a say in it.
+func (r retention) concerned() bool { return r.by != nil || r.allotted.Retention != nil }
+
+// next returns the allotment that needs no operator.
+func (r retention) next() allotment {
+	a := allotment{Labelled: r.allotted.Labelled || r.labelled}
+	switch {
+	case !r.concerned(), r.by == nil && r.has.Equal(r.wants) && (r.inForce.Set || r.inForce.Policy.Equal(r.wants)):
+		// It is at the default, and follows target.retention.
+	case r.young && r.labelled && !r.allotted.Labelled:
+		a.Retention = &r.wants
+	default:
+		a.Retention = new(policy.Lengthen(r.has, r.wants))
+	}
+	return a
+}
+
+// held reports whether only an operator can give the group what is wanted.
+func (r retention) held() bool {
+	next := r.next().Retention
+	return !r.inForce.Set && next != nil && !next.Equal(r.wants)
+}
+
+// grant gives the group what is wanted, on an operator's word.
+func (r retention) grant() (Change, catalog.Document) {
+	c := Change{Group: string(r.g.ID), Host: r.g.Source, Key: policy.KeyRetention, From: r.has.String(), To: r.wants.String()}
+	if r.inForce.Set {
+		c.From, c.Void = r.inForce.Policy.String(), chosenRetention
+	} else {
+		c.Shortens = policy.Shortens(r.has, r.wants)
+	}
+	return c, r.d.allotments.document(kindAllotment, r.g.UUID, allotment{Retention: &r.wants, Labelled: r.next().Labelled})
+}
+
+// Accept gives groups the shorter retention that was held back. Others stay as they are.
+func (s *Store) Accept(ctx context.Context, groups []string, dryRun bool) (changes []Change, err error) {
+	err = s.amend(ctx, func(d *documents) (docs []catalog.Document, _ error) {
+		changes = nil
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(groups))) {
+			g, err := s.group(name)
+			if err != nil {
+				return nil, err
+			}
+			if r := s.retention(d, g); r.held() {
+				c, doc := r.grant()
+				changes, docs = append(changes, c), append(docs, doc)
+			}
+		}
+		if dryRun {
+			return nil, nil
+		}
+		return docs, nil
+	})
+	return changes, err
+}
+
+// settle brings the retention of this node's groups as near to what is wanted as it may.
+func (s *Store) settle(ctx context.Context) error {
+	d, err := s.read()
+	if err != nil {
+		return err
+	}
+	if len(s.unsettled(d)) > 0 {
+		if err := s.amend(ctx, func(d *documents) ([]catalog.Document, error) { return s.unsettled(d), nil }); err != nil {
+			return err
+		}
+	}
+	for _, g := range s.owned(d) {
+		if err := s.enforce(ctx, g.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unsettled returns the allotments of this node's groups that change, and the deletion of
+// those whose group is gone.
+func (s *Store) unsettled(d *documents) (docs []catalog.Document) {
+	if len(d.records) == 0 {
+		return nil
+	}
+	for _, g := range s.owned(d) {
+		if r := s.retention(d, &g); !r.next().equal(r.allotted) {
+			docs = append(docs, d.allotments.document(kindAllotment, g.UUID, r.next()))
+		}
+	}
+	gone := maps.Clone(d.allotments)
+	for _, g := range s.o.Cluster.Catalog().Groups() {
+		delete(gone, g.UUID)
+	}
+	for uuid, a := range gone {
+		docs = append(docs, catalog.Document{Kind: kindAllotment, Name: uuid, Version: a.version})
+	}
+	return docs[:min(len(docs), catalog.MaxBatch)]
+}
+
+// enforce puts a group's allotment in force now, which its next retention pass would do too.
+func (s *Store) enforce(ctx context.Context, id redoubt.GroupID) error {
+	// A node that lags must not bring an older allotment back: it looks again behind a barrier.
+	if cmd, err := s.lacking(id); cmd == nil {
+		return err
+	}
+	if err := s.o.Cluster.Barrier(ctx); err != nil {
+		return err
+	}
+	cmd, err := s.lacking(id)
+	if cmd != nil {
+		_, err = s.o.Cluster.Propose(ctx, cmd)
+	}
+	return err
+}
+
+// lacking returns the command that puts a group's allotment in force, nil if none is needed.
+func (s *Store) lacking(id redoubt.GroupID) (catalog.Command, error) {
+	c := s.o.Cluster.Catalog()
+	g, _ := c.Group(id)
+	keep, err := Allotted(c, &g)
+	if r := c.Retention(id); err != nil || keep == nil || r.Set || r.Policy.Equal(*keep) {
+		return nil, err
+	}
+	return catalog.SetPolicy{Group: id, Policy: *keep, Default: true}, nil
+}
