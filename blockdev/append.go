@@ -91,7 +91,7 @@ func (g *Group) submit(s submission) error {
 	}
 	for i := range s.ws {
 		g.insert(&s.ws[i])
-		if d := g.byID[s.ws[i].Disk]; d != nil {
+		if d := g.byID(s.ws[i].Disk); d != nil {
 			d.count.wrote(&s.ws[i])
 		}
 	}
@@ -173,7 +173,7 @@ func (g *Group) insert(w *redoubt.Write) {
 	if g.since.active == 0 {
 		g.since.active = max(1, g.clock())
 	}
-	d := g.byID[w.Disk]
+	d := g.byID(w.Disk)
 	n := cost(w)
 	if d == nil || n == 0 {
 		return

@@ -65,12 +65,12 @@ func (g *Group) kickApplier() { signal(g.kick) }
 // the syncer's. Only one round runs at a time.
 func (g *Group) round() error {
 	g.mu.Lock()
-	upTo, bytes := g.head, g.active
+	upTo, bytes, volumes := g.head, g.active, g.volumes()
 	if upTo == g.written {
 		g.mu.Unlock()
 		return nil
 	}
-	for _, v := range g.volumes {
+	for _, v := range volumes {
 		v.disk.freeze()
 	}
 	g.recent.freeze()
@@ -84,7 +84,7 @@ func (g *Group) round() error {
 	if err := g.j.Sync(context.Background(), upTo); err != nil {
 		return err
 	}
-	for _, v := range g.volumes {
+	for _, v := range volumes {
 		n, calls, err := v.disk.apply()
 		v.disk.count.applied.Add(n)
 		v.disk.count.appliedCalls.Add(uint64(calls))
@@ -92,7 +92,7 @@ func (g *Group) round() error {
 			return err
 		}
 	}
-	for _, v := range g.volumes {
+	for _, v := range volumes {
 		v.disk.drop()
 	}
 

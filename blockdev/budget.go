@@ -11,6 +11,7 @@ import (
 // connection may have beside. So clients that take no answers can use the
 // budget up, and hold back nobody but themselves.
 type budget struct {
+	size atomic.Int64
 	left atomic.Int64
 	pool sync.Pool // of *[]byte with room for pieceBuffer bytes
 }
@@ -20,9 +21,12 @@ const pieceBuffer = inlineRead + structuredLen + 8
 
 func newBudget(n int64) *budget {
 	b := &budget{pool: sync.Pool{New: func() any { p := make([]byte, pieceBuffer); return &p }}}
-	b.left.Store(n)
+	b.resize(n)
 	return b
 }
+
+// resize counts the buffers that are out against the new size.
+func (b *budget) resize(n int64) { b.left.Add(n - b.size.Swap(n)) }
 
 // buffer returns n bytes with undefined content, or nil if they are not to be had.
 func (b *budget) buffer(n int) *[]byte {

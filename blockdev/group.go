@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -76,8 +77,7 @@ type Group struct {
 	j       *journal.Journal
 	log     *slog.Logger
 	o       GroupOptions
-	volumes []*Volume
-	byID    map[redoubt.DiskID]*disk
+	lineup  atomic.Pointer[lineup] // replaced under mu
 	chunks  chunkPool
 	kick    chan struct{} // asks the applier for a round now
 	syncNow chan struct{} // asks the syncer
@@ -114,19 +114,19 @@ type Group struct {
 func OpenGroup(j *journal.Journal, members []Member, o GroupOptions) (*Group, error) {
 	o.setDefaults(j.Stats().MaxBytes)
 	g := &Group{
-		j: j, log: o.Logger, o: o, opened: time.Now(), byID: make(map[redoubt.DiskID]*disk),
+		j: j, log: o.Logger, o: o, opened: time.Now(),
 		kick: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), stop: make(chan struct{}),
 		changed: make(chan struct{}), readOnly: asReadOnly(o.ReadOnly),
 	}
 	g.chunks.keep = int(o.MemoryLimit / 2 / largeChunk)
+	g.lineup.Store(&lineup{})
 	for _, m := range members {
-		d := newDisk(m)
-		g.volumes = append(g.volumes, &Volume{g: g, disk: d})
-		if err := checkMember(m, g.byID); err != nil {
-			g.closeBackings()
+		if err := g.Add(m); err != nil {
+			for _, m := range members {
+				_ = m.Backing.Close() // nothing was written to it
+			}
 			return nil, err
 		}
-		g.byID[m.Disk.ID] = d
 	}
 	if err := g.replay(); err != nil {
 		g.closeBackings()
@@ -138,7 +138,7 @@ func OpenGroup(j *journal.Journal, members []Member, o GroupOptions) (*Group, er
 	return g, nil
 }
 
-func checkMember(m Member, known map[redoubt.DiskID]*disk) error {
+func checkMember(m Member, known []*Volume) error {
 	fail := func(err error, hint string) error {
 		return &redoubt.Error{Op: "open group", Object: m.Disk.Name, Hint: hint, Err: err}
 	}
@@ -146,14 +146,14 @@ func checkMember(m Member, known map[redoubt.DiskID]*disk) error {
 		return err
 	}
 	switch size := m.Backing.Size(); {
-	case m.Disk.ID == 0 || known[m.Disk.ID] != nil:
+	case m.Disk.ID == 0 || slices.ContainsFunc(known, func(v *Volume) bool { return v.disk.info.ID == m.Disk.ID }):
 		return fail(fmt.Errorf("disk id %d is 0 or used twice: %w", m.Disk.ID, redoubt.ErrInvalid), "")
 	case size != m.Disk.Size || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize:
 		return fail(fmt.Errorf("its backing has %d bytes, the disk %d: %w", size, m.Disk.Size, redoubt.ErrState),
 			"a protected disk cannot be resized behind Redoubt's back")
 	}
-	for _, d := range known {
-		if d.info.Name == m.Disk.Name {
+	for _, v := range known {
+		if v.disk.info.Name == m.Disk.Name {
 			return fail(fmt.Errorf("name used twice: %w", redoubt.ErrInvalid), "")
 		}
 	}
@@ -286,7 +286,7 @@ func (g *Group) ReadCurrent(d redoubt.DiskID, p []byte, off uint64) error {
 // NextData returns the next range of disk d, at or after from, that may hold
 // anything but zeros, or false if there is none.
 func (g *Group) NextData(d redoubt.DiskID, from uint64) (redoubt.Extent, bool) {
-	dk := g.byID[d]
+	dk := g.byID(d)
 	if dk == nil || dk.gone.Load() {
 		return redoubt.Extent{}, false
 	}
@@ -294,7 +294,7 @@ func (g *Group) NextData(d redoubt.DiskID, from uint64) (redoubt.Extent, bool) {
 }
 
 func (g *Group) disk(op string, id redoubt.DiskID, e redoubt.Extent) (*disk, error) {
-	d := g.byID[id]
+	d := g.byID(id)
 	if d == nil || d.gone.Load() {
 		return nil, &redoubt.Error{Op: op, Object: id.String(), Err: redoubt.ErrNotFound}
 	}

@@ -373,7 +373,7 @@ func TestDrainObeysContextAndClose(t *testing.T) {
 // What the journal could not note as applied is not: nobody is told that it was drained.
 func TestAppliedIsNoted(t *testing.T) {
 	r := newRig(t, GroupOptions{ApplyInterval: time.Hour, SyncInterval: time.Hour}, nil, 1<<20)
-	if err := r.g.volumes[0].Write(make([]byte, 4096), 0, false); err != nil {
+	if err := r.g.volumes()[0].Write(make([]byte, 4096), 0, false); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.g.round(); err != nil {

@@ -10,7 +10,7 @@ import (
 // checkShape tells whether a record that shapes a disk makes sense. One that leaves
 // may be unknown here: it is told again after a restart.
 func (g *Group) checkShape(w *redoubt.Write) error {
-	d, size := g.byID[w.Disk], w.Extent.Off
+	d, size := g.byID(w.Disk), w.Extent.Off
 	if w.Disk == 0 || d == nil && w.Kind != redoubt.KindLeave || w.Extent.Len != 0 || len(w.Data) > 0 || size == 0 || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize {
 		return &redoubt.Error{Op: "take " + w.Kind.String(), Object: w.LSN.String(), Err: fmt.Errorf("disk %d to %d bytes: %w", w.Disk, size, redoubt.ErrInvalid)}
 	}
@@ -47,7 +47,7 @@ func (g *Group) Grow(ctx context.Context, id redoubt.DiskID, from, to uint64, do
 	if err != nil {
 		return err
 	}
-	d := g.byID[id]
+	d := g.byID(id)
 	if from > to || to > redoubt.MaxDiskSize || to%redoubt.SectorSize != 0 {
 		return &redoubt.Error{Op: "grow disk", Object: d.info.Name, Err: fmt.Errorf("from %d to %d bytes: %w", from, to, redoubt.ErrInvalid)}
 	}

@@ -97,7 +97,7 @@ func TestRecentBounds(t *testing.T) {
 	write := func(n int) {
 		t.Helper()
 		for range n {
-			if err := r.g.volumes[0].Write(make([]byte, 4096), 0, false); err != nil {
+			if err := r.g.volumes()[0].Write(make([]byte, 4096), 0, false); err != nil {
 				t.Fatal(err)
 			}
 		}

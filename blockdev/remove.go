@@ -29,11 +29,11 @@ func (g *Group) Remove(ctx context.Context, id redoubt.DiskID) error {
 
 // removed reports whether the writes, which are all of one disk, come too late.
 func (g *Group) removed(ws []redoubt.Write) bool {
-	d := g.byID[ws[0].Disk]
+	d := g.byID(ws[0].Disk)
 	return d != nil && d.gone.Load()
 }
 
 // present are the disks that were not removed.
 func (g *Group) present() []*Volume {
-	return slices.DeleteFunc(slices.Clone(g.volumes), func(v *Volume) bool { return v.disk.gone.Load() })
+	return slices.DeleteFunc(slices.Clone(g.volumes()), func(v *Volume) bool { return v.disk.gone.Load() })
 }

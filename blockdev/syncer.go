@@ -23,7 +23,7 @@ func (g *Group) syncBackings() error {
 	g.syncing, g.unsynced = g.unsynced, 0
 	g.since.beginSync()
 	g.mu.Unlock()
-	for _, v := range g.volumes {
+	for _, v := range g.volumes() {
 		if !v.disk.touched.Swap(false) {
 			continue
 		}

@@ -106,6 +106,21 @@ func (s *Sockets) Return(l net.Listener) {
 	closeFD(&k.FD)
 }
 
+// Drop closes a listener and frees its address, unless the service manager has made
+// the socket: that one is returned.
+func (s *Sockets) Drop(l net.Listener) {
+	if s != nil {
+		s.mu.Lock()
+		for i, k := range s.open {
+			if k.l == l && k.was == k.Key {
+				s.open[i].was = ""
+			}
+		}
+		s.mu.Unlock()
+	}
+	s.Return(l)
+}
+
 // leave has the socket's file stay when its listener is closed.
 func (k *kept) leave() {
 	if u, ok := k.l.(interface{ SetUnlinkOnClose(bool) }); ok {

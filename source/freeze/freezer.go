@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -15,7 +16,7 @@ import (
 
 // Freezer freezes the applications of one group, one time after the other.
 type Freezer struct {
-	o    Options
+	o    atomic.Pointer[Options]
 	busy chan struct{} // holds one token while something is frozen
 
 	mu     sync.Mutex
@@ -31,7 +32,8 @@ func Open(o Options) (*Freezer, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	f := &Freezer{o: o, busy: make(chan struct{}, 1)}
+	f := &Freezer{busy: make(chan struct{}, 1)}
+	f.o.Store(&o)
 	if o.Note == "" {
 		return f, nil
 	}
@@ -40,7 +42,7 @@ func Open(o Options) (*Freezer, error) {
 		return f, err
 	}
 	o.Logger.Warn("an earlier run of the daemon ended while this was frozen; it is thawed now", "bookmark", n.Name, "mounts", n.Mounts, "scripts", n.Scripts)
-	z := &Frozen{f: f, name: n.Name, began: time.Now(), mounts: n.Mounts}
+	z := &Frozen{f: f, o: &o, name: n.Name, began: time.Now(), mounts: n.Mounts}
 	for _, name := range n.Scripts {
 		if s, err := o.Scripts.Find(name); err == nil {
 			z.scripts = append(z.scripts, s)
@@ -52,41 +54,55 @@ func Open(o Options) (*Freezer, error) {
 	return f, z.thaw("the daemon has started again").Err
 }
 
+// SetOptions is for the freezes to come; one that is under way ends as it began.
+// The note and the logger stay.
+func (f *Freezer) SetOptions(o Options) error {
+	was := f.o.Load()
+	o.Note, o.Logger = was.Note, was.Logger
+	if err := o.validate(); err != nil {
+		return err
+	}
+	f.o.Store(&o)
+	return nil
+}
+
 // Empty reports whether there is nothing to freeze.
-func (f *Freezer) Empty() bool { return f.o.Empty() }
+func (f *Freezer) Empty() bool { return f.o.Load().Empty() }
 
 // Freeze brings everything to rest. name is told to the scripts. If it returns
 // an error everything is thawed again; the report says how the steps went. One
 // Freeze at a time: a second one waits for the first's Thaw, or for ctx.
 func (f *Freezer) Freeze(ctx context.Context, name string) (*Frozen, Report, error) {
-	return f.freeze(ctx, name, f.o.Mounts)
+	o := f.o.Load()
+	return f.freeze(ctx, o, name, o.Mounts)
 }
 
 // FreezeUsed is Freeze of what is in use: a file system that is not mounted has
 // written everything out. idle: nothing uses the disks, and a mount point may be gone
 // altogether; it is taken for misspelt otherwise.
 func (f *Freezer) FreezeUsed(ctx context.Context, name string, idle bool) (*Frozen, Report, error) {
+	o := f.o.Load()
 	var mounts []string
-	for _, m := range f.o.Mounts {
+	for _, m := range o.Mounts {
 		switch on, err := mounted(m); {
 		case err != nil && !(idle && errors.Is(err, fs.ErrNotExist)):
 			return nil, Report{}, mountError("freeze", m, err, "is it spelt as in source.groups[].hooks.mounts?")
 		case err != nil || !on:
-			f.o.Logger.Info("a file system is not mounted: it needs no freeze", "mount", m, "for", name)
+			o.Logger.Info("a file system is not mounted: it needs no freeze", "mount", m, "for", name)
 		default:
 			mounts = append(mounts, m)
 		}
 	}
-	return f.freeze(ctx, name, mounts)
+	return f.freeze(ctx, o, name, mounts)
 }
 
-func (f *Freezer) freeze(ctx context.Context, name string, mounts []string) (*Frozen, Report, error) {
+func (f *Freezer) freeze(ctx context.Context, o *Options, name string, mounts []string) (*Frozen, Report, error) {
 	select {
 	case f.busy <- struct{}{}:
 	case <-ctx.Done():
 		return nil, Report{}, &redoubt.Error{Op: "freeze for bookmark", Object: name, Err: fmt.Errorf("something else is frozen: %w", redoubt.ErrUnavailable), Hint: "try again in a moment"}
 	}
-	z, err := f.begin(name, mounts)
+	z, err := f.begin(o, name, mounts)
 	if err != nil {
 		<-f.busy
 		return nil, Report{}, err
@@ -99,42 +115,42 @@ func (f *Freezer) freeze(ctx context.Context, name string, mounts []string) (*Fr
 }
 
 // begin checks what can be checked, writes the note and starts the watchdog.
-func (f *Freezer) begin(name string, mounts []string) (*Frozen, error) {
+func (f *Freezer) begin(o *Options, name string, mounts []string) (*Frozen, error) {
 	fail := func(err error) (*Frozen, error) { return nil, err }
-	if f.o.Empty() {
-		return fail(&redoubt.Error{Op: "freeze group", Object: f.o.Group, Err: fmt.Errorf("it has no freeze hooks: %w", redoubt.ErrState), Hint: "source.groups[].hooks in the configuration of its host"})
+	if o.Empty() {
+		return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: fmt.Errorf("it has no freeze hooks: %w", redoubt.ErrState), Hint: "source.groups[].hooks in the configuration of its host"})
 	}
 	var scripts []hook.Script
-	if f.o.Scripts != "" {
+	if o.Scripts != "" {
 		var err error
-		if scripts, err = f.o.Scripts.All(); err != nil {
+		if scripts, err = o.Scripts.All(); err != nil {
 			return fail(err)
 		}
-		if len(scripts) == 0 && len(f.o.Mounts) == 0 {
-			return fail(&redoubt.Error{Op: "freeze group", Object: f.o.Group, Err: redoubt.ErrState, Hint: "there is no script in " + string(f.o.Scripts)})
+		if len(scripts) == 0 && len(o.Mounts) == 0 {
+			return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: redoubt.ErrState, Hint: "there is no script in " + string(o.Scripts)})
 		}
 	}
 	for _, m := range mounts {
-		if err := checkMount(m, append([]string{f.o.Note}, f.o.Own...)); err != nil {
+		if err := checkMount(m, append([]string{o.Note}, o.Own...)); err != nil {
 			return fail(err)
 		}
 	}
-	n := note{Version: 1, Group: f.o.Group, Name: name, Mounts: mounts}
+	n := note{Version: 1, Group: o.Group, Name: name, Mounts: mounts}
 	for _, s := range scripts {
 		n.Scripts = append(n.Scripts, s.Name)
 	}
-	z := &Frozen{f: f, name: name, todo: scripts, toFreeze: mounts}
+	z := &Frozen{f: f, o: o, name: name, todo: scripts, toFreeze: mounts}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
-		return fail(&redoubt.Error{Op: "freeze group", Object: f.o.Group, Err: redoubt.ErrClosed})
+		return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: redoubt.ErrClosed})
 	}
-	if err := n.save(f.o.Note); err != nil {
+	if err := n.save(o.Note); err != nil {
 		return fail(err)
 	}
 	z.began = time.Now()
 	f.now = z
-	z.watchdog = time.AfterFunc(f.o.Hold, func() { z.thaw("it took longer than " + f.o.Hold.String()) })
+	z.watchdog = time.AfterFunc(o.Hold, func() { z.thaw("it took longer than " + o.Hold.String()) })
 	return z, nil
 }
 
@@ -164,7 +180,7 @@ func (f *Freezer) Close() error {
 // something could not be: the next start tries again.
 func (f *Freezer) ended(z *Frozen, err error) error {
 	if err == nil {
-		err = removeNote(f.o.Note)
+		err = removeNote(z.o.Note)
 	} else {
 		err = errors.Join(err, errNoteStays)
 	}

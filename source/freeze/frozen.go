@@ -17,6 +17,7 @@ import (
 // Frozen is what is at rest. Its methods may be called concurrently.
 type Frozen struct {
 	f        *Freezer
+	o        *Options // as they were when it began
 	name     string
 	began    time.Time
 	watchdog *time.Timer
@@ -55,7 +56,7 @@ type Report struct {
 
 // freeze runs the steps. On an error the caller thaws.
 func (z *Frozen) freeze(ctx context.Context) error {
-	ctx, cancel := context.WithDeadline(ctx, z.began.Add(z.f.o.Hold))
+	ctx, cancel := context.WithDeadline(ctx, z.began.Add(z.o.Hold))
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
@@ -107,7 +108,7 @@ func (z *Frozen) over(what string, again func() error) {
 	z.mu.Unlock()
 	err := again()
 	if err != nil {
-		z.f.o.Logger.Error("NOT THAWED", "step", what, "err", err, "hint", redoubt.Hint(err))
+		z.o.Logger.Error("NOT THAWED", "step", what, "err", err, "hint", redoubt.Hint(err))
 	}
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -133,7 +134,7 @@ func (z *Frozen) tooLate() error {
 }
 
 func (z *Frozen) script(ctx context.Context, s hook.Script, verb, why string) error {
-	o := &z.f.o
+	o := z.o
 	r, err := s.Run(ctx, hook.Job{Args: []string{verb, o.Group, z.name}, Time: o.Step, Leave: verb == "freeze",
 		Env: append(hook.Environ("REDOUBT_HOOK", verb, "REDOUBT_GROUP", o.Group, "REDOUBT_BOOKMARK", z.name,
 			"REDOUBT_TIME_LIMIT", strconv.Itoa(int(o.Step/time.Second)), "REDOUBT_WHY", why), o.Env...)})
@@ -143,7 +144,7 @@ func (z *Frozen) script(ctx context.Context, s hook.Script, verb, why string) er
 
 func (z *Frozen) add(s Step) {
 	if s.Err != nil {
-		z.f.o.Logger.Warn("a hook failed", "step", s.What, "err", s.Err, "hint", redoubt.Hint(s.Err))
+		z.o.Logger.Warn("a hook failed", "step", s.What, "err", s.Err, "hint", redoubt.Hint(s.Err))
 	}
 	z.mu.Lock()
 	z.steps = append(z.steps, s)
@@ -165,13 +166,13 @@ func (z *Frozen) mount(ctx context.Context, path string) error {
 		})
 		answer <- err // last: whoever has it finds nothing open
 	}()
-	t := time.NewTimer(z.f.o.Step)
+	t := time.NewTimer(z.o.Step)
 	defer t.Stop()
 	var err error
 	select {
 	case err = <-answer:
 	case <-t.C:
-		err = mountError("freeze", path, fmt.Errorf("not done after %s: %w", z.f.o.Step, redoubt.ErrScript), "the disk behind it is slow or stuck; it is thawed as soon as it is frozen")
+		err = mountError("freeze", path, fmt.Errorf("not done after %s: %w", z.o.Step, redoubt.ErrScript), "the disk behind it is slow or stuck; it is thawed as soon as it is frozen")
 	case <-ctx.Done():
 		err = mountError("freeze", path, fmt.Errorf("given up: %w", context.Cause(ctx)), "")
 	}
@@ -209,7 +210,7 @@ func (z *Frozen) thaw(why string) Report {
 			z.watchdog.Stop()
 		}
 		if why != "" {
-			z.f.o.Logger.Warn("thawing", "bookmark", z.name, "why", why)
+			z.o.Logger.Warn("thawing", "bookmark", z.name, "why", why)
 		}
 		err := z.thawAll(scripts, mounts, why)
 		if late := z.stillOpen(); late == nil || within(late, lateWait) {
@@ -275,7 +276,7 @@ func (z *Frozen) thawAll(scripts []hook.Script, mounts []string, why string) (fa
 				return
 			}
 		}
-		z.f.o.Logger.Error("NOT THAWED", "step", what, "err", err, "hint", redoubt.Hint(err))
+		z.o.Logger.Error("NOT THAWED", "step", what, "err", err, "hint", redoubt.Hint(err))
 		failed = errors.Join(failed, err)
 	}
 	for i := len(mounts) - 1; i >= 0; i-- {
@@ -292,13 +293,13 @@ func (z *Frozen) thawMount(path string) error {
 	begin := time.Now()
 	answer := make(chan error, 1)
 	go func() { answer <- thawMount(path) }()
-	t := time.NewTimer(z.f.o.Step)
+	t := time.NewTimer(z.o.Step)
 	defer t.Stop()
 	var err error
 	select {
 	case err = <-answer:
 	case <-t.C:
-		err = mountError("thaw", path, fmt.Errorf("not done after %s: %w", z.f.o.Step, redoubt.ErrScript), "")
+		err = mountError("thaw", path, fmt.Errorf("not done after %s: %w", z.o.Step, redoubt.ErrScript), "")
 	}
 	z.add(Step{What: "thaw mount " + path, Took: time.Since(begin), Err: err})
 	return err
