@@ -38,10 +38,10 @@ func (g *Group) Open() string { return g.exports.open() }
 // written out by then is lost. A script is taken to know what it does.
 func (g *Group) Users(disk string) (u blockdev.Users, unfrozen bool) {
 	u = g.exports.server.Users(disk)
-	if g.exports.server.Clients(disk) == 0 || g.cfg.Hooks.Scripts != "" {
+	if g.exports.server.Clients(disk) == 0 || g.settings().Hooks.Scripts != "" {
 		return u, false
 	}
-	covered := len(u.Mounts) > 0 && !slices.ContainsFunc(u.Mounts, func(m string) bool { return !slices.Contains(g.cfg.Hooks.Mounts, m) })
+	covered := len(u.Mounts) > 0 && !slices.ContainsFunc(u.Mounts, func(m string) bool { return !slices.Contains(g.settings().Hooks.Mounts, m) })
 	return u, !covered
 }
 

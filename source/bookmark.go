@@ -159,16 +159,22 @@ func (bm *bookmarks) freeze(ctx context.Context, name string) (thaw func() freez
 	return z.Thaw, nil
 }
 
-// open thaws what an earlier life has left frozen.
-func (bm *bookmarks) open() (err error) {
+// hooks returns what a freezer needs to know of a configuration.
+func (bm *bookmarks) hooks(cfg *GroupConfig) freeze.Options {
 	o := freeze.Options{
-		Group: string(bm.cfg.Name), Mounts: bm.cfg.Hooks.Mounts, Scripts: bm.cfg.Hooks.Scripts, Step: bm.cfg.Hooks.Time, Hold: bm.cfg.Hooks.Hold,
+		Group: string(cfg.Name), Mounts: cfg.Hooks.Mounts, Scripts: cfg.Hooks.Scripts, Step: cfg.Hooks.Time, Hold: cfg.Hooks.Hold,
 		Note: filepath.Join(bm.folder(), "frozen.json"), Own: []string{bm.host.DataDir, bm.host.RunDir, bm.journalDir()}, Logger: bm.log,
 		Env: []string{"REDOUBT_HOST=" + bm.host.Name},
 	}
-	for _, d := range bm.cfg.Disks {
+	for _, d := range cfg.Disks {
 		o.Own = append(o.Own, d.Path)
 	}
+	return o
+}
+
+// open thaws what an earlier life has left frozen.
+func (bm *bookmarks) open() (err error) {
+	o := bm.hooks(&bm.cfg)
 	for _, m := range o.Mounts {
 		if _, err := os.Lstat(m); errors.Is(err, fs.ErrNotExist) {
 			bm.complain("a mount point of hooks.mounts is not there: application-consistent bookmarks fail until it is", "mount", m, "hint", "is it misspelt?")
@@ -190,22 +196,25 @@ const scheduledName = "auto-20060102T150405Z"
 // run makes a bookmark at every multiple of the configured time, until
 // ctx is done. With hooks it is application-consistent if that can be had.
 func (bm *bookmarks) run(ctx context.Context) {
-	every := bm.cfg.BookmarkEvery
-	if every <= 0 {
-		return
-	}
-	kind := BookmarkCrash
-	if !bm.freezer.Empty() {
-		kind = BookmarkAppOrCrash
-	}
+	whileSet(ctx, bm.core, func(s *settings) time.Duration { return s.BookmarkEvery }, func(schedule context.Context, every time.Duration) {
+		bm.repeat(ctx, schedule, every)
+	})
+}
+
+// repeat ends with its schedule; a bookmark that is under way then ends with ctx alone.
+func (bm *bookmarks) repeat(ctx, schedule context.Context, every time.Duration) {
 	for {
 		now := bm.host.Now()
 		due := now.Truncate(every).Add(every)
-		if pause(ctx, due.Sub(now)); ctx.Err() != nil {
+		if pause(schedule, due.Sub(now)); schedule.Err() != nil {
 			return
 		}
 		if _, _, whole := bm.copy.Progress(); !whole {
 			continue // there is no recovery point yet
+		}
+		kind := BookmarkCrash
+		if !bm.freezer.Empty() {
+			kind = BookmarkAppOrCrash
 		}
 		b, err := bm.add(ctx, due.UTC().Format(scheduledName), kind)
 		switch {

@@ -46,8 +46,9 @@ type Config struct {
 	Logger *slog.Logger
 	Now    func() time.Time
 
-	room   *copyRoom   // of all groups; set by Open
-	naming *sync.Mutex // held while the folder of groups gets its ID; set by Open
+	room      *copyRoom   // of all groups; set by Open
+	naming    *sync.Mutex // held while the folder of groups gets its ID; set by Open
+	reserving *sync.Mutex // held while a journal takes room that it has found free; set by Open
 
 	complaints *complaint.Causes // of all groups' senders; set by Open
 }
@@ -77,6 +78,10 @@ type GroupConfig struct {
 	// BookmarkEvery is the time between two scheduled bookmarks; 0: none.
 	BookmarkEvery time.Duration
 	PollInterval  time.Duration // how often a fenced source asks; default 1 s
+	// Lenient opens the group although Listen or Preallocate cannot be had; Group.Unapplied says so.
+	Lenient bool
+	// Begun says that the group was opened before: if its folder is gone, it is missed.
+	Begun bool
 }
 
 // Hooks says what brings a group's applications to rest for a bookmark. The

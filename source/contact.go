@@ -54,7 +54,7 @@ func (c *contact) hello() (h ship.Hello) {
 			Group: c.cfg.Name, UUID: id.UUID, Source: c.host.Name, Advertise: c.host.Advertise,
 			Epoch: r.Epoch, Lineage: r.Lineage, Journal: c.journal.ID(),
 			Head: head.LSN, HeadTime: c.journal.HeadTime(), Tail: tail, GivenUp: gap.UpTo,
-			Disks: id.Disks, Joining: id.Joining, Gone: id.Gone, K: c.cfg.K, M: c.cfg.M,
+			Disks: id.Disks, Joining: id.Joining, Gone: id.Gone, K: c.settings().K, M: c.settings().M,
 			Life: c.living(),
 		}
 		if last := c.receipts.last.Load(); last != nil && !last.Bound && r.Mode != ModeWriter { // what is told counts as exact

@@ -90,7 +90,7 @@ func (c *copier) compareOn(ctx context.Context, st *copyState, q *queue) error {
 		return err
 	}
 	defer client.Close()
-	d := compare.Differ{Client: client, Group: c.cfg.Name, UUID: c.authority.uuid(), Disks: c.disks, Rate: c.cfg.CompareRate}
+	d := compare.Differ{Client: client, Group: c.cfg.Name, UUID: c.authority.uuid(), Disks: c.disks, Rate: c.settings().CompareRate}
 	if err := d.Open(); err != nil {
 		return err
 	}

@@ -17,9 +17,10 @@ import (
 )
 
 // core is what all parts of a group work on. It is complete before the first of them
-// runs, and does not change then, but for the cursor.
+// runs, and does not change then, but for the cursor and the settings.
 type core struct {
-	cfg     GroupConfig
+	cfg     GroupConfig // as it was opened: what Reconfigure changes is read from settings()
+	inForce atomic.Pointer[settings]
 	host    *Config
 	log     *slog.Logger
 	journal *journal.Journal

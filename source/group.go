@@ -26,6 +26,7 @@ type Group struct {
 	joint     *jointMarks
 	verify    *verifier
 	outlook   *outlook
+	tuner     *tuner
 
 	// Tasks of a writer.
 	copy     *copier
@@ -46,6 +47,7 @@ type Group struct {
 // newGroup gives each part what it needs. Nothing is opened.
 func newGroup(host *Config, cfg GroupConfig) *Group {
 	c := &core{cfg: cfg, host: host, log: host.Logger.With("group", string(cfg.Name))}
+	c.enforce(cfg)
 	g := &Group{core: c, authority: newAuthority(c), nudge: make(chan struct{}, 1)}
 	g.running, g.end = context.WithCancel(context.Background())
 	a := g.authority
@@ -64,6 +66,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.growth = &growth{core: c, authority: a}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, obey: g.obey}
 	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: make(chan struct{}, 1)}
+	g.tuner = &tuner{Group: g}
 	return g
 }
 
@@ -74,6 +77,7 @@ func (g *Group) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { g.outlook.watch(ctx) })
+	wg.Go(func() { g.tuner.retry(ctx) })
 	for ctx.Err() == nil {
 		if err := g.writer().beginDecided(); err != nil {
 			g.complain("the group could not begin its new history", "err", err, "hint", redoubt.Hint(err))

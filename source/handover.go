@@ -92,7 +92,7 @@ func (x *exports) behind(export string) string {
 
 // diskBehind is what a life says that does not know eras.
 func (x *exports) diskBehind(export string) string {
-	for _, d := range x.cfg.Disks {
+	for _, d := range x.settings().Disks {
 		if d.Name == export {
 			return x.authority.uuid() + " " + d.Path
 		}
@@ -113,7 +113,7 @@ func (x *exports) adopt(c handover.Conn) error {
 		return fail("the export shows another disk, or another state of it, than the client knows; the client must connect again")
 	}
 	tcp, err := c.TCP()
-	if c.FD >= 0 && (err != nil || tcp) && (x.cfg.Listen == "" || len(x.cfg.Clients) > 0) {
+	if c.FD >= 0 && (err != nil || tcp) && (x.settings().Listen == "" || len(x.settings().Clients) > 0) {
 		return fail("the group takes no plain TCP clients any more")
 	}
 	return x.server.Adopt(c)

@@ -18,10 +18,12 @@ import (
 // Host runs the source role: the protection groups of one host. Its methods
 // may be called concurrently.
 type Host struct {
-	cfg   Config
-	slots []*slot
-
+	cfg     Config
 	members members
+
+	mu      sync.Mutex
+	slots   []*slot         // never changed in place
+	running context.Context // of Run; nil before it
 }
 
 // Open opens every configured group and begins to serve its disks. Shipping
@@ -38,13 +40,13 @@ func Open(cfg Config) (*Host, error) {
 		return nil, err
 	}
 	cfg.room = &copyRoom{}
-	cfg.naming = &sync.Mutex{}
+	cfg.naming, cfg.reserving = &sync.Mutex{}, &sync.Mutex{}
 	cfg.complaints = &complaint.Causes{}
 	h := &Host{cfg: cfg}
 	var open errgroup.Group
 	open.SetLimit(openAtOnce)
 	for _, gc := range cfg.Groups {
-		s := &slot{cfg: gc}
+		s := &slot{name: gc.Name, cfg: gc}
 		h.slots = append(h.slots, s)
 		open.Go(func() error { return s.open(&h.cfg) })
 	}
@@ -61,31 +63,78 @@ const openAtOnce = 16
 // Run ships, copies and follows the catalog for all groups until ctx is done. A
 // group that could not be opened joins them when it can be.
 func (h *Host) Run(ctx context.Context) {
-	var wg sync.WaitGroup
+	h.mu.Lock()
+	h.running = ctx
 	for _, s := range h.slots {
-		wg.Go(func() { s.run(ctx, &h.cfg) })
+		h.start(s)
 	}
-	wg.Wait()
+	h.mu.Unlock()
+	<-ctx.Done()
+	for _, s := range h.all() {
+		s.stop()
+	}
+}
+
+// start runs a slot if the host runs. The caller holds h.mu.
+func (h *Host) start(s *slot) {
+	s.stop = func() {}
+	if h.running == nil || h.running.Err() != nil {
+		return
+	}
+	var wg sync.WaitGroup
+	ctx, cancel := context.WithCancel(h.running)
+	wg.Go(func() { s.run(ctx, &h.cfg) })
+	s.stop = func() { cancel(); wg.Wait() }
+}
+
+func (h *Host) all() []*slot {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.slots
+}
+
+func (h *Host) slot(id redoubt.GroupID) (*slot, error) {
+	for _, s := range h.all() {
+		if s.name == id {
+			return s, nil
+		}
+	}
+	return nil, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups of this host"}
 }
 
 // Group returns the group with the given name. The error wraps
 // redoubt.ErrUnavailable if it could not be opened yet.
 func (h *Host) Group(id redoubt.GroupID) (*Group, error) {
-	for _, s := range h.slots {
-		if s.cfg.Name != id {
-			continue
-		}
-		if f := s.failure(); f != nil {
-			return nil, f.refusal()
-		}
-		return s.opened(), nil
+	s, err := h.slot(id)
+	if err != nil {
+		return nil, err
 	}
-	return nil, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups of this host"}
+	if f := s.failure(); f != nil {
+		return nil, f.refusal()
+	}
+	return s.opened(), nil
+}
+
+// Reconfigure is Group.Reconfigure for the group that cfg names. One that is not open
+// is tried with cfg from now on.
+func (h *Host) Reconfigure(cfg GroupConfig) error {
+	s, err := h.slot(cfg.Name)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.cfg = cfg
+	g := s.group
+	s.mu.Unlock()
+	if g != nil {
+		g.Reconfigure(cfg)
+	}
+	return nil
 }
 
 // Groups returns the groups that are open, in the order of the configuration.
 func (h *Host) Groups() (out []*Group) {
-	for _, s := range h.slots {
+	for _, s := range h.all() {
 		if g := s.opened(); g != nil {
 			out = append(out, g)
 		}
@@ -108,9 +157,11 @@ const reopenAfter = 3 * time.Second
 
 // slot is a configured group, open or not.
 type slot struct {
-	cfg GroupConfig
+	name redoubt.GroupID
+	stop func() // ends run, and waits for that; set by Host.start
 
 	mu    sync.Mutex
+	cfg   GroupConfig
 	group *Group // nil: it could not be opened yet
 	err   error  // why
 	since time.Time
@@ -127,10 +178,14 @@ type Failure struct {
 
 // open tries to open the group, and remembers how it went.
 func (s *slot) open(host *Config) error {
-	g, err := openGroup(host, s.cfg)
+	s.mu.Lock()
+	cfg := s.cfg
+	s.mu.Unlock()
+	g, err := openGroup(host, cfg)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
+		g.Reconfigure(s.cfg) // with what was left out or put off, or has come meanwhile
 		s.group, s.err = g, nil
 		return nil
 	}
@@ -138,7 +193,7 @@ func (s *slot) open(host *Config) error {
 		s.since = host.Now()
 	}
 	if host.KeepTrying && (s.err == nil || s.err.Error() != err.Error()) {
-		host.Logger.Error("the group is not served", "group", string(s.cfg.Name), "err", err, "hint", redoubt.Hint(err), "again_every", reopenAfter)
+		host.Logger.Error("the group is not served", "group", string(s.name), "err", err, "hint", redoubt.Hint(err), "again_every", reopenAfter)
 	}
 	s.err = err
 	return err
@@ -157,7 +212,7 @@ func (s *slot) run(ctx context.Context, host *Config) {
 			return
 		}
 		if s.open(host) == nil {
-			host.Logger.Info("the group is served now", "group", string(s.cfg.Name))
+			host.Logger.Info("the group is served now", "group", string(s.name))
 		}
 	}
 	s.opened().run(ctx)
@@ -170,7 +225,7 @@ func (s *slot) failure() *Failure {
 	if s.group != nil || s.err == nil {
 		return nil
 	}
-	return &Failure{ID: s.cfg.Name, Disks: s.cfg.Disks, Err: s.err, Since: s.since}
+	return &Failure{ID: s.name, Disks: s.cfg.Disks, Err: s.err, Since: s.since}
 }
 
 // refusal is what those get who ask for the group.
@@ -181,7 +236,7 @@ func (f *Failure) refusal() error {
 // Failures returns the groups that are not served. There are none without
 // Config.KeepTrying.
 func (h *Host) Failures() (out []Failure) {
-	for _, s := range h.slots {
+	for _, s := range h.all() {
 		if f := s.failure(); f != nil {
 			out = append(out, *f)
 		}

@@ -34,11 +34,30 @@ const (
 // begin has a lease begin with what made this side the writer: an answer of
 // the secondary that is as old as a question may last, at most.
 func (l *lease) begin() {
-	until := l.contact.heard().at.Add(l.cfg.Lease - l.cfg.Lease/leaseEarly - probeTimeout)
+	length := l.settings().Lease
+	until := l.contact.heard().at.Add(length - length/leaseEarly - probeTimeout)
 	l.grant(until)
 	l.authority.expire(false)
-	if l.cfg.Lease > 0 {
+	if length > 0 {
 		l.disks.SetExpiry(until, l.authority.noContact())
+	}
+}
+
+// resize follows a new length. A first lease counts from now; only the secondary makes
+// one last longer. The caller holds step.
+func (l *lease) resize(from, to time.Duration) {
+	until := l.host.Now().Add(to - to/leaseEarly)
+	l.mu.Lock()
+	if from == 0 || until.Before(l.until) {
+		l.until = until
+	}
+	l.mu.Unlock()
+	if to > 0 {
+		return
+	}
+	l.disks.SetExpiry(time.Time{}, nil)
+	if l.authority.expire(false) && l.authority.Role().Mode == ModeWriter {
+		l.disks.SetReadOnly(l.authority.mayWrite())
 	}
 }
 
@@ -50,29 +69,30 @@ func (l *lease) grant(until time.Time) {
 
 // run keeps the lease, and stops the clients when it is over, until ctx is done.
 func (l *lease) run(ctx context.Context) {
-	if l.cfg.Lease <= 0 {
-		return
-	}
+	whileSet(ctx, l.core, func(s *settings) time.Duration { return s.Lease }, l.keep)
+}
+
+func (l *lease) keep(ctx context.Context, length time.Duration) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			pause(ctx, l.cfg.Lease/leaseLook)
+			pause(ctx, length/leaseLook)
 			l.apply(ctx)
 		}
 	})
 	for ctx.Err() == nil {
 		began := l.host.Now()
-		l.ask(ctx, began)
-		l.awaitAsking(ctx, began)
+		l.ask(ctx, began, length)
+		l.awaitAsking(ctx, began, length)
 	}
 }
 
 // awaitAsking waits until it is time to ask again: at once if the clock leapt, since
 // no client writes until there is an answer.
-func (l *lease) awaitAsking(ctx context.Context, began time.Time) {
+func (l *lease) awaitAsking(ctx context.Context, began time.Time, length time.Duration) {
 	for ctx.Err() == nil {
-		left := l.cfg.Lease/leaseAsk - l.host.Now().Sub(began)
+		left := length/leaseAsk - l.host.Now().Sub(began)
 		if left <= 0 {
 			return
 		}
@@ -84,8 +104,8 @@ func (l *lease) awaitAsking(ctx context.Context, began time.Time) {
 }
 
 // ask asks once. The lease counts from before the question.
-func (l *lease) ask(ctx context.Context, began time.Time) {
-	actx, cancel := context.WithTimeout(ctx, l.cfg.Lease/leaseAsk)
+func (l *lease) ask(ctx context.Context, began time.Time, length time.Duration) {
+	actx, cancel := context.WithTimeout(ctx, length/leaseAsk)
 	defer cancel()
 	w, err := l.contact.askOf(actx, nil, nil)
 	switch {
@@ -93,7 +113,7 @@ func (l *lease) ask(ctx context.Context, began time.Time) {
 	case w.Epoch > l.authority.Role().Epoch:
 		l.obey(w)
 	case w.Epoch == l.authority.Role().Epoch && !w.Fenced:
-		l.grant(began.Add(l.cfg.Lease - l.cfg.Lease/leaseEarly))
+		l.grant(began.Add(length - length/leaseEarly))
 		l.apply(ctx)
 	}
 }
@@ -102,8 +122,9 @@ func (l *lease) ask(ctx context.Context, began time.Time) {
 func (l *lease) apply(ctx context.Context) {
 	l.authority.step.Lock() // before the look: to wait for it may take longer than the lease has left
 	defer l.authority.step.Unlock()
-	if ctx.Err() != nil {
-		return // another mode has begun
+	length := l.settings().Lease
+	if ctx.Err() != nil || length == 0 {
+		return // another mode has begun, or the lease was taken away
 	}
 	unprotected := l.authority.held().State == stateUnprotected // then no host can take over
 	l.mu.Lock()
@@ -120,7 +141,7 @@ func (l *lease) apply(ctx context.Context) {
 	}
 	l.disks.SetReadOnly(l.authority.mayWrite())
 	if over {
-		l.log.Warn("no contact with the secondary: the disks take no writes until there is one", "lease", l.cfg.Lease)
+		l.log.Warn("no contact with the secondary: the disks take no writes until there is one", "lease", length)
 	} else {
 		l.log.Info("the secondary grants the lease: writes go on")
 	}

@@ -49,7 +49,7 @@ func TestLease(t *testing.T) {
 		g.lease.apply(ctx)
 	}
 	write(redoubt.ErrReadOnly)
-	g.lease.ask(ctx, now) // nobody answers
+	g.lease.ask(ctx, now, g.cfg.Lease) // nobody answers
 	write(redoubt.ErrReadOnly)
 	if redoubt.Hint(g.disks.ReadOnly()) == "" {
 		t.Error("no hint")

@@ -79,6 +79,9 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 			return refuse("there is no journal, and "+why, redoubt.ErrNotFound, away)
 		}
 	}
+	if o.cfg.Begun && !known && !told {
+		return refuse("the group was served here, and its "+identityFile+" is gone", redoubt.ErrNotFound, away)
+	}
 	start = max(newest, number) + 1
 	making := !known || was.ID == "" && was.Start > 0 // a crash came before it was noted
 	switch {
@@ -130,7 +133,7 @@ func (o *opening) noteStart(start uint64) error {
 	if err != nil {
 		return err
 	}
-	o.leaveTraces(start)
+	o.leaveTraces(o.cfg.Disks, o.store, start)
 	return o.useUp(withoutFile, newDiskFile)
 }
 

@@ -7,6 +7,9 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
@@ -20,13 +23,20 @@ type exports struct {
 	authority *authority
 	server    *blockdev.Server
 	socket    string
-	listening net.Addr // of NBD over TCP; nil if there is none
+	local     net.Listener         // at socket
+	tcp       atomic.Pointer[port] // nil if there is none
+}
+
+// port is where NBD is served over TCP.
+type port struct {
+	net.Listener
+	tls bool
 }
 
 // serve begins to export the disks on the group's unix socket, and over TCP if
 // that is wanted: with TLS to the group's clients, or plain on the loopback.
 func (x *exports) serve() error {
-	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: filepath.Join(x.host.RunDir, string(x.cfg.Name)+".clients")})
+	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: x.host.guestsFile(x.cfg.Name)})
 	for _, v := range x.disks.Volumes() {
 		if err := x.server.Add(x.export(v)); err != nil {
 			return err
@@ -37,22 +47,56 @@ func (x *exports) serve() error {
 	if err != nil {
 		return err
 	}
-	if err := x.serveTCP(); err != nil {
+	if err := x.serveTCP(&x.cfg); err != nil {
 		x.host.Sockets.Return(l) // the next attempt listens again
 		return err
 	}
+	x.local = l
 	go x.accept(l, x.server.Serve)
 	return nil
 }
 
-func (x *exports) serveTCP() error {
+func (c *Config) guestsFile(g redoubt.GroupID) string {
+	return filepath.Join(c.RunDir, string(g)+".clients")
+}
+
+// serveTCP listens as cfg says, and no longer as before. Connections stay.
+func (x *exports) serveTCP(cfg *GroupConfig) error {
 	switch {
-	case len(x.cfg.Clients) > 0:
-		return x.serveTLS()
-	case x.cfg.Listen != "":
-		return x.servePlain()
+	case len(cfg.Clients) > 0:
+		return x.serveTLS(cfg.Listen)
+	case cfg.Listen != "":
+		return x.servePlain(cfg.Listen)
+	}
+	x.setPort(nil)
+	return nil
+}
+
+// moveTCP is serveTCP for a group that is served as from says, and is so after an error.
+func (x *exports) moveTCP(from, to *GroupConfig) error {
+	err := x.serveTCP(to)
+	_, was, _ := net.SplitHostPort(from.Listen)
+	if !errors.Is(err, syscall.EADDRINUSE) || !strings.HasSuffix(to.Listen, ":"+was) {
+		return err
+	}
+	x.setPort(nil) // it is in its own way
+	if err = x.serveTCP(to); err != nil {
+		return errors.Join(err, x.serveTCP(from))
 	}
 	return nil
+}
+
+func (x *exports) setPort(p *port) {
+	if old := x.tcp.Swap(p); old != nil {
+		x.host.Sockets.Drop(old.Listener)
+	}
+}
+
+func (x *exports) remote() Remote {
+	if p := x.tcp.Load(); p != nil {
+		return Remote{p.Addr(), p.tls}
+	}
+	return Remote{}
 }
 
 func (x *exports) export(v *blockdev.Volume) blockdev.Export {
@@ -68,14 +112,14 @@ func (x *exports) accept(l net.Listener, serve func(net.Listener) error) {
 
 // servePlain serves TCP on an address of this host alone: NBD without TLS must
 // not leave it.
-func (x *exports) servePlain() error {
-	host, _, err := net.SplitHostPort(x.cfg.Listen)
+func (x *exports) servePlain(addr string) error {
+	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
 	if err != nil || ip == nil || !ip.IsLoopback() {
-		return &redoubt.Error{Op: "serve NBD on", Object: x.cfg.Listen, Err: redoubt.ErrInvalid,
+		return &redoubt.Error{Op: "serve NBD on", Object: addr, Err: redoubt.ErrInvalid,
 			Hint: "plain NBD over TCP is served on loopback addresses only, such as 127.0.0.1:10809; list clients to serve others with TLS"}
 	}
-	l, err := x.listenTCP()
+	l, err := x.listenTCP(addr, false)
 	if err != nil {
 		return err
 	}
@@ -85,35 +129,36 @@ func (x *exports) servePlain() error {
 
 // open returns where every user of this host may write to the disks, or nothing.
 func (x *exports) open() string {
-	if x.listening == nil || len(x.cfg.Clients) > 0 {
-		return ""
+	if r := x.remote(); r.Addr != nil && !r.TLS {
+		return r.Addr.String()
 	}
-	return x.listening.String()
+	return ""
 }
 
 // serveTLS serves TCP to the group's clients alone.
-func (x *exports) serveTLS() error {
-	if x.host.Credentials == nil || x.cfg.Listen == "" {
+func (x *exports) serveTLS(addr string) error {
+	if x.host.Credentials == nil || addr == "" {
 		return &redoubt.Error{Op: "serve NBD with TLS", Object: string(x.cfg.Name), Err: redoubt.ErrInvalid, Hint: "clients need an address to listen on and the host's certificate"}
 	}
-	l, err := x.listenTCP()
+	l, err := x.listenTCP(addr, true)
 	if err != nil {
 		return err
 	}
 	sec := blockdev.Security{Config: x.host.Credentials.ServerTLS(), Guard: x.host.Credentials.Guard, Authorise: func(s tls.ConnectionState, export string) error {
-		return mayUse(s, x.cfg.Clients, export)
+		return mayUse(s, x.settings().Clients, export)
 	}}
 	go x.accept(l, func(l net.Listener) error { return x.server.ServeTLS(l, sec) })
 	return nil
 }
 
-func (x *exports) listenTCP() (net.Listener, error) {
-	l, err := x.host.Sockets.Listen("tcp:"+x.cfg.Listen, func() (net.Listener, error) { return netmux.Bind(x.cfg.Listen) })
+func (x *exports) listenTCP(addr string, secure bool) (net.Listener, error) {
+	l, err := x.host.Sockets.Listen("tcp:"+addr, func() (net.Listener, error) { return netmux.Bind(addr) })
 	if err != nil {
-		return nil, &redoubt.Error{Op: "serve NBD on", Object: x.cfg.Listen, Err: err, Hint: "is another program, or another group, using the port?"}
+		return nil, &redoubt.Error{Op: "serve NBD on", Object: addr, Err: err, Hint: "is another program, or another group, using the port?"}
 	}
-	if x.listening = l.Addr(); netmux.Absent(x.listening) {
-		x.log.Warn("this host does not have the address yet; clients reach the disks there when it does", "listen", x.cfg.Listen)
+	x.setPort(&port{l, secure})
+	if netmux.Absent(l.Addr()) {
+		x.log.Warn("this host does not have the address yet; clients reach the disks there when it does", "listen", addr)
 	}
 	return l, nil
 }

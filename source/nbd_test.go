@@ -48,7 +48,7 @@ func TestNBDClients(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	addr := h.Groups()[0].exports.listening.String()
+	addr := h.Groups()[0].exports.remote().Addr.String()
 	for _, c := range []struct {
 		role pki.Role
 		name string

@@ -77,6 +77,9 @@ func (g *Group) open(o *opening) (err error) {
 	if err := o.fitImages(); err != nil {
 		return err
 	}
+	if err := g.tuner.begin(); err != nil {
+		return err
+	}
 	if err := g.openJournal(); err != nil {
 		return err
 	}
@@ -163,6 +166,12 @@ func (o *opening) fitImages() error {
 
 // openJournal opens the journal and reads from it which mode the group is in.
 func (g *Group) openJournal() (err error) {
+	if g.cfg.Lenient && g.cfg.Preallocate {
+		g.host.reserving.Lock()
+		defer g.host.reserving.Unlock()
+		g.cfg.Preallocate = roomFor(g.journalDir(), g.cfg.JournalMax) == nil
+	}
+	g.enforce(g.cfg)
 	g.journal, err = journal.Open(g.journalDir(), journal.Options{
 		Now: g.host.Now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
 		Create: true, Start: redoubt.Position{Epoch: 1},
@@ -214,10 +223,7 @@ func (g *Group) openDisks(o *opening) (err error) {
 	// A writer with a lease waits for its first contact: while the host was down the
 	// secondary may have taken over.
 	g.authority.expire(g.cfg.Lease > 0)
-	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.FullWait, ReadOnly: g.authority.mayWrite(), Gone: g.authority.identity().goneIDs()}
-	if g.cfg.Track {
-		opts.FullWait, opts.OnFull = max(opts.FullWait, trackWait), g.overflow.full
-	}
+	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, ReadOnly: g.authority.mayWrite(), Gone: g.authority.identity().goneIDs()}
 	if g.disks, err = blockdev.OpenGroup(g.journal, members, opts); err != nil {
 		return err
 	}

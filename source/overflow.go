@@ -50,9 +50,18 @@ func (c *overflow) full() {
 // track gives up the oldest records that were not shipped when the journal has
 // no room for more: until ctx is done, if the group is to track at all.
 func (c *overflow) track(ctx context.Context) {
-	if !c.cfg.Track {
-		return
+	whileSet(ctx, c.core, func(s *settings) bool { return s.Track }, func(ctx context.Context, _ bool) { c.keepRoom(ctx) })
+}
+
+// fullWait is how long a write waits that finds the journal full.
+func (c *GroupConfig) fullWait() time.Duration {
+	if c.Track {
+		return max(c.FullWait, trackWait)
 	}
+	return c.FullWait
+}
+
+func (c *overflow) keepRoom(ctx context.Context) {
 	t := time.NewTicker(trackEvery)
 	defer t.Stop()
 	var complained time.Time
@@ -91,6 +100,9 @@ func (c *overflow) relieve() error {
 	return nil
 }
 
+// wantedRoom is what a journal of limit bytes keeps free.
+func wantedRoom(st journal.Stats, limit int64) int64 { return max(limit/8, 2*st.SegmentSize) }
+
 // giveUpTo returns the last LSN to be given up, 0 if there is room, or if not
 // the consumers but the images hold it back. Room is an eighth of the journal,
 // and two segments at least: one is being filled, one made ready. Twice as much
@@ -101,7 +113,7 @@ func giveUpTo(st journal.Stats, oldest func(int64) redoubt.LSN) redoubt.LSN {
 	if st.NoSpace != nil {
 		limit = min(limit, int64(st.Files)*st.SegmentSize)
 	}
-	room := max(limit/8, 2*st.SegmentSize)
+	room := wantedRoom(st, limit)
 	if st.UsedBytes+room <= limit || st.Acked >= st.Applied {
 		return 0
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -20,6 +21,9 @@ type roster struct {
 	leaves    *leaves
 	copy      *copier // of the group
 	adds      *copier // of the disk that is being added
+
+	// endStream has the sender begin again: a stream carries the disks that its Hello names.
+	endStream atomic.Pointer[context.CancelFunc]
 }
 
 // remove does Group.RemoveDisk. A crash before group.json says so leaves the disk as it
@@ -68,7 +72,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 		return fail(err, "the disk is not served any more; restart redoubtd, and remove it again")
 	}
 	crashpoint.Here("source.remove.durable")
-	ro.log.Warn("disk removed", "disk", name, "hint", "take it out of the configuration")
+	ro.log.Warn("disk removed", "disk", name, "hint", "if the configuration names it, take it out")
 	if follows {
 		return d, nil
 	}
@@ -183,5 +187,5 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 		first = "remove the disk of that name first, which this history does not have: redoubt disk remove " + string(ro.cfg.Name) + " " + lacks[0].Name + "; then "
 	}
 	return &redoubt.Error{Op: "reverse replicate", Object: string(ro.cfg.Name), Err: fmt.Errorf("the point that was failed over to has disk %s, which this host has not: %w", lacks[0].Name, redoubt.ErrState),
-		Hint: first + fmt.Sprintf("name disk %s in the configuration of %s, with an image of %d bytes, whose content will be overwritten, and restart redoubtd there", lacks[0].Name, ro.host.Name, lacks[0].Size)}
+		Hint: first + fmt.Sprintf("name disk %s in the configuration of %s, with an image of %d bytes, whose content will be overwritten, and restart redoubtd there; for a group that a command made: redoubt disk add", lacks[0].Name, ro.host.Name, lacks[0].Size)}
 }

@@ -78,12 +78,12 @@ type Remote struct {
 // Status returns a snapshot of the group.
 func (g *Group) Status() Status {
 	s := Status{
-		ID: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.authority.identity().Disks, Gone: g.authority.identity().Gone, Socket: g.exports.socket, Remote: Remote{g.exports.listening, len(g.cfg.Clients) > 0}, Paths: map[string]string{},
+		ID: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.authority.identity().Disks, Gone: g.authority.identity().Gone, Socket: g.exports.socket, Remote: g.exports.remote(), Paths: map[string]string{},
 		Head: g.journal.Head(), HeadAt: time.Unix(0, g.journal.HeadTime()), Durable: g.journal.Durable(),
 		Applied: g.journal.Applied(), Tail: g.journal.Tail(), Journal: g.journal.Stats(), Figures: g.journal.Figures(), Images: g.disks.Stats(), Clients: map[string]int{},
 		Err: g.journal.Err(),
 	}
-	for _, d := range g.cfg.Disks {
+	for _, d := range g.settings().Disks {
 		s.Paths[d.Name], s.Clients[d.Name] = d.Path, g.exports.server.Clients(d.Name)
 	}
 	s.CopyDone, s.CopyTotal, s.CopyComplete = g.copy.Progress()
@@ -98,7 +98,7 @@ func (g *Group) Status() Status {
 		}
 	}
 	s.Lasts, _ = g.outlook.lasts(s.Journal.MaxBytes - s.Journal.UsedBytes)
-	s.Track, s.FullWait = g.cfg.Track, g.cfg.FullWait
+	s.Track, s.FullWait = g.settings().Track, g.settings().FullWait
 	if s.Gap, s.GapOn = g.journal.Gap(); s.GapOn {
 		s.AckedAt = time.Unix(0, s.Gap.Since)
 	}
@@ -108,7 +108,7 @@ func (g *Group) Status() Status {
 		s.Err = g.disks.Err()
 	case s.Journal.NoSpace != nil:
 		hint := "writes wait and then fail; free space on the journal's file system: nothing is lost, and writes go on by themselves"
-		if g.cfg.Track {
+		if g.settings().Track {
 			hint = "what is not shipped is given up, and caught up later, so that writes go on; free space on the journal's file system, or make journal.max fit"
 		}
 		s.Err = &redoubt.Error{Op: "grow journal of", Object: string(s.ID), Err: s.Journal.NoSpace, Hint: hint}

@@ -97,19 +97,30 @@ func (o *opening) readTraces(fresh bool) (out []trace, err error) {
 }
 
 // leaveTraces marks the disks. One that cannot be marked is served all the same.
-func (o *opening) leaveTraces(start uint64) {
-	for _, d := range o.cfg.Disks {
+func (c *core) leaveTraces(disks []DiskConfig, store string, start uint64) {
+	for _, d := range disks {
 		m, _, err := markImage(d.Path)
-		t := trace{Version: traceVersion, Store: o.store, Start: start, Inode: m.Inode, Device: m.Device}
+		t := trace{Version: traceVersion, Store: store, Start: start, Inode: m.Inode, Device: m.Device}
 		switch {
 		case err != nil:
 		case m.Inode != 0:
 			err = writeTrace(d.Path, t)
 		case m.Device != "":
-			err = o.host.writeDeviceTrace(t)
+			err = c.host.writeDeviceTrace(t)
 		}
 		if err != nil && !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
-			o.log.Warn("the disk could not be marked: a data_dir that is not mounted would not be found out", "disk", d.Name, "err", err)
+			c.log.Warn("the disk could not be marked: a data_dir that is not mounted would not be found out", "disk", d.Name, "err", err)
+		}
+	}
+}
+
+// wipeTraces takes the marks off disks that are not protected any more. One that stays
+// is in the way of another data_dir only, which says how to get past it.
+func (c *Config) wipeTraces(disks []DiskConfig) {
+	for _, d := range disks {
+		_ = unix.Removexattr(d.Path, traceName)
+		if t, ok, _ := c.readDeviceTrace(d.Path); ok {
+			_ = os.Remove(c.deviceTrace(t.Device))
 		}
 	}
 }

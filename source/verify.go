@@ -221,7 +221,7 @@ func (v *verifier) once(ctx context.Context) (compare.Record, error) {
 	}
 	defer c.Close()
 	return compare.Verify(ctx, c, compare.Options{
-		Group: v.cfg.Name, UUID: v.authority.uuid(), Names: func() []redoubt.Disk { return v.authority.identity().members() }, Settle: verifySettle, Disks: v.disks, Writes: &heldWrites{v.journal}, Rate: v.cfg.CompareRate, Now: v.host.Now,
+		Group: v.cfg.Name, UUID: v.authority.uuid(), Names: func() []redoubt.Disk { return v.authority.identity().members() }, Settle: verifySettle, Disks: v.disks, Writes: &heldWrites{v.journal}, Rate: v.settings().CompareRate, Now: v.host.Now,
 		Progress: func(done, all uint64) {
 			v.mu.Lock()
 			v.st.Done, v.st.All = done, all
@@ -272,11 +272,12 @@ const verifyRetry = 10 * time.Minute
 
 // schedule begins a comparison whenever one is due, until ctx is done.
 func (v *verifier) schedule(ctx context.Context) {
-	if v.cfg.VerifyEvery <= 0 {
-		return
-	}
+	whileSet(ctx, v.core, func(s *settings) time.Duration { return s.VerifyEvery }, v.repeat)
+}
+
+func (v *verifier) repeat(ctx context.Context, every time.Duration) {
 	for ctx.Err() == nil {
-		if wait := verifyDue(v.status(), v.cfg.VerifyEvery, v.openedAt, v.host.Now()); wait > 0 {
+		if wait := verifyDue(v.status(), every, v.openedAt, v.host.Now()); wait > 0 {
 			pause(ctx, min(wait, time.Minute))
 			continue
 		}

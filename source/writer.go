@@ -50,10 +50,14 @@ func (m writer) ship(ctx context.Context) {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: m.disks, Recent: m.disks, Hello: m.contact.hello,
 			Dial: m.host.Dial, Addrs: func() []string { return m.host.Targets },
-			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.cfg.ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
+			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
 		})
 		m.contact.setSender(s)
-		err := s.Run(ctx)
+		stream, end := context.WithCancel(ctx)
+		m.roster.endStream.Store(&end)
+		err := s.Run(stream)
+		again := stream.Err() != nil
+		end()
 		m.contact.setSender(nil)
 		var fenced *ship.FencedError
 		var lost *ship.LostError
@@ -68,6 +72,8 @@ func (m writer) ship(ctx context.Context) {
 			if m.obey(fenced.Welcome) {
 				return
 			}
+		case again:
+			continue
 		default:
 			m.complain("shipping stopped", "err", err, "hint", redoubt.Hint(err))
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
 	"github.com/redoubt-dr/redoubt/cmd/redoubtd/service"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/handover"
@@ -20,7 +21,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/ship"
-	"github.com/redoubt-dr/redoubt/source"
 )
 
 // shutdownTimeout bounds the wait for admin calls in flight.
@@ -35,8 +35,8 @@ type node struct {
 	started time.Time
 	fatal   chan error // an error that ends the daemon
 	sockets *handover.Sockets
-	source  *source.Host    // nil without the role
-	next    *handover.State // not nil: this life ends so that another one goes on
+	groups  *groups.Registry // nil without the role source
+	next    *handover.State  // not nil: this life ends so that another one goes on
 }
 
 // serve runs the daemon, with what an earlier life left for it, until it is told

@@ -28,38 +28,31 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.Name, sc.RunDir, sc.Advertise, sc.Targets = n.cfg.Name, n.cfg.RunDir, n.cfg.Advertise, c.Targets
 	sc.Credentials, sc.Sockets, sc.Logger = n.cred, n.sockets, n.log
 	sc.Dial, sc.DialCompare = n.dial(netmux.ProtoShip, pki.RoleTarget), n.dial(netmux.ProtoCompare, pki.RoleTarget)
-	sc.Groups, sc.KeepTrying = groups.From(c), true
-	h, err := source.Open(sc)
+	sc.KeepTrying = true
+	registry, err := groups.Open(n.cfg, sc, nil)
 	if err != nil {
 		return nil, err
 	}
-	n.source = h
-	s := &sourceRole{node: n, host: h, done: make(chan struct{})}
+	n.groups = registry
+	s := &sourceRole{node: n, host: registry.Host(), done: make(chan struct{})}
 	s.site = &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: func() []string { return c.Targets }, Patience: 10 * time.Second}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	return s, nil
 }
 
-// notServed returns the groups that could not be opened yet.
-func (n *node) notServed() (names []string) {
-	if n.source == nil {
-		return nil
-	}
-	for _, f := range n.source.Failures() {
-		names = append(names, string(f.ID))
-	}
-	return names
-}
-
 // awaited returns the sockets of the groups that could not be opened yet, as keys of
 // handover.Sockets.
 func (n *node) awaited() (keys []string) {
-	for _, name := range n.notServed() {
-		keys = append(keys, "unix:"+n.cfg.NBDSocket(name))
-		for _, g := range n.cfg.Source.Groups {
-			if g.Name == name && g.NBD.Listen != "" {
-				keys = append(keys, "tcp:"+g.NBD.Listen)
-			}
+	if n.groups == nil {
+		return nil
+	}
+	for _, g := range n.groups.InForce() {
+		if g.Err == nil {
+			continue
+		}
+		keys = append(keys, "unix:"+n.cfg.NBDSocket(g.Name))
+		if addr := g.Settings["nbd.listen"].Value; addr != "" {
+			keys = append(keys, "tcp:"+addr)
 		}
 	}
 	return keys
@@ -74,6 +67,7 @@ func (s *sourceRole) start() {
 }
 
 func (s *sourceRole) close() error {
+	s.node.groups.Close()
 	s.end()
 	_ = s.site.Pool.Close() // it only hangs up
 	if s.runs {

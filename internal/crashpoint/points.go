@@ -51,3 +51,12 @@ func Step(job, step, when string) string { return "job." + job + "." + step + ".
 
 // Moments are the values of when.
 func Moments() []string { return []string{"before", "effect", "after"} }
+
+// GroupPoints are those of the commands that create, change and delete a group at its host.
+func GroupPoints() []string {
+	return []string{
+		"groups.list.written", "groups.create.opened",
+		"source.add.configured", "source.add.durable",
+		"source.delete.resigned", "source.delete.journal",
+	}
+}

@@ -1,5 +1,6 @@
-// Package groups makes of a daemon's configuration what package source takes: for
-// the daemon, and for whoever checks a configuration without running it.
+// Package groups knows which protection groups a host has, and what is in force for each:
+// by its configuration, by commands and by the site's policy. It makes of that what package
+// source takes: for the daemon, and for whoever checks a configuration without running it.
 package groups
 
 import (

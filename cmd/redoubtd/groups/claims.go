@@ -1,0 +1,70 @@
+package groups
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/config"
+)
+
+// claims says which group has a name, a disk or a journal's folder.
+type claims map[string]string
+
+// take notes what g has, and refuses it if a group has some of that already.
+func (c claims) take(g config.Group) (err error) {
+	claim := func(key, what string) {
+		if other, taken := c[key]; !taken {
+			c[key] = g.Name
+		} else if err == nil {
+			err = &redoubt.Error{Op: "check group", Object: g.Name, Err: fmt.Errorf("%s belongs to group %s: %w", what, other, redoubt.ErrExists),
+				Hint: "redoubt config show says where each group comes from"}
+		}
+	}
+	claim("name "+g.Name, "its name")
+	claim("journal "+filepath.Clean(g.Journal.Dir), g.Journal.Dir)
+	for _, d := range g.Disks {
+		claim(behind(d.Path), d.Path)
+	}
+	return err
+}
+
+// behind is the same for all paths that lead to one file or device.
+func behind(path string) string {
+	var st unix.Stat_t
+	switch {
+	case unix.Stat(path, &st) != nil:
+		return filepath.Clean(path)
+	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
+		return fmt.Sprint("device ", st.Rdev)
+	}
+	return fmt.Sprint("file ", st.Dev, st.Ino)
+}
+
+// within reports whether path is dir or lies below it, as written or with links followed.
+func within(dir, path string) bool {
+	below := func(dir, path string) bool { return strings.HasPrefix(path+"/", dir+"/") }
+	realDir, err := filepath.EvalSymlinks(dir)
+	realPath, _ := filepath.EvalSymlinks(path)
+	return below(filepath.Clean(dir), filepath.Clean(path)) || err == nil && below(realDir, realPath)
+}
+
+// checkPlaces refuses disks and journals in folders that go when a group is deleted.
+func checkPlaces(c *config.Config, g config.Group) error {
+	folders := filepath.Join(c.DataDir, "groups")
+	refuse := func(path string) error {
+		return &redoubt.Error{Op: "use", Object: path, Err: fmt.Errorf("it lies among the daemon's own files: %w", redoubt.ErrInvalid), Hint: "choose a place outside of " + folders + " and of the journal's folder"}
+	}
+	if within(folders, g.Journal.Dir) && g.Journal.Dir != c.NewGroup(g.Name).Journal.Dir {
+		return refuse(g.Journal.Dir)
+	}
+	for _, d := range g.Disks {
+		if within(folders, d.Path) || within(g.Journal.Dir, d.Path) {
+			return refuse(d.Path)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,171 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+// Removed says what is left of a group that the host does not run any more.
+type Removed struct {
+	// Told: the secondary expects nothing more from here.
+	Told bool
+	// Unapplied is why the images may lack writes that the journal has; nil: they have
+	// every one, durably, and the journal may be purged.
+	Unapplied error
+}
+
+// lastWrites is how long a removal waits for what is on its way to the secondary.
+const lastWrites = 10 * time.Second
+
+// Remove ends a group's protection in the name of by, and closes it. Its files and its
+// recovery points stay. Without force it is refused while a client or the secondary would
+// miss something. After an error the group is served as before.
+func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force bool) (out Removed, err error) {
+	s, err := h.slot(id)
+	if err != nil {
+		return out, err
+	}
+	if f := s.failure(); f == nil {
+		out.Told, err = s.opened().resign(ctx, by, force)
+	} else if out.Unapplied = f.Err; !force {
+		err = refuseRemoval(id, obstacle("it is not served, so its journal may have writes that its images lack (%v)", f.Err), "mend that first; --force deletes the group and leaves its journal")
+	}
+	if err != nil {
+		return Removed{}, err
+	}
+	crashpoint.Here("source.delete.resigned")
+	h.mu.Lock()
+	h.slots = slices.DeleteFunc(slices.Clone(h.slots), func(k *slot) bool { return k == s })
+	h.mu.Unlock()
+	if s.stop != nil {
+		s.stop()
+	}
+	if g := s.opened(); g != nil {
+		out.Unapplied = errors.Join(out.Unapplied, g.closeForGood(), g.disks.Err())
+	}
+	return out, nil
+}
+
+func refuseRemoval(id redoubt.GroupID, why error, hint string) error {
+	return &redoubt.Error{Op: "delete group", Object: string(id), Err: why, Hint: hint}
+}
+
+// resign takes the disks from the clients, and has the secondary end the protection.
+func (g *Group) resign(ctx context.Context, by string, force bool) (told bool, err error) {
+	if err := g.mayResign(force); err != nil {
+		return false, err
+	}
+	for _, e := range g.exports.server.Exports() {
+		_ = g.exports.server.Remove(e.Name) // it is there
+	}
+	if err = g.awaitReplication(ctx); err == nil || force {
+		err = g.unprotect(ctx, by)
+	}
+	if err == nil || force {
+		return err == nil, nil
+	}
+	g.authority.step.Lock() // the era stays until the server knows it
+	defer g.authority.step.Unlock()
+	for _, v := range g.disks.Volumes() {
+		_ = g.exports.server.Add(g.exports.export(v)) // it was there
+	}
+	return false, err
+}
+
+func (g *Group) mayResign(force bool) error {
+	id := g.cfg.Name
+	branches, err := g.Branches()
+	_, frozen := g.bookmarks.freezer.Frozen()
+	switch {
+	case err != nil:
+		return err
+	case len(branches) > 0:
+		return refuseRemoval(id, obstacle("it has orphan branches, the only copy of writes that a failover lost"), "redoubt branch list names them, redoubt branch drop deletes one")
+	case frozen:
+		return refuseRemoval(id, obstacle("a freeze is under way"), "try again in a moment")
+	case force:
+		return nil
+	case g.authority.Role().Mode != ModeWriter:
+		return refuseRemoval(id, obstacle("it has failed over, and the disks here are not production"), "fail back first; --force gives that up, and what was written here and never replicated is in the images alone")
+	case g.failingOver():
+		return refuseRemoval(id, obstacle("a failover is under way"), "wait for it, or cancel it")
+	case g.disks.Err() != nil:
+		return g.disks.Err()
+	}
+	for _, d := range g.Disks() {
+		if g.exports.server.Clients(d.Name) > 0 {
+			return refuseRemoval(id, obstacle("clients are connected to disk %s", d.Name), "stop them, or unmount it and use redoubt disk detach; --force sends them away")
+		}
+	}
+	return nil
+}
+
+// awaitReplication returns nil once the newest recovery point is what the disks hold, or
+// if the group is not protected.
+func (g *Group) awaitReplication(ctx context.Context) error {
+	if err := g.flush(g.journal.Head().LSN); err != nil || g.secondary() == nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastWrites)
+	defer cancel()
+	for {
+		st := g.Status()
+		if st.CopyComplete && !st.GapOn && len(st.Joining) == 0 && st.Acked >= st.Head.LSN {
+			return nil
+		}
+		if ctx.Err() != nil || st.Sender == nil || !st.Sender.Connected {
+			return refuseRemoval(st.ID, obstacle("there are unreplicated writes"), "wait until redoubt status shows no lag; with --force the images have them, and no recovery point does")
+		}
+		pause(ctx, ackPoll)
+	}
+}
+
+func (g *Group) unprotect(ctx context.Context, by string) error {
+	if err := g.authority.onlyWriter("delete group", string(g.cfg.Name), "it has failed over just now"); err != nil {
+		return err
+	}
+	if h := g.authority.held(); h.State == stateUnprotected && h.Ask == nil {
+		return nil
+	}
+	o, err := g.Operate(ctx, ship.AskUnprotect, by, "deleted at its host", false)
+	if err == nil || errors.Is(err, redoubt.ErrNotFound) || o.State == stateUnprotected {
+		return nil
+	}
+	return refuseRemoval(g.cfg.Name, err, "the secondary has not agreed; --force deletes the group without that")
+}
+
+// closeForGood is close for a group whose sockets no next life takes over.
+func (g *Group) closeForGood() error {
+	g.end()
+	g.replica().swap(nil)
+	g.exports.setPort(nil)
+	g.host.Sockets.Drop(g.exports.local)
+	return g.close()
+}
+
+// Purge deletes the journal and the folder of a group that is not open, and takes the marks
+// off its disks, whose content stays. It may be called again after a crash.
+func (c *Config) Purge(cfg GroupConfig) error {
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	g := &core{cfg: cfg, host: c}
+	c.wipeTraces(cfg.Disks)
+	if err := journal.Remove(g.journalDir()); err != nil {
+		return err
+	}
+	crashpoint.Here("source.delete.journal")
+	if err := errors.Join(os.RemoveAll(c.guestsFile(cfg.Name)), os.RemoveAll(g.folder())); err != nil || vacant(c.storeDir()) {
+		return err
+	}
+	return vfs.OS.SyncDir(c.storeDir())
+}

@@ -1,0 +1,274 @@
+package source
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
+)
+
+// tuner changes the settings of a group that runs. It closes nothing and begins no mode
+// again, so clients, failovers and freezes do not notice it. What would cost the clients
+// their disks is put off, also across a restart, and tried again.
+type tuner struct {
+	*Group
+
+	mu        sync.Mutex // held over a change; taken before step
+	wanted    GroupConfig
+	unapplied []Unapplied
+	kept      kept // as the journal has it
+}
+
+// Unapplied is a setting that is not as it was asked for.
+type Unapplied struct {
+	Key     string // of the configuration, such as journal.max
+	InForce string // as the configuration would say it
+	Err     error  // why
+}
+
+// kept are the values that stay in force in place of those that were put off.
+type kept struct {
+	JournalMax int64         `json:"journal_max,omitempty"`
+	Track      bool          `json:"track,omitempty"`
+	K          int           `json:"k,omitempty"`
+	M          int           `json:"m,omitempty"`
+	OldLease   bool          `json:"old_lease,omitempty"` // Lease is said, also if it is 0
+	Lease      time.Duration `json:"lease,omitempty"`
+}
+
+const keptKey = "kept"
+
+// Reconfigure puts cfg in force as far as that can be done now; Unapplied tells the rest,
+// which is tried again while the group runs. The name and the disks stay.
+func (g *Group) Reconfigure(cfg GroupConfig) {
+	t := g.tuner
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.wanted = cfg
+	t.tune()
+}
+
+// Unapplied returns the settings that are not as they were asked for. Do not change them.
+func (g *Group) Unapplied() []Unapplied {
+	g.tuner.mu.Lock()
+	defer g.tuner.mu.Unlock()
+	return g.tuner.unapplied
+}
+
+// begin takes out of the configuration of a group that is being opened what must not
+// keep it from being served. Reconfigure follows when it is open.
+func (t *tuner) begin() error {
+	_, b, err := journal.ReadState(t.journalDir(), keptKey)
+	if err == nil && b != nil {
+		err = json.Unmarshal(b, &t.kept)
+	}
+	if err != nil && !errors.Is(err, redoubt.ErrNotFound) {
+		return err
+	}
+	cfg, k := &t.cfg, t.kept
+	cfg.Track = cfg.Track || k.Track
+	if k.JournalMax != 0 {
+		cfg.JournalMax = k.JournalMax
+	}
+	if k.K != 0 {
+		cfg.K, cfg.M = k.K, k.M
+	}
+	if k.OldLease {
+		cfg.Lease = k.Lease
+	}
+	if cfg.Lenient {
+		cfg.Listen, cfg.Clients = "", nil
+	}
+	return nil
+}
+
+// retry tries again what was put off, until ctx is done.
+func (t *tuner) retry(ctx context.Context) {
+	for pause(ctx, reopenAfter); ctx.Err() == nil; pause(ctx, reopenAfter) {
+		t.mu.Lock()
+		if len(t.unapplied) > 0 {
+			t.tune()
+		}
+		t.mu.Unlock()
+	}
+}
+
+// tune does Reconfigure. The caller holds t.mu.
+func (t *tuner) tune() {
+	c := change{Group: t.Group, now: t.settings().GroupConfig, next: t.wanted}
+	c.next.Name, c.next.Disks = c.now.Name, c.now.Disks
+	c.checkLayout()
+	c.checkRoom()
+	c.checkRedundancy()
+	c.checkLease()
+	c.setHooks()
+	c.setPort()
+	t.journal.SetMaxBytes(c.next.JournalMax)
+	t.disks.SetLimits(c.next.MemoryLimit, c.next.fullWait())
+	t.exports.server.SetReadMemory(c.next.ReadMemory)
+	if c.next.Lease != c.now.Lease {
+		t.authority.step.Lock()
+		defer t.authority.step.Unlock()
+		t.lease.resize(c.now.Lease, c.next.Lease)
+	}
+	t.enforce(c.next)
+	t.unapplied = c.unapplied
+	if c.kept == t.kept {
+		return
+	}
+	if err := t.putState(keptKey, c.kept); err != nil {
+		t.complain("the next start will not know which settings were put off", "err", err)
+		return
+	}
+	t.kept = c.kept
+}
+
+// change is the way from one configuration to the next. Each step puts back in next
+// what must stay as it is now.
+type change struct {
+	*Group
+	now, next GroupConfig
+	unapplied []Unapplied
+	kept      kept
+}
+
+func (c *change) putOff(key string, inForce any, why error) {
+	c.unapplied = append(c.unapplied, Unapplied{key, fmt.Sprint(inForce), why})
+}
+
+// obstacle is an error that wraps redoubt.ErrState.
+func obstacle(format string, args ...any) error {
+	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrState)
+}
+
+func (c *change) checkLayout() {
+	fixed := obstacle("it was fixed when the journal was made")
+	if c.next.JournalDir != c.now.JournalDir {
+		c.next.JournalDir = c.now.JournalDir
+		c.putOff("journal.dir", c.journalDir(), fixed)
+	}
+	const page = 4096 // the journal rounds up to it
+	if has, want := c.journal.Stats().SegmentSize, c.next.SegmentSize; want != 0 && (has < want || has >= want+page) {
+		c.putOff("journal.segment", has, fixed)
+	}
+}
+
+// checkRoom sees to it that no change fills the journal, or its file system.
+func (c *change) checkRoom() {
+	st, want := c.journal.Stats(), c.next.JournalMax
+	var err error
+	switch {
+	case want == 0 || want == st.MaxBytes:
+	case want > st.MaxBytes:
+		if c.now.Preallocate && c.next.Preallocate {
+			err = roomFor(c.journalDir(), want)
+		}
+	case want < 4*st.SegmentSize:
+		err = obstacle("the journal needs four of its segments of %d MiB", st.SegmentSize>>20)
+	case st.UsedBytes+wantedRoom(st, want) > want:
+		err = obstacle("the journal holds %d MiB at present, and would be full", st.UsedBytes>>20)
+	}
+	if err != nil {
+		c.next.JournalMax, c.kept.JournalMax = st.MaxBytes, st.MaxBytes
+		c.putOff("journal.max", st.MaxBytes, err)
+	}
+	if c.next.Preallocate && !c.now.Preallocate {
+		if err := roomFor(c.journalDir(), c.next.JournalMax); err != nil {
+			c.next.Preallocate = false
+			c.putOff("journal.preallocate", false, err)
+		}
+	}
+	if _, gap := c.journal.Gap(); gap && c.now.Track && !c.next.Track {
+		c.next.Track, c.kept.Track = true, true
+		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed: writes would fail until the secondary has caught up"))
+	}
+}
+
+// roomFor returns nil if the file system has room for the journal in dir to take size bytes.
+func roomFor(dir string, size int64) error {
+	entries, _ := os.ReadDir(dir) // none: it is not made yet
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			size -= info.Size()
+		}
+	}
+	var on unix.Statfs_t
+	for unix.Statfs(dir, &on) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	if free := int64(on.Bavail) * int64(on.Bsize); size > free-free/10 {
+		return obstacle("%d MiB more would be reserved, and the file system of %s has %d MiB free", size>>20, dir, free>>20)
+	}
+	return nil
+}
+
+func (c *change) checkRedundancy() {
+	if c.shipped() == 0 && c.contact.heard().welcome == nil || c.next.K == c.now.K && c.next.M == c.now.M {
+		return
+	}
+	fixed := obstacle("it was fixed when the group first met the secondary")
+	if c.next.K != c.now.K {
+		c.putOff("redundancy.data", c.now.K, fixed)
+	}
+	if c.next.M != c.now.M {
+		c.putOff("redundancy.parity", c.now.M, fixed)
+	}
+	c.next.K, c.next.M, c.kept.K, c.kept.M = c.now.K, c.now.M, c.now.K, c.now.M
+}
+
+// checkLease begins or shortens a lease only while there is a secondary to renew it.
+func (c *change) checkLease() {
+	if c.next.Lease == 0 || c.now.Lease != 0 && c.next.Lease >= c.now.Lease || c.inContact() {
+		return
+	}
+	c.next.Lease, c.kept.Lease, c.kept.OldLease = c.now.Lease, c.now.Lease, true
+	c.putOff("lease", c.now.Lease, obstacle("the secondary does not answer, so the disks would turn read-only"))
+}
+
+// inContact reports whether the secondary answers at present.
+func (g *Group) inContact() bool {
+	if s := g.contact.sending(); s != nil {
+		return s.Status().Connected
+	}
+	return g.reverse.Load() != nil || g.host.Now().Sub(g.contact.heard().at) < probeTimeout
+}
+
+func (c *change) setHooks() {
+	now, next := c.now.Hooks, &c.next.Hooks
+	// After a crash the scripts that have frozen are looked for in the configured folder.
+	if _, frozen := c.bookmarks.freezer.Frozen(); frozen && next.Scripts != now.Scripts {
+		next.Scripts = now.Scripts
+		c.putOff("hooks.scripts", now.Scripts, obstacle("a freeze is under way"))
+	}
+	if err := c.bookmarks.freezer.SetOptions(c.bookmarks.hooks(&c.next)); err != nil {
+		*next = now
+		c.putOff("hooks.time", now.Time, err)
+	}
+}
+
+func (c *change) setPort() {
+	moves, secures := c.next.Listen != c.now.Listen, (len(c.next.Clients) > 0) != (len(c.now.Clients) > 0)
+	if !moves && !secures {
+		return
+	}
+	err := c.exports.moveTCP(&c.now, &c.next)
+	if err != nil && moves {
+		c.next.Listen = c.now.Listen
+		c.putOff("nbd.listen", c.now.Listen, err)
+		c.complain("the disks are not served where nbd.listen says", "err", err, "hint", redoubt.Hint(err))
+	}
+	if err != nil && secures {
+		c.next.Clients = c.now.Clients
+		c.putOff("nbd.clients", strings.Join(c.now.Clients, ","), err)
+	}
+}
