@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -79,6 +80,18 @@ func HostKey(key string) bool {
 	return ok
 }
 
+// OneLine returns a value as policies and reports have it: with commas in place of line
+// ends, as a limit of the link may be written, and without control characters.
+func OneLine(value string) string {
+	var lines []string
+	for line := range strings.Lines(value) {
+		if words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || unicode.IsControl(r) }); len(words) > 0 {
+			lines = append(lines, strings.Join(words, " "))
+		}
+	}
+	return strings.Join(lines, ", ")
+}
+
 // Parse reads a policy. The error is of type config.Faults: all that is wrong, with
 // line and column.
 func Parse(b []byte) (*Policy, error) {
@@ -114,7 +127,7 @@ func (r *reader) settings() {
 	values := r.policy.Values
 	for key, value := range r.forHost() {
 		if value != nil {
-			values[key] = *value
+			values[key] = OneLine(*value)
 		}
 	}
 	r.take(config.CheckSettings(values))
