@@ -218,7 +218,7 @@ func (s *scan) records(f vfs.File, n uint64, size, known int64) error {
 			return err
 		}
 		if err != nil {
-			if isFooter(f, pos) {
+			if pos == known || isFooter(f, pos) {
 				break
 			}
 			next, torn, ferr := afterBad(f, n, pos, size, watermark)
@@ -266,8 +266,9 @@ func afterBad(f vfs.File, n uint64, pos, size, watermark int64) (next int64, tor
 	return next, h == nil, err
 }
 
+// readHeader reads no sector behind the header's: the disk may fail there.
 func readHeader(f vfs.File, n uint64, pos, size int64) (*header, error) {
-	b := make([]byte, min(4096, size-pos))
+	b := make([]byte, min(sector, size-pos))
 	if err := readFull(f, b, pos); err != nil {
 		return nil, err
 	}

@@ -32,6 +32,9 @@ func oneBatch(t *testing.T, rng *rand.Rand) (fs *vfs.Mem, all []*Shard, hs []*he
 	end = sector
 	for i := range uint64(4) {
 		s := shard(rng, "g", i)
+		if i == 3 { // so short that a read of a page would reach the footer
+			s.Head, s.Data, s.Size = nil, random(rng, 10), 20
+		}
 		h := newHeader(s)
 		h.File, h.Offset, h.Durable = 1, end, sector
 		pad := make([]byte, h.total()-int64(h.Len)-int64(len(s.Head))-int64(len(s.Data)))
@@ -102,7 +105,7 @@ func (f badFile) ReadAt(p []byte, off int64) (int, error) {
 func TestUnreadableFooter(t *testing.T) {
 	rng := seeded.Rand(t)
 	base, all, _, end := oneBatch(t, rng)
-	for _, at := range []int64{end + footerHead + 5, sizeOf(t, base) - trailerLen - 30, sizeOf(t, base) - 1} {
+	for _, at := range []int64{end, end + footerHead + 5, sizeOf(t, base) - trailerLen - 30, sizeOf(t, base) - 1} {
 		l, err := Open(dir, Options{FS: badDisk{base.Clone(rng), at}})
 		if err != nil {
 			t.Errorf("byte %d: %v", at, err)
