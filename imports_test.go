@@ -26,7 +26,7 @@ var importTable = []importRule{
 	{".", nil},
 	{"internal/vfs", []string{"."}},
 	{"internal/wire", []string{"."}},
-	{"internal/pki", []string{"."}},
+	{"internal/pki", []string{".", "internal/vfs"}},
 	{"internal/version", nil},
 	{"internal/histogram", nil},
 	{"internal/complaint", nil},

@@ -35,6 +35,8 @@ type Mux struct {
 	wg      sync.WaitGroup
 	ready   atomic.Bool
 
+	applicants atomic.Pointer[func(*tls.Conn)]
+
 	mu     sync.Mutex
 	protos map[string]*listener
 	places
@@ -185,6 +187,7 @@ func (m *Mux) handshake(t *trackedConn) {
 	}
 	offered, said := m.offered(), heard{}
 	cfg := m.cred.ServerTLS(offered...)
+	m.letApplicantsIn(cfg)
 	hear(cfg, &said)
 	below := newBatch(pc, t.TCP())
 	tc := tls.Server(below, cfg)
@@ -200,6 +203,11 @@ func (m *Mux) handshake(t *trackedConn) {
 	}
 	account = &m.complaints.peers
 	state := tc.ConnectionState()
+	if state.NegotiatedProtocol == ProtoJoin {
+		(*m.applicants.Load())(tc)
+		t.Close()
+		return
+	}
 	peer, err := pki.PeerIdentity(state)
 	if err != nil {
 		refuse("peer has no identity", err)

@@ -34,14 +34,24 @@ func readAuthorities(path string) (authorities, error) {
 		if err != nil {
 			return nil, fail(err)
 		}
-		if !slices.ContainsFunc(all, c.Equal) {
-			all = append(all, c)
-		}
+		all = all.with(c)
 	}
 	if len(all) == 0 {
 		return nil, fail(fmt.Errorf("no PEM block %q", certificateBlock))
 	}
 	return all, nil
+}
+
+func (a authorities) has(c *x509.Certificate) bool { return slices.ContainsFunc(a, c.Equal) }
+
+// with returns these and more, each once.
+func (a authorities) with(more ...*x509.Certificate) authorities {
+	for _, c := range more {
+		if !a.has(c) {
+			a = append(slices.Clip(a), c)
+		}
+	}
+	return a
 }
 
 // pool returns those that are to be trusted.

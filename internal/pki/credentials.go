@@ -17,11 +17,15 @@ import (
 // Credentials are a node's own certificate and the authorities that it trusts.
 // They may be shared and used concurrently, also during Reload.
 type Credentials struct {
+	// Now is the clock by which certificates are valid. Another one is set before any use.
+	Now func() time.Time
+
 	id  Identity
 	dir string
 	now atomic.Pointer[material]
 	mu  sync.Mutex // one Reload at a time
 
+	trust   atomic.Pointer[Trust]
 	guarded guarded
 	cluster atomic.Pointer[string]
 }
@@ -35,13 +39,18 @@ type material struct {
 	open   bool              // others than the key's owner and group may read it
 }
 
-// Load reads node.crt, node.key and ca.crt from dir.
+// Load reads node.crt, node.key and ca.crt from dir, and site.json if it is there.
 func Load(dir string) (*Credentials, error) {
 	id, m, err := read(dir)
 	if err != nil {
 		return nil, err
 	}
-	c := &Credentials{id: id, dir: dir}
+	t, err := readTrust(dir)
+	if err != nil {
+		return nil, err
+	}
+	c := &Credentials{Now: time.Now, id: id, dir: dir}
+	c.trust.Store(&t)
 	c.now.Store(m)
 	return c, nil
 }
@@ -75,26 +84,32 @@ func read(dir string) (Identity, *material, error) {
 // Identity returns whose credentials these are.
 func (c *Credentials) Identity() Identity { return c.id }
 
+// Certificate returns the holder's own, with its key.
+func (c *Credentials) Certificate() tls.Certificate { return c.now.Load().cert }
+
+// Authorities returns those of ca.crt. Do not change them.
+func (c *Credentials) Authorities() []*x509.Certificate { return c.now.Load().cas }
+
 // ServerTLS returns a fresh configuration for accepting: TLS 1.3, a client
 // certificate of our authority with a valid identity is required. protos are
 // the ALPN protocols, in order of preference. It follows Reload: each handshake
 // uses what is current. Connections that exist go on, unless they are guarded
 // (Guard).
 func (c *Credentials) ServerTLS(protos ...string) *tls.Config {
-	cfg := c.now.Load().server(protos)
-	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.now.Load().server(protos), nil }
+	cfg := c.server(protos)
+	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.server(protos), nil }
 	return cfg
 }
 
-func (m *material) server(protos []string) *tls.Config {
+func (c *Credentials) server(protos []string) *tls.Config {
+	m := c.now.Load()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.cert}, NextProtos: protos,
-		ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: m.pool,
+		ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: m.pool, Time: c.Now,
 		// Nothing resumes: each connection proves its identity anew.
 		SessionTicketsDisabled: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
-			_, err := PeerIdentity(s)
-			return err
+			return c.Trust().Check(s.PeerCertificates[0])
 		},
 	}
 }
@@ -109,7 +124,12 @@ func (c *Credentials) ClientTLS(proto string, wantRoles ...Role) *tls.Config {
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.cert},
 		// The chain and the role are checked below; only the host name is not.
 		InsecureSkipVerify: true,
-		VerifyConnection:   func(s tls.ConnectionState) error { return m.verifyServer(s, wantRoles) },
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if err := m.verifyServer(s, c.Now(), wantRoles); err != nil {
+				return err
+			}
+			return c.Trust().Check(s.PeerCertificates[0])
+		},
 	}
 	if proto != "" {
 		cfg.NextProtos = []string{proto}
@@ -117,12 +137,12 @@ func (c *Credentials) ClientTLS(proto string, wantRoles ...Role) *tls.Config {
 	return cfg
 }
 
-func (m *material) verifyServer(s tls.ConnectionState, want []Role) error {
+func (m *material) verifyServer(s tls.ConnectionState, now time.Time, want []Role) error {
 	id, err := PeerIdentity(s)
 	if err != nil {
 		return err
 	}
-	if _, err := m.verify(s.PeerCertificates, time.Time{}, x509.ExtKeyUsageServerAuth); err != nil {
+	if _, err := m.verify(s.PeerCertificates, now, x509.ExtKeyUsageServerAuth); err != nil {
 		return Explain(err)
 	}
 	if len(want) > 0 && !slices.Contains(want, id.Role) {

@@ -17,6 +17,7 @@
 //     unchanged nodes shut each other out.
 //   - Validity begins one hour back, for clocks that are behind, and never outlives the
 //     authority's. Keys are never overwritten.
-//   - There are no revocation lists: a certificate is taken back by changing the authority
-//     (docs/CERTIFICATES.md), without an outage.
+//   - What is revoked is an identity, but for at most one key (Trust): that needs neither a
+//     clock nor a list of what was issued by hand.
+//   - A renewal keeps the key, so it replaces one file, which no crash can tear.
 package pki

@@ -31,7 +31,10 @@ const (
 const forgetPeer = 24 * time.Hour
 
 // peerExpiry is what a peer's certificate said when it was shown last.
-type peerExpiry struct{ ends, seen time.Time }
+type peerExpiry struct {
+	cert *x509.Certificate
+	seen time.Time
+}
 
 // Expiries returns when these credentials end, and those of the peers that were
 // connected, or tried to be, within a day. People's certificates are not among them.
@@ -41,8 +44,8 @@ func (c *Credentials) Expiries() []Expiry {
 	c.guarded.mu.Lock()
 	defer c.guarded.mu.Unlock()
 	for id, p := range c.guarded.peers {
-		if id != c.id {
-			out = append(out, Expiry{ExpiryPeer, id.String(), p.ends})
+		if id != c.id && c.Trust().Check(p.cert) == nil {
+			out = append(out, Expiry{ExpiryPeer, id.String(), p.cert.NotAfter})
 		}
 	}
 	slices.SortFunc(out[2:], func(a, b Expiry) int { return strings.Compare(a.Holder, b.Holder) })
@@ -70,7 +73,7 @@ func (c *Credentials) Refused(err error) {
 	}
 	c.guarded.mu.Lock()
 	defer c.guarded.mu.Unlock()
-	c.guarded.note(x.Cert, time.Now())
+	c.guarded.note(x.Cert, c.Now())
 }
 
 // note remembers when the certificate that a peer has shown ends.
@@ -82,7 +85,7 @@ func (g *guarded) note(cert *x509.Certificate, now time.Time) {
 	if g.peers == nil {
 		g.peers = map[Identity]peerExpiry{}
 	}
-	g.peers[id] = peerExpiry{cert.NotAfter, now}
+	g.peers[id] = peerExpiry{cert, now}
 }
 
 // remember keeps those who are connected, and forgets who is long gone.

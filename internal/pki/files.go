@@ -9,23 +9,26 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 func writePair(dir, certName, keyName string, der []byte, key *ecdsa.PrivateKey) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return &redoubt.Error{Op: "make folder", Object: dir, Err: err}
 	}
-	k, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return err
-	}
 	// The key first and never over another one: a certificate without its key is useless, a lost key is a loss.
-	if err := writePEM(filepath.Join(dir, keyName), "PRIVATE KEY", k, 0o600, true); err != nil {
+	if err := writeFile(filepath.Join(dir, keyName), encodeKey(key), 0o600, true); err != nil {
 		return err
 	}
 	return writePEM(filepath.Join(dir, certName), "CERTIFICATE", der, 0o644, false)
+}
+
+func encodeKey(key *ecdsa.PrivateKey) []byte {
+	der, _ := x509.MarshalPKCS8PrivateKey(key) // fails for curves that it could not have read
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 }
 
 func writePEM(path, typ string, der []byte, mode os.FileMode, exclusive bool) error {
@@ -50,6 +53,35 @@ func writeFile(path string, b []byte, mode os.FileMode, exclusive bool) error {
 		return &redoubt.Error{Op: "write", Object: path, Err: err}
 	}
 	return nil
+}
+
+// replaceFile writes a file durably, whole or not at all.
+func replaceFile(path string, b []byte, mode os.FileMode) error {
+	dir := filepath.Dir(path)
+	f, err := os.CreateTemp(dir, ".new-*")
+	if err == nil {
+		defer os.Remove(f.Name())
+		_, err = f.Write(b)
+		if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err == nil {
+			err = os.Rename(f.Name(), path)
+		}
+	}
+	if err != nil {
+		return &redoubt.Error{Op: "write", Object: path, Err: err, Hint: "the folder must have room, and be writable for this user"}
+	}
+	return vfs.OS.SyncDir(dir)
+}
+
+// lockFolder waits until no other process or goroutine changes the folder.
+func lockFolder(dir string) (unlock func(), err error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return func() { _ = f.Close() }, nil
 }
 
 // maxPEM bounds the files that are read, in bytes.
@@ -92,7 +124,8 @@ func readFile(path string) ([]byte, error) {
 	return b, nil
 }
 
-func readCert(path string) (*x509.Certificate, error) {
+// ReadCertificate reads the first certificate of a PEM file.
+func ReadCertificate(path string) (*x509.Certificate, error) {
 	der, err := readPEM(path, certificateBlock)
 	if err != nil {
 		return nil, err
@@ -105,7 +138,7 @@ func readCert(path string) (*x509.Certificate, error) {
 }
 
 func readPair(certPath, keyPath string) (*x509.Certificate, *ecdsa.PrivateKey, error) {
-	cert, err := readCert(certPath)
+	cert, err := ReadCertificate(certPath)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -37,7 +37,8 @@ func (g *guard) look(m *material, now time.Time) (err error) {
 }
 
 // Guard has end called, once, when the peer of a finished handshake would not get
-// in any more: its certificate has ended, or its authority was taken out of ca.crt.
+// in any more: its certificate has ended or is revoked, or its authority was taken out of ca.crt.
+// A peer that has shown a renewed certificate since is judged by that one.
 // Follow looks at every tick. A connection that is closed is released.
 func (c *Credentials) Guard(s tls.ConnectionState, end func(why error)) (release func()) {
 	if len(s.PeerCertificates) == 0 {
@@ -50,7 +51,10 @@ func (c *Credentials) Guard(s tls.ConnectionState, end func(why error)) (release
 		c.guarded.open = map[*guard]struct{}{}
 	}
 	c.guarded.open[g] = struct{}{}
-	c.guarded.note(s.PeerCertificates[0], time.Now())
+	c.guarded.note(s.PeerCertificates[0], c.Now())
+	if c.Trust().Check(g.peer[0]) != nil { // since the handshake
+		go c.endRevoked()
+	}
 	return func() {
 		c.guarded.mu.Lock()
 		defer c.guarded.mu.Unlock()
@@ -62,19 +66,50 @@ func (c *Credentials) Guard(s tls.ConnectionState, end func(why error)) (release
 // before: a clock that is wrong for a moment ends none.
 func (c *Credentials) patrol(now time.Time) {
 	m := c.now.Load()
-	ended := map[*guard]error{}
-	c.guarded.mu.Lock()
-	for g := range c.guarded.open {
-		err := g.look(m, now)
-		if err != nil && g.refused != nil {
-			ended[g] = err
-			delete(c.guarded.open, g)
+	c.guarded.end(func(g *guard) error {
+		before := g.refused
+		if g.refused = g.look(m, now); g.refused != nil {
+			g.peer, g.by = c.guarded.renewed(g.peer), nil
+			g.refused = g.look(m, now)
 		}
-		g.refused = err
-	}
+		if before == nil {
+			return nil
+		}
+		return g.refused
+	})
+	c.guarded.mu.Lock()
+	defer c.guarded.mu.Unlock()
 	c.guarded.remember(now)
-	c.guarded.mu.Unlock()
+}
+
+// endRevoked ends the connections of revoked peers.
+func (c *Credentials) endRevoked() {
+	if t := c.Trust(); len(t.Revoked) > 0 {
+		c.guarded.end(func(g *guard) error { return t.Check(g.peer[0]) })
+	}
+}
+
+// end ends the connections for which why, called under the lock, has a reason.
+func (all *guarded) end(why func(*guard) error) {
+	ended := map[*guard]error{}
+	all.mu.Lock()
+	for g := range all.open {
+		if err := why(g); err != nil {
+			ended[g] = err
+			delete(all.open, g)
+		}
+	}
+	all.mu.Unlock()
 	for g, err := range ended { // without the lock: closing a connection releases it
 		g.end(Explain(err))
 	}
+}
+
+// renewed returns the certificate that a peer has shown last, if that is of the same key.
+func (all *guarded) renewed(peer []*x509.Certificate) []*x509.Certificate {
+	id, _ := CertificateIdentity(peer[0])
+	if last, ok := all.peers[id]; ok && KeyOf(last.cert) == KeyOf(peer[0]) {
+		return append([]*x509.Certificate{last.cert}, peer[1:]...)
+	}
+	return peer
 }

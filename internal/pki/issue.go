@@ -1,13 +1,13 @@
 package pki
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"math/big"
 	"net"
 	"net/url"
 	"path/filepath"
@@ -41,25 +41,27 @@ func initCA(dir, name string, now time.Time, validity time.Duration) error {
 	if err := checkValidity(validity); err != nil {
 		return err
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, err := newKey()
 	if err != nil {
 		return err
 	}
-	serial, err := newSerial()
+	tmpl := authorityTemplate(name, now, now.Add(validity))
+	cert, err := certify(tmpl, &key.PublicKey, tmpl, key)
 	if err != nil {
 		return err
 	}
-	tmpl := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: name, Organization: []string{"Redoubt"}},
-		NotBefore: now.Add(-skew), NotAfter: now.Add(validity),
+	return writePair(dir, CACertFile, CAKeyFile, cert.Raw, key)
+}
+
+// authorityTemplate allows no chain below it: an authority that a root has delegated to
+// counts only while it is in ca.crt itself, and so can be taken back.
+func authorityTemplate(name string, now, end time.Time) *x509.Certificate {
+	return &x509.Certificate{
+		Subject:   pkix.Name{CommonName: name, Organization: []string{"Redoubt"}},
+		NotBefore: now.Add(-skew), NotAfter: end,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
-	if err != nil {
-		return err
-	}
-	return writePair(dir, CACertFile, CAKeyFile, der, key)
 }
 
 // Issue makes a certificate for id, signed by the authority in caDir, and puts
@@ -81,22 +83,26 @@ func issue(caDir, outDir string, id Identity, hosts []string, now time.Time, val
 	if err != nil {
 		return err
 	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	key, err := newKey()
 	if err != nil {
 		return err
 	}
-	serial, err := newSerial()
+	cert, err := certify(leafTemplate(id, hosts, now.Add(-skew), now.Add(validity)), &key.PublicKey, ca, caKey)
 	if err != nil {
 		return err
 	}
+	if err := writePair(outDir, NodeCertFile, NodeKeyFile, cert.Raw, key); err != nil {
+		return err
+	}
+	return writeFile(filepath.Join(outDir, CACertFile), trusted.encode(), 0o644, false)
+}
+
+func leafTemplate(id Identity, hosts []string, begin, end time.Time) *x509.Certificate {
 	tmpl := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: id.Name, Organization: []string{"Redoubt"}},
-		NotBefore: now.Add(-skew), NotAfter: now.Add(validity), URIs: []*url.URL{id.URI()},
+		Subject:   pkix.Name{CommonName: id.Name, Organization: []string{"Redoubt"}},
+		NotBefore: begin, NotAfter: end, URIs: []*url.URL{id.URI()},
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-	}
-	if tmpl.NotAfter.After(ca.NotAfter) {
-		tmpl.NotAfter = ca.NotAfter
 	}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
@@ -105,14 +111,19 @@ func issue(caDir, outDir string, id Identity, hosts []string, now time.Time, val
 			tmpl.DNSNames = append(tmpl.DNSNames, h)
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca, &key.PublicKey, caKey)
+	return tmpl
+}
+
+// certify signs tmpl, which ends with its authority at the latest. crypto/x509 draws the serial number.
+func certify(tmpl *x509.Certificate, key crypto.PublicKey, ca *x509.Certificate, caKey *ecdsa.PrivateKey) (*x509.Certificate, error) {
+	if tmpl.NotAfter.After(ca.NotAfter) {
+		tmpl.NotAfter = ca.NotAfter
+	}
+	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca, key, caKey)
 	if err != nil {
-		return &redoubt.Error{Op: "issue certificate", Object: id.String(), Err: err}
+		return nil, &redoubt.Error{Op: "issue certificate", Object: tmpl.Subject.CommonName, Err: err}
 	}
-	if err := writePair(outDir, NodeCertFile, NodeKeyFile, der, key); err != nil {
-		return err
-	}
-	return writeFile(filepath.Join(outDir, CACertFile), trusted.encode(), 0o644, false)
+	return x509.ParseCertificate(der)
 }
 
 func checkValidity(v time.Duration) error {
@@ -122,6 +133,4 @@ func checkValidity(v time.Duration) error {
 	return &redoubt.Error{Op: "check validity", Object: v.String(), Err: fmt.Errorf("must be positive: %w", redoubt.ErrInvalid)}
 }
 
-func newSerial() (*big.Int, error) {
-	return rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
-}
+func newKey() (*ecdsa.PrivateKey, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }

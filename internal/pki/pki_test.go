@@ -168,7 +168,7 @@ func FuzzReadPEM(f *testing.F) {
 		if err := os.WriteFile(p, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if c, err := readCert(p); err == nil {
+		if c, err := ReadCertificate(p); err == nil {
 			_, _ = CertificateIdentity(c)
 		}
 	})

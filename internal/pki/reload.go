@@ -21,6 +21,9 @@ func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if t, err := readTrust(c.dir); err == nil { // else Install replaces it
+		c.believe(t)
+	}
 	old := c.now.Load()
 	if bytes.Equal(m.cert.Leaf.Raw, old.cert.Leaf.Raw) && m.cas.equal(old.cas) {
 		if m.open != old.open {
@@ -44,9 +47,13 @@ func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 func (c *Credentials) Valid(now time.Time) error { return c.now.Load().valid(c.dir, now) }
 
 func (m *material) valid(dir string, now time.Time) error {
-	for _, x := range []*x509.Certificate{m.cert.Leaf, m.issuer} {
+	return validAt(dir, now, m.cert.Leaf, m.issuer)
+}
+
+func validAt(what string, now time.Time, certs ...*x509.Certificate) error {
+	for _, x := range certs {
 		if now.Before(x.NotBefore) || now.After(x.NotAfter) {
-			return &redoubt.Error{Op: "load certificate", Object: dir, Hint: "issue another one, or set the clock",
+			return &redoubt.Error{Op: "load certificate", Object: what, Hint: "issue another one, or set the clock",
 				Err: fmt.Errorf("valid from %s to %s only: %w", x.NotBefore.Format(time.RFC3339), x.NotAfter.Format(time.RFC3339), redoubt.ErrInvalid)}
 		}
 	}
@@ -74,6 +81,7 @@ func (c *Credentials) Follow(ctx context.Context, tick <-chan time.Time, log *sl
 			said = err.Error()
 			log.Error("the certificate on disk cannot be used, the old one stays in use", "err", err, "hint", redoubt.Hint(err))
 		}
+		c.endRevoked()
 		c.patrol(now)
 		if changed {
 			log.Info("certificate reloaded", "identity", c.id.String(), "expires", c.now.Load().cert.Leaf.NotAfter)

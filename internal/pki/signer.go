@@ -1,0 +1,145 @@
+package pki
+
+import (
+	"crypto/ecdsa"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// siteUnit marks the certificate of an authority whose key lies on the nodes of a site.
+const siteUnit = "secondary site"
+
+// OfSite reports whether the key of this authority lies on the nodes of a site.
+func OfSite(ca *x509.Certificate) bool {
+	return slices.Contains(ca.Subject.OrganizationalUnit, siteUnit)
+}
+
+// Signer is a site's authority with its key.
+type Signer struct {
+	Certificate *x509.Certificate
+	Root        *x509.Certificate // that has delegated to it; nil: none has
+	key         *ecdsa.PrivateKey
+}
+
+// NewSigner makes an authority without a root. It outlasts every site, so that one that
+// was switched off for years can still renew its certificates.
+func NewSigner(now time.Time) (*Signer, error) {
+	return newSigner(now, now.AddDate(100, 0, 0), nil, nil)
+}
+
+func newSigner(now, end time.Time, root *x509.Certificate, rootKey *ecdsa.PrivateKey) (*Signer, error) {
+	key, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	tmpl := authorityTemplate("site-"+now.UTC().Format("20060102T150405Z"), now, end)
+	tmpl.Subject.OrganizationalUnit = []string{siteUnit}
+	parent, parentKey := tmpl, key
+	if root != nil {
+		parent, parentKey = root, rootKey
+		tmpl.PermittedURIDomains = []string{string(RoleSource), string(RoleTarget)}
+	}
+	cert, err := certify(tmpl, &key.PublicKey, parent, parentKey)
+	return &Signer{cert, root, key}, err
+}
+
+// Delegate has the authority in caDir, which stays offline, make one for a site: it
+// issues to sources and nodes only. Key and certificates go into the file out, which is never
+// overwritten; ca.crt in caDir gets the new certificate, too.
+func Delegate(caDir, out string, now time.Time) error {
+	root, key, trusted, err := readIssuer(caDir)
+	if err != nil {
+		return err
+	}
+	s, err := newSigner(now, root.NotAfter, root, key)
+	if err != nil {
+		return err
+	}
+	if err := writeFile(out, s.Encode(), 0o600, true); err != nil {
+		return err
+	}
+	return replaceFile(filepath.Join(caDir, CACertFile), trusted.with(s.Certificate).encode(), 0o644)
+}
+
+// Chain returns its certificate, and that of its root if it has one.
+func (s *Signer) Chain() []*x509.Certificate {
+	if s.Root == nil {
+		return []*x509.Certificate{s.Certificate}
+	}
+	return []*x509.Certificate{s.Certificate, s.Root}
+}
+
+// Encode returns key and chain as PEM.
+func (s *Signer) Encode() []byte { return append(encodeKey(s.key), authorities(s.Chain()).encode()...) }
+
+// ReadSigner reads a file that holds what Encode returned.
+func ReadSigner(path string) (*Signer, error) {
+	b, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return ParseSigner(b)
+}
+
+// ParseSigner reads what Encode returned.
+func ParseSigner(b []byte) (*Signer, error) {
+	s := &Signer{}
+	for blk, rest := pem.Decode(b); blk != nil; blk, rest = pem.Decode(rest) {
+		switch cert, err := x509.ParseCertificate(blk.Bytes); {
+		case err != nil:
+			key, _ := x509.ParsePKCS8PrivateKey(blk.Bytes)
+			s.key, _ = key.(*ecdsa.PrivateKey)
+		case OfSite(cert):
+			s.Certificate = cert
+		default:
+			s.Root = cert
+		}
+	}
+	chain := s.Chain()
+	if s.key == nil || s.Certificate == nil || !s.key.PublicKey.Equal(s.Certificate.PublicKey) || s.Certificate.CheckSignatureFrom(chain[len(chain)-1]) != nil {
+		return nil, &redoubt.Error{Op: "read authority", Err: fmt.Errorf("it is not the key of a site with its certificates: %w", redoubt.ErrInvalid), Hint: "`redoubt ca delegate` makes one"}
+	}
+	return s, nil
+}
+
+// MayIssue refuses a role that the root has kept for itself, and any if the authority is
+// not valid at now.
+func (s *Signer) MayIssue(role Role, now time.Time) error {
+	ca := s.Certificate
+	if len(ca.PermittedURIDomains) > 0 && !slices.Contains(ca.PermittedURIDomains, string(role)) {
+		return &redoubt.Error{Op: "issue to the role", Object: string(role), Err: fmt.Errorf("only the offline root may: %w", redoubt.ErrDenied),
+			Hint: "where the root is: redoubt ca issue --role " + string(role) + " --name NAME"}
+	}
+	return validAt("of the site's authority", now, ca)
+}
+
+// Issue certifies the key of the certificate holder for id, until now+life. Validity begins
+// with the authority's: a clock that is ahead issues nothing that others refuse.
+func (s *Signer) Issue(holder *x509.Certificate, id Identity, hosts []string, now time.Time, life time.Duration) (*x509.Certificate, error) {
+	if err := s.MayIssue(id.Role, now); err != nil {
+		return nil, err
+	}
+	return certify(leafTemplate(id, hosts, s.Certificate.NotBefore, now.Add(life)), holder.PublicKey, s.Certificate, s.key)
+}
+
+func signerFile(dir string, key Fingerprint) string {
+	return filepath.Join(dir, filepath.Base("authority-"+string(key)+".key"))
+}
+
+// Signer returns an authority whose key lies in the folder; else redoubt.ErrNotFound.
+func (c *Credentials) Signer(key Fingerprint) (*Signer, error) {
+	return ReadSigner(signerFile(c.dir, key))
+}
+
+// KeepSigner puts an authority's key into the folder, durably.
+func (c *Credentials) KeepSigner(s *Signer) error { return s.keep(c.dir) }
+
+func (s *Signer) keep(dir string) error {
+	return replaceFile(signerFile(dir, KeyOf(s.Certificate)), s.Encode(), 0o600)
+}
