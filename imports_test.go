@@ -40,6 +40,7 @@ var importTable = []importRule{
 	{"internal/push", []string{"."}},
 	{"internal/rpc", libraries},
 	{"internal/netmux", libraries},
+	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/oracle", []string{"."}},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},

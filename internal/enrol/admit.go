@@ -1,0 +1,153 @@
+package enrol
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+const joinAgain = "at a node: redoubt token create --role ROLE --name NAME; then here: redoubt join --replace TOKEN"
+
+// apply judges an application. It is all that the site issues without an operator.
+func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err error) {
+	var h Host
+	err = r.amend(ctx, func(b *book) (err error) {
+		if h, err = r.recognise(b, a); err != nil {
+			return err
+		}
+		// The book may be from a backup, and the trust not.
+		if key, revoked := b.site.Revoked[h.ID().String()]; revoked && key != h.Key && h.State == Approved {
+			h.State = Revoked
+		}
+		if h.State != Approved && h.State != Pending {
+			return refuse("certify", h.ID().String(), redoubt.ErrDenied, joinAgain, "an operator has %s it", h.State)
+		}
+		h.note(a, b.site.Trust)
+		b.putHost(h)
+		v.Trust = b.site.Trust
+		return nil
+	})
+	if err != nil || h.State == Pending {
+		return verdict{Name: h.Name, Pending: true}, err
+	}
+	v.Name = h.Name
+	if h.Role == pki.RoleTarget {
+		if v.Signers, err = r.welcomeNode(ctx, h, v.Trust); err != nil {
+			return verdict{}, err
+		}
+	}
+	cert, err := r.issueIfDue(a.shown, h.ID(), h.Hosts, v.Trust)
+	if cert != nil {
+		v.Certificate = cert.Raw
+	}
+	return v, err
+}
+
+// recognise returns whose key it is: by the book, by a token, or by a certificate that
+// was issued by hand.
+func (r *Registrar) recognise(b *book, a application) (Host, error) {
+	key := pki.KeyOf(a.shown)
+	for _, h := range r.view().hosts { // no older than the book
+		if h.Key == key && (a.Secret == "" || h.Role == a.Role) {
+			return h, nil
+		}
+	}
+	if a.Secret != "" {
+		return b.newcomer(a)
+	}
+	if err := b.site.Check(a.shown); err != nil {
+		return Host{}, err
+	}
+	// What the site's own authority has signed proves nothing here: it may be stolen.
+	id, _ := pki.CertificateIdentity(a.shown)
+	ca := b.site.IssuerOf(a.shown)
+	byHand := ca != nil && !pki.OfSite(ca) && b.now.Before(a.shown.NotAfter) && runsDaemon(id.Role)
+	if founder := a.shown.Equal(r.cred.Certificate().Leaf); !byHand && !founder {
+		return Host{}, refuse("certify", id.String(), redoubt.ErrDenied, joinAgain, "the site does not know its key")
+	}
+	h, _ := get[Host](b, kindHost, id.String())
+	h.Role, h.Name, h.Key, h.State, h.Hosts = id.Role, id.Name, key, Approved, hostsOf(a.shown)
+	return h, nil
+}
+
+var hostName = regexp.MustCompile(`^[\w.:-]{1,253}$`)
+
+// newcomer returns the host that a token lets in.
+func (b *book) newcomer(a application) (Host, error) {
+	g, err := b.redeem(a.Secret, a.Role)
+	if err != nil {
+		return Host{}, err
+	}
+	h := Host{Role: g.Role, Name: cmp.Or(g.Name, a.Name), Key: pki.KeyOf(a.shown), State: Pending, Hosts: a.Hosts, From: a.from, Token: g.ID(), Labels: g.Labels}
+	if len(h.Hosts) > 8 || slices.ContainsFunc(h.Hosts, func(s string) bool { return !hostName.MatchString(s) }) {
+		return h, refuse("join", "", redoubt.ErrInvalid, "see --advertise", "%q are not up to 8 host names or addresses", h.Hosts)
+	}
+	if err := b.vacant(h.ID()); err != nil && g.Name == "" {
+		return h, err
+	} else if err != nil { // it takes the place of another machine, with that one's labels
+		b.revoke(h.ID(), h.Key)
+		h.Labels = nil
+	}
+	if g.Approved {
+		b.approve(&h)
+	}
+	return h, nil
+}
+
+// welcomeNode lets a node into the cluster, and returns the keys of the authorities for it.
+func (r *Registrar) welcomeNode(ctx context.Context, h Host, t pki.Trust) (signers [][]byte, err error) {
+	id := redoubt.NodeID(h.Name)
+	switch n, known := r.node.Catalog().Node(id); {
+	case !known && h.Token != "":
+		err = r.node.Invite(ctx, id)
+	case !known || n.State == catalog.NodeRemoved:
+		err = refuse("certify", h.ID().String(), redoubt.ErrDenied, "`redoubt node list` shows the members", "it is no member of the cluster")
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range []pki.Fingerprint{t.Signer, t.Next} {
+		if s, err := r.cred.Signer(key); err == nil { // else it asks another node
+			signers = append(signers, s.Encode())
+		}
+	}
+	return signers, nil
+}
+
+// issueIfDue returns the certificate that follows old, nil if it is not time for one.
+func (r *Registrar) issueIfDue(old *x509.Certificate, id pki.Identity, hosts []string, t pki.Trust) (*x509.Certificate, error) {
+	if !due(old, t, r.cred.Now()) {
+		return nil, nil
+	}
+	s, err := r.signer(t)
+	if err != nil {
+		return nil, err
+	}
+	return s.Issue(old, id, hosts, r.cred.Now(), Life)
+}
+
+// due reports whether the site has a better certificate to give than this one.
+func due(cert *x509.Certificate, t pki.Trust, now time.Time) bool {
+	if t.Signer == "" {
+		return false
+	}
+	ca := t.IssuerOf(cert)
+	return ca == nil || pki.KeyOf(ca) != t.Signer || cert.NotAfter.Sub(now) < Life/3 && cert.NotAfter.Before(ca.NotAfter)
+}
+
+func hostsOf(cert *x509.Certificate) []string {
+	out := slices.Clone(cert.DNSNames)
+	for _, ip := range cert.IPAddresses {
+		out = append(out, ip.String())
+	}
+	return out
+}
+
+func runsDaemon(role pki.Role) bool { return role == pki.RoleSource || role == pki.RoleTarget }

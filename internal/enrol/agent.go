@@ -1,0 +1,143 @@
+package enrol
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+)
+
+// Agent keeps a daemon's credentials as the site wants them.
+type Agent struct {
+	Credentials *pki.Credentials
+	Targets     []string   // addresses of nodes, beside those that the site tells
+	Registrar   *Registrar // of this node; nil at a source
+	Logger      *slog.Logger
+}
+
+// Nodes returns where the site is: at the addresses that were configured, and at those that it has told.
+func Nodes(cred *pki.Credentials, configured []string) []string {
+	out := slices.Clone(configured)
+	for _, addr := range cred.Trust().Nodes {
+		if !slices.Contains(out, addr) {
+			out = append(out, addr)
+		}
+	}
+	return out
+}
+
+// Run works until ctx is done.
+func (a *Agent) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { a.keepRenewed(ctx) })
+	for ctx.Err() == nil {
+		a.listen(ctx)
+	}
+}
+
+// listen waits at all nodes for a newer trust, and installs it. It also returns when the
+// certificate is another one, and hourly: new connections show both sides each other's newest.
+func (a *Agent) listen(ctx context.Context) {
+	cred := a.Credentials
+	serial, cert := cred.Trust().Serial, cred.Certificate().Leaf
+	pool := rpc.NewPool(func(ctx context.Context, addr string) (net.Conn, error) {
+		return netmux.Dial(ctx, addr, netmux.ProtoSite, cred, pki.RoleTarget)
+	})
+	defer pool.Close()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
+	defer cancel()
+	for _, addr := range Nodes(cred, a.Targets) {
+		wg.Go(func() { a.listenTo(ctx, pool, addr, serial) })
+	}
+	for sleep(ctx, pace) && serial == cred.Trust().Serial && cert == cred.Certificate().Leaf {
+		if a.Registrar != nil {
+			a.learn(a.Registrar.view().trust)
+		}
+	}
+}
+
+func (a *Agent) listenTo(ctx context.Context, pool *rpc.Pool, addr string, serial uint64) {
+	node := rpc.Any{Pool: pool, Addrs: func() []string { return []string{addr} }, Patience: time.Hour}
+	for pause := time.Duration(0); sleep(ctx, pause); {
+		var t pki.Trust
+		switch err := node.Call(ctx, methodTrust, serial, &t); {
+		case err == nil:
+			a.learn(t)
+			return
+		case errors.Is(err, redoubt.ErrDenied): // it may be of a version without this protocol
+			pause = min(2*pause+pace, time.Minute)
+		default:
+			pause = time.Second
+		}
+	}
+}
+
+// learn puts revocations into force. If the folder does not take them, keepRenewed tries
+// again, and says so.
+func (a *Agent) learn(t pki.Trust) {
+	if t.Serial > a.Credentials.Trust().Serial {
+		_ = a.Credentials.Install(t, nil)
+	}
+}
+
+// keepRenewed calls refresh whenever the trust has changed or the certificate is due, until it succeeds.
+func (a *Agent) keepRenewed(ctx context.Context) {
+	cred := a.Credentials
+	var done uint64    // the serial at which all was well
+	var next time.Time // when to look again without news, by the certificates' clock
+	said := ""
+	for pause := pace; sleep(ctx, pause); {
+		serial := cred.Trust().Serial
+		if left := next.Sub(cred.Now().Round(0)); serial == 0 || serial == done && left > 0 && left <= time.Hour {
+			continue
+		}
+		before := cred.Certificate().Leaf
+		err := a.refresh(ctx)
+		if now := cred.Certificate().Leaf; !now.Equal(before) {
+			a.Logger.Info("certificate renewed", "expires", now.NotAfter)
+		}
+		if err == nil {
+			done, next, pause, said = serial, cred.Now().Add(time.Hour), pace, ""
+			continue
+		}
+		// Not at once: at a start the cluster is not there yet.
+		if pause = min(2*pause, patience); pause == patience && err.Error() != said && ctx.Err() == nil {
+			said = err.Error()
+			a.Logger.Warn("the certificates of this host are not kept up to date", "err", err, "hint", redoubt.Hint(err))
+		}
+	}
+}
+
+// refresh stores the trust, and renews the certificate if the site issues any.
+func (a *Agent) refresh(ctx context.Context) error {
+	cred, r := a.Credentials, a.Registrar
+	t := cred.Trust()
+	if err := cred.Install(t, nil); err != nil || len(t.Authorities) == 0 {
+		return err
+	}
+	if r != nil {
+		own := cred.Certificate().Leaf
+		if cert, _ := r.issueIfDue(own, cred.Identity(), hostsOf(own), t); cert != nil { // else another node may
+			if err := cred.Install(t, cert); err != nil {
+				return err
+			}
+		}
+		here, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		if renewAt(here, cred, r.apply) == nil {
+			return nil
+		}
+	}
+	return Renew(ctx, cred, Nodes(cred, a.Targets), "")
+}

@@ -1,0 +1,133 @@
+package enrol
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// State says whether a host gets certificates.
+type State string
+
+// The states.
+const (
+	Pending  State = "pending"
+	Approved State = "approved"
+	Denied   State = "denied"
+	Revoked  State = "revoked"
+)
+
+// Host is the holder of a certificate: a source, a node, a client of disks or a person.
+type Host struct {
+	Role  pki.Role        `json:"role"`
+	Name  string          `json:"name"`
+	Alias string          `json:"alias,omitempty"` // what operators call it, if not Name
+	State State           `json:"state"`
+	Key   pki.Fingerprint `json:"key"` // empty: its certificates are issued by hand
+	Hosts []string        `json:"hosts,omitempty"`
+
+	From   string            `json:"from,omitempty"` // the address that it joined from
+	Token  string            `json:"token,omitempty"`
+	Labels map[string]string `json:"labels,omitempty"` // of the token, until it is approved
+
+	// What it had when it asked last.
+	Issuer pki.Fingerprint `json:"issuer,omitempty"`
+	Ends   time.Time       `json:"ends,omitzero"`
+	Ready  pki.Fingerprint `json:"ready,omitempty"`
+
+	Groups []redoubt.GroupID `json:"-"`
+}
+
+// ID returns the identity in its certificate.
+func (h Host) ID() pki.Identity { return pki.Identity{Role: h.Role, Name: h.Name} }
+
+func (h *Host) note(a application, t pki.Trust) {
+	if ca := t.IssuerOf(a.shown); ca != nil {
+		h.Issuer, h.Ends = pki.KeyOf(ca), a.shown.NotAfter
+	}
+	if a.Ready == t.Next {
+		h.Ready = a.Ready
+	}
+}
+
+func (b *book) putHost(h Host) { b.put(kindHost, h.ID().String(), h) }
+
+// approve lets the host's key have its name.
+func (b *book) approve(h *Host) {
+	if _, was := b.site.Revoked[h.ID().String()]; was {
+		b.revoke(h.ID(), h.Key)
+	}
+	if len(h.Labels) > 0 && h.Role == pki.RoleSource {
+		b.put(kindLabels, h.Name, h.Labels)
+	}
+	h.State, h.Labels = Approved, nil
+}
+
+// revoke refuses the certificates of id, but for those of one key if it is given.
+func (b *book) revoke(id pki.Identity, but pki.Fingerprint) {
+	if b.site.Revoked == nil {
+		b.site.Revoked = map[string]pki.Fingerprint{}
+	}
+	b.site.Revoked[id.String()] = but
+}
+
+// hosts returns those that have joined, and the nodes and sources with certificates by
+// hand, by role and name. Nodes that were removed and not revoked are among them, as denied.
+func (b *book) hosts() []Host {
+	by := map[pki.Identity]Host{}
+	for _, h := range all[Host](b, kindHost) {
+		if n, ok := b.catalog.Node(redoubt.NodeID(h.Name)); ok && h.Role == pki.RoleTarget && h.State == Approved && n.State == catalog.NodeRemoved {
+			h.State = Denied
+		}
+		by[h.ID()] = h
+	}
+	enter := func(role pki.Role, name string, groups ...redoubt.GroupID) {
+		h, ok := by[pki.Identity{Role: role, Name: name}]
+		if !ok {
+			h = Host{Role: role, Name: name, State: Approved}
+		}
+		h.Groups = append(h.Groups, groups...)
+		by[h.ID()] = h
+	}
+	for _, n := range b.catalog.Nodes() {
+		enter(pki.RoleTarget, string(n.ID))
+	}
+	for _, g := range b.catalog.Groups() {
+		enter(pki.RoleSource, g.Source, g.ID)
+	}
+	return slices.SortedFunc(maps.Values(by), func(a, b Host) int { return cmp.Compare(a.ID().String(), b.ID().String()) })
+}
+
+// find returns the host that an operator means by NAME or ROLE/NAME.
+func (b *book) find(name string) (Host, error) {
+	found := slices.DeleteFunc(b.hosts(), func(h Host) bool {
+		short := strings.TrimPrefix(name, string(h.Role)+"/")
+		return short != h.Name && short != cmp.Or(h.Alias, h.Name)
+	})
+	switch len(found) {
+	case 0:
+		return Host{}, refuse("find host", name, redoubt.ErrNotFound, "`redoubt host list` names them; a certificate that was issued by hand is revoked as ROLE/NAME", "there is none")
+	case 1:
+		return found[0], nil
+	}
+	return Host{}, refuse("find host", name, redoubt.ErrInvalid, "say which", "there are %s and %s", found[0].ID(), found[1].ID())
+}
+
+// vacant refuses a name that is taken: with it come the groups of its holder.
+func (b *book) vacant(id pki.Identity) error {
+	if err := id.Validate(); err != nil {
+		return err
+	}
+	n, known := b.catalog.Node(redoubt.NodeID(id.Name))
+	if _, err := b.find(id.String()); err == nil || id.Role == pki.RoleTarget && known && n.State != catalog.NodeInvited {
+		return refuse("give the name", id.String(), redoubt.ErrExists,
+			"choose another one (--name); a machine takes the place of the old one by: redoubt token create --role "+string(id.Role)+" --name "+id.Name, "it is taken")
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+package enrol
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// Hosts lists all that the site knows, and how its authority is.
+func (r *Registrar) Hosts(ctx context.Context) (hosts []Host, a Authority, err error) {
+	err = r.amend(ctx, func(b *book) error {
+		hosts, a = b.hosts(), b.authority()
+		for i, h := range hosts {
+			if labels, ok := get[map[string]string](b, kindLabels, h.Name); ok && h.Role == pki.RoleSource {
+				hosts[i].Labels = labels
+			}
+		}
+		return nil
+	})
+	return hosts, a, err
+}
+
+// Expiries returns when the certificates of the sources and NBD clients that have joined will
+// end, whether they are connected to this node or not. It does not ask the cluster.
+func (r *Registrar) Expiries() (out []pki.Expiry) {
+	for _, h := range r.view().hosts {
+		if h.State == Approved && (h.Role == pki.RoleSource || h.Role == pki.RoleClient) && h.Ends.After(r.cred.Now()) {
+			out = append(out, pki.Expiry{Kind: pki.ExpiryPeer, Holder: h.ID().String(), Ends: h.Ends})
+		}
+	}
+	return out
+}
+
+// operate changes the host that an operator has named, and returns it.
+func (r *Registrar) operate(ctx context.Context, name string, change func(*book, *Host) error) (h Host, err error) {
+	err = r.amend(ctx, func(b *book) (err error) {
+		if h, err = b.find(name); err != nil {
+			return err
+		}
+		return change(b, &h)
+	})
+	return h, err
+}
+
+// Approve lets a host in that waits, or was denied. One that was revoked needs cert: a
+// certificate of a new key that was issued by hand.
+func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certificate) (Host, error) {
+	return r.operate(ctx, name, func(b *book, h *Host) error {
+		const op = "approve"
+		if cert != nil {
+			id, _ := pki.CertificateIdentity(cert)
+			if _, revoked := b.site.Revoked[id.String()]; id != h.ID() || !revoked || h.Key == pki.KeyOf(cert) {
+				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate is of %s; it must be of this host, which was revoked, and of a new key", id)
+			}
+			// The key is not entered as the host's: it gets in by that certificate, or not at all.
+			*h = Host{Role: h.Role, Name: h.Name, Alias: h.Alias, State: Approved}
+			b.revoke(id, pki.KeyOf(cert))
+			b.putHost(*h)
+			return nil
+		}
+		switch h.State {
+		case Revoked:
+			return refuse(op, name, redoubt.ErrState, "it joins with a new key: redoubt token create --role "+string(h.Role)+" --name "+h.Name+"; or issue one by hand, and give --certificate", "it is revoked")
+		case Pending, Denied:
+			b.approve(h)
+			b.putHost(*h)
+		}
+		return nil
+	})
+}
+
+// Deny refuses a host that waits.
+func (r *Registrar) Deny(ctx context.Context, name string) (Host, error) {
+	return r.operate(ctx, name, func(b *book, h *Host) error {
+		if h.State != Pending && h.State != Denied {
+			return refuse("deny", name, redoubt.ErrState, "to shut it out: redoubt host revoke "+name, "it is %s", h.State)
+		}
+		h.State = Denied
+		b.putHost(*h)
+		return nil
+	})
+}
+
+// Rename gives a host that waits another name. One that has a certificate keeps the name in
+// it, by which its groups know it, and gets an alias.
+func (r *Registrar) Rename(ctx context.Context, name, to string) (Host, error) {
+	return r.operate(ctx, name, func(b *book, h *Host) error {
+		switch err := b.vacant(pki.Identity{Role: h.Role, Name: to}); {
+		case to == h.Name:
+			h.Alias = ""
+		case err != nil:
+			return err
+		case h.State == Pending:
+			b.delete(kindHost, h.ID().String())
+			h.Name = to
+		default:
+			h.Alias = to
+		}
+		b.putHost(*h)
+		return nil
+	})
+}
+
+// Revoke refuses all certificates of a host. As ROLE/NAME it need not be known.
+func (r *Registrar) Revoke(ctx context.Context, name string) (h Host, err error) {
+	err = r.amend(ctx, func(b *book) (err error) {
+		h, err = b.find(name)
+		if role, short, whole := strings.Cut(name, "/"); whole && errors.Is(err, redoubt.ErrNotFound) {
+			h = Host{Role: pki.Role(role), Name: short}
+			err = h.ID().Validate()
+		}
+		if err != nil {
+			return err
+		}
+		h.State = Revoked
+		b.revoke(h.ID(), "")
+		b.putHost(h)
+		return r.canSpare(b, h)
+	})
+	return h, err
+}
+
+// canSpare refuses to revoke a node without which the others would be no majority.
+func (r *Registrar) canSpare(b *book, h Host) error {
+	if !b.member(h) {
+		return nil
+	}
+	nodes, left := b.catalog.Nodes(), 0
+	for _, n := range nodes {
+		if key, revoked := b.site.Revoked[pki.Identity{Role: pki.RoleTarget, Name: string(n.ID)}.String()]; (!revoked || key != "") && r.node.Alive(n.ID) {
+			left++
+		}
+	}
+	if left <= len(nodes)/2 {
+		return refuse("revoke", h.ID().String(), redoubt.ErrState, "first add a node, or start those that are away", "%d of %d nodes would be left, which is no majority", left, len(nodes))
+	}
+	return nil
+}
+
+func (b *book) member(h Host) bool {
+	n, ok := b.catalog.Node(redoubt.NodeID(h.Name))
+	return ok && h.Role == pki.RoleTarget && n.State.Member()
+}
+
+// Remove forgets a host that has no groups and is no member. Its certificates are revoked,
+// and its name is free.
+func (r *Registrar) Remove(ctx context.Context, name string) (Host, error) {
+	return r.operate(ctx, name, func(b *book, h *Host) error {
+		const op = "remove host"
+		switch {
+		case b.member(*h):
+			return refuse(op, name, redoubt.ErrState, "first: redoubt node remove "+h.Name, "it is a member of the cluster")
+		case len(h.Groups) > 0:
+			return refuse(op, name, redoubt.ErrState, "`redoubt host revoke` shuts it out and keeps the recovery points; else first `redoubt group forget` each",
+				"the site has %d of its groups, such as %s", len(h.Groups), h.Groups[0])
+		case h.State == Approved || h.Issuer != "":
+			b.revoke(h.ID(), "")
+		}
+		b.delete(kindHost, h.ID().String())
+		if h.Role == pki.RoleSource {
+			b.delete(kindLabels, h.Name)
+		}
+		return nil
+	})
+}

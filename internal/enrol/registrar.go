@@ -1,0 +1,148 @@
+package enrol
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+)
+
+// Life is for how long the site's certificates are valid. They are renewed after two thirds of it.
+const Life = 365 * 24 * time.Hour
+
+const (
+	pace     = 250 * time.Millisecond // at which memory is looked at for something to do
+	patience = 8 * time.Second        // with a node, or with the cluster
+)
+
+// Registrar is the site's authority at one of its nodes. It may be used concurrently.
+type Registrar struct {
+	node *cluster.Node
+	cred *pki.Credentials
+	turn chan struct{} // one book at a time: the others would be in vain
+
+	mu     sync.Mutex
+	cached *view
+}
+
+// NewRegistrar returns that of a node, and has it answer applicants at port and Agents at calls.
+func NewRegistrar(node *cluster.Node, cred *pki.Credentials, port *netmux.Mux, calls *rpc.Server, log *slog.Logger) *Registrar {
+	r := &Registrar{node: node, cred: cred, turn: make(chan struct{}, 1)}
+	port.HandleApplicants(serve(r.apply, log))
+	rpc.HandleJSON(calls, methodTrust, r.awaitTrust)
+	return r
+}
+
+// amend has change read a book that is up to date, and commits what it has changed there.
+func (r *Registrar) amend(ctx context.Context, change func(*book) error) error {
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	case <-ctx.Done():
+		return refuse("ask the cluster", "", redoubt.ErrUnavailable, "are most of the nodes up?", "%v", ctx.Err())
+	}
+	return r.node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		b := openBook(c, r.cred.Now())
+		r.catchUp(b)
+		if err := change(b); err != nil {
+			return nil, err
+		}
+		return b.close()
+	})
+}
+
+// catchUp enters what the node knows better than the book: the trust of a site that was just
+// founded, or whose catalog is from a backup, and where the nodes are.
+func (r *Registrar) catchUp(b *book) {
+	if own := r.cred.Trust(); own.Serial > b.site.Serial {
+		b.site.Trust, _ = decode[pki.Trust](b, catalog.Document{Version: 1, Body: encode(own)}) // a copy
+	}
+	if len(b.site.Authorities) == 0 {
+		return
+	}
+	b.site.Nodes = nil
+	for _, n := range b.catalog.Nodes() {
+		b.site.Nodes = append(b.site.Nodes, n.Addr)
+	}
+}
+
+// Run does the leader's part until ctx is done: it keeps the site's document up to date,
+// and takes a rotation from step to step.
+func (r *Registrar) Run(ctx context.Context, log *slog.Logger) {
+	for sleep(ctx, pace) {
+		if !r.node.IsLeader() || r.cred.Trust().Serial == 0 {
+			continue
+		}
+		b := openBook(r.node.Catalog(), r.cred.Now())
+		r.catchUp(b)
+		b.advance()
+		if due, _ := b.close(); len(due) == 0 {
+			continue
+		}
+		step, cancel := context.WithTimeout(ctx, patience)
+		if err := r.amend(step, func(b *book) error { b.advance(); return nil }); err != nil {
+			log.Debug("the site's trust is not updated yet", "err", err)
+		}
+		cancel()
+	}
+}
+
+// signer returns the authority that issues.
+func (r *Registrar) signer(t pki.Trust) (*pki.Signer, error) {
+	const op = "issue certificate"
+	if t.Signer == "" {
+		return nil, refuse(op, "", redoubt.ErrState, "give it one with `redoubt ca delegate` and `redoubt site rotate --authority`: docs/CERTIFICATES.md", "this site has no authority of its own")
+	}
+	s, err := r.cred.Signer(t.Signer)
+	if errors.Is(err, redoubt.ErrNotFound) {
+		return nil, refuse(op, "", redoubt.ErrUnavailable, "it fetches it from another node; if none has it: redoubt site rotate", "%s lacks the authority's key", r.node.ID())
+	}
+	return s, err
+}
+
+// view is what this node's copy of the catalog had at a revision. It does not change.
+type view struct {
+	revision uint64
+	trust    pki.Trust
+	hosts    []Host
+}
+
+func (r *Registrar) view() *view {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.node.Catalog()
+	if revision := c.DocumentRevision(); r.cached == nil || r.cached.revision != revision {
+		b := openBook(c, time.Time{})
+		r.cached = &view{revision, b.site.Trust, all[Host](b, kindHost)}
+	}
+	return r.cached
+}
+
+// awaitTrust answers when this node knows a newer trust than the caller's.
+func (r *Registrar) awaitTrust(ctx context.Context, _ pki.Identity, serial uint64) (pki.Trust, error) {
+	for {
+		if t := r.view().trust; t.Serial > serial {
+			return t, nil
+		}
+		if !sleep(ctx, pace) {
+			return pki.Trust{}, ctx.Err()
+		}
+	}
+}
+
+// sleep reports whether ctx has lasted.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,143 @@
+package enrol
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/hex"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// Token is what a host needs to join.
+type Token struct {
+	Role      pki.Role
+	Nodes     []string
+	Authority pki.Fingerprint
+	Secret    string
+}
+
+// The parts of fixed length come last: a token that was cut off does not match.
+var tokenText = regexp.MustCompile(`^redoubt1/([a-z]+)/([][\w.:,-]+)/([0-9a-f]{32})/([A-Z2-7]{26})$`)
+
+// String returns the text that ParseToken reads.
+func (t Token) String() string {
+	return strings.Join([]string{"redoubt1", string(t.Role), strings.Join(t.Nodes, ","), string(t.Authority), t.Secret}, "/")
+}
+
+// ParseToken reads a token, also one that a mail or an editor has quoted or broken into lines.
+func ParseToken(s string) (Token, error) {
+	m := tokenText.FindStringSubmatch(strings.Trim(strings.Join(strings.Fields(s), ""), "\ufeff'\""))
+	if m == nil {
+		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "copy all of it, from redoubt1/ on; `redoubt token create` at a node makes one", "it is none, or not whole")
+	}
+	role, err := pki.ParseRole(m[1])
+	return Token{role, strings.Split(m[2], ","), pki.Fingerprint(m[3]), m[4]}, err
+}
+
+// Grant is what the site remembers of a token: all but its secret.
+type Grant struct {
+	Hash     string            `json:"hash"` // SHA-256 of the secret, in hex
+	Role     pki.Role          `json:"role"`
+	Name     string            `json:"name,omitempty"` // the one name that it gives, also if another key has it
+	Approved bool              `json:"approved,omitempty"`
+	Labels   map[string]string `json:"labels,omitempty"`
+	Uses     int               `json:"uses"`
+	Used     int               `json:"used"`
+	Ends     time.Time         `json:"ends"`
+	By       string            `json:"by"`
+}
+
+// ID names the token in lists.
+func (g Grant) ID() string { return g.Hash[:12] }
+
+func hashSecret(secret string) string {
+	sum := sha256.Sum256([]byte(secret))
+	return hex.EncodeToString(sum[:])
+}
+
+const (
+	maxUses = 10000
+	// keepEnded is for how long a token that has expired is refused as such, and not as unknown.
+	keepEnded = 30 * 24 * time.Hour
+)
+
+// CreateToken makes a token that grants g for so long. Hash, Used and Ends are set here.
+func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration) (Token, Grant, error) {
+	const op = "create token"
+	if g.Name != "" {
+		if err := redoubt.ValidName("name", g.Name); err != nil {
+			return Token{}, g, err
+		}
+		g.Approved = true
+	}
+	if g.Uses < 1 || g.Uses > maxUses || g.Name != "" && g.Uses > 1 || life <= 0 || life > Life {
+		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "it has 1 to %d uses, one if it has a name, and lasts up to a year", maxUses)
+	}
+	token := Token{Role: g.Role, Secret: rand.Text()[:26]}
+	g.Hash, g.Used, g.Ends = hashSecret(token.Secret), 0, r.cred.Now().Add(life)
+	err := r.amend(ctx, func(b *book) error {
+		s, err := r.signer(b.site.Trust)
+		if err != nil {
+			return err
+		}
+		if token.Nodes, token.Authority = b.site.Nodes, b.site.Signer; len(token.Nodes) == 0 {
+			return refuse(op, "", redoubt.ErrUnavailable, "try again", "the site is being founded")
+		}
+		for _, old := range all[Grant](b, kindToken) {
+			if b.now.Sub(old.Ends) > keepEnded {
+				b.delete(kindToken, old.ID())
+			}
+		}
+		b.put(kindToken, g.ID(), g)
+		return s.MayIssue(g.Role, b.now)
+	})
+	return token, g, err
+}
+
+// Tokens lists them, also those that have ended.
+func (r *Registrar) Tokens(ctx context.Context) (out []Grant, err error) {
+	err = r.amend(ctx, func(b *book) error {
+		out = all[Grant](b, kindToken)
+		return nil
+	})
+	return out, err
+}
+
+// DeleteToken ends a token. Hosts that have joined by it stay.
+func (r *Registrar) DeleteToken(ctx context.Context, id string) error {
+	return r.amend(ctx, func(b *book) error {
+		if _, ok := get[Grant](b, kindToken, id); !ok {
+			return refuse("delete token", id, redoubt.ErrNotFound, "`redoubt token list` shows their IDs", "there is none")
+		}
+		b.delete(kindToken, id)
+		return nil
+	})
+}
+
+// redeem uses a token once.
+func (b *book) redeem(secret string, role pki.Role) (Grant, error) {
+	shown := Grant{Hash: hashSecret(secret)}
+	g, ok := get[Grant](b, kindToken, shown.ID())
+	no := func(why string, v ...any) (Grant, error) {
+		return g, refuse("use token", shown.ID(), redoubt.ErrDenied, "make another one at a node: redoubt token create --role "+string(role), why, v...)
+	}
+	switch {
+	case !ok || subtle.ConstantTimeCompare([]byte(g.Hash), []byte(shown.Hash)) != 1:
+		return no("this site does not know it: it was deleted, or mistyped")
+	case g.Role != role:
+		return no("it is for the role %s, not %s", g.Role, role)
+	case b.now.After(g.Ends):
+		return no("it expired at %s", g.Ends.UTC().Format(time.RFC3339))
+	case g.Used >= g.Uses:
+		return no("it is used up (%d of %d)", g.Used, g.Uses)
+	}
+	g.Used++
+	b.put(kindToken, g.ID(), g)
+	return g, nil
+}
