@@ -23,6 +23,8 @@ type Config struct {
 	Advertise string   // where the secondary reaches this host for reverse replication
 	Targets   []string // addresses of master targets; any one that answers will do
 	Groups    []GroupConfig
+	// TargetsNow is asked in place of Targets, for a site whose nodes change. It may be nil.
+	TargetsNow func() []string
 	// DeviceTraces is a folder outside of DataDir that remembers from which DataDir
 	// block devices were protected. Empty: nothing does.
 	DeviceTraces string
@@ -118,6 +120,13 @@ func (c *GroupConfig) validate() error {
 		seen[d.Name] = true
 	}
 	return nil
+}
+
+func (c *Config) targets() []string {
+	if c.TargetsNow != nil {
+		return c.TargetsNow()
+	}
+	return c.Targets
 }
 
 func (c *Config) groupDir(g redoubt.GroupID) string {

@@ -86,8 +86,9 @@ func (m *members) note(name string, now time.Time) {
 func (c *contact) anyTarget(ctx context.Context, h ship.Hello, take func(addr string, w ship.Welcome) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout) // with a redirection
 	defer cancel()
-	said := make(chan error, len(c.host.Targets))
-	for _, addr := range c.host.Targets {
+	targets := c.host.targets()
+	said := make(chan error, len(targets))
+	for _, addr := range targets {
 		go func() {
 			w, err := c.inquire(ctx, addr, h)
 			if err == nil && w.Redirect != "" {
@@ -100,7 +101,7 @@ func (c *contact) anyTarget(ctx context.Context, h ship.Hello, take func(addr st
 		}()
 	}
 	all := error(redoubt.ErrUnavailable)
-	for range c.host.Targets {
+	for range targets {
 		err := <-said
 		if err == nil {
 			return nil

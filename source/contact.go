@@ -73,7 +73,7 @@ func (c *contact) ask(ctx context.Context) (ship.Welcome, error) {
 // askOf is ask, with something that the operator wants, or what a job has come to.
 func (c *contact) askOf(ctx context.Context, ask *ship.Ask, r *ship.JobReport) (ship.Welcome, error) {
 	var last error
-	for _, addr := range c.host.Targets {
+	for _, addr := range c.host.targets() {
 		w, err := c.probe(ctx, addr, ask, r)
 		if err == nil && w.Redirect != "" {
 			w, err = c.probe(ctx, w.Redirect, ask, r)
@@ -206,7 +206,7 @@ func (c *contact) awaitAck(ctx context.Context) {
 // dialCompare connects to a master target: any node can answer.
 func (c *contact) dialCompare(ctx context.Context) (*compare.Client, error) {
 	var last error
-	for _, addr := range c.host.Targets {
+	for _, addr := range c.host.targets() {
 		dctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		conn, err := c.host.DialCompare(dctx, addr)
 		cancel()

@@ -49,7 +49,7 @@ func (m writer) ship(ctx context.Context) {
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: m.disks, Recent: m.disks, Hello: m.contact.hello,
-			Dial: m.host.Dial, Addrs: func() []string { return m.host.Targets },
+			Dial: m.host.Dial, Addrs: m.host.targets,
 			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
 		})
 		m.contact.setSender(s)

@@ -14,7 +14,7 @@ import (
 const day = 24 * time.Hour
 
 func caCommand(a *app) *cobra.Command {
-	return parent("ca", "make the certificates by which nodes and operators know each other", caInit(a), caIssue(a))
+	return parent("ca", "make the certificates by which nodes and operators know each other", caInit(a), caIssue(a), caDelegate(a))
 }
 
 type caFiles struct {
@@ -52,6 +52,23 @@ func caInit(a *app) *cobra.Command {
 	c.Flags().StringVar(&dir, "dir", "/etc/redoubt/ca", "folder of the authority")
 	c.Flags().StringVar(&name, "name", "redoubt", "name of the authority")
 	c.Flags().IntVar(&days, "days", 3650, "validity")
+	return c
+}
+
+func caDelegate(a *app) *cobra.Command {
+	var ca, out string
+	c := &cobra.Command{
+		Use: "delegate", Short: "make an authority for a site, under this one as its offline root", Args: args(),
+		Long: "Makes a file with a private key, for --authority of redoubt site init and rotate, and adds its\ncertificate to the root's ca.crt. The site then issues to sources and nodes, and to no others.",
+		RunE: a.runE(func(*cobra.Command, []string) error {
+			if err := pki.Delegate(ca, out, time.Now()); err != nil {
+				return err
+			}
+			return a.showFiles(caFiles{"ca/site", filepath.Dir(out), []string{filepath.Base(out)}})
+		}),
+	}
+	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/ca", "folder of the root")
+	c.Flags().StringVar(&out, "out", "site.key", "the file")
 	return c
 }
 

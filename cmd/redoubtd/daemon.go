@@ -118,6 +118,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 		return err
 	}
 	undo.add(stopMetrics)
+	undo.add(followSite(n, tgt))
 	n.mux.Ready()
 	n.sockets.CloseRest(log, n.awaited()...)
 
@@ -209,7 +210,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	}
 	var t *service.Target
 	if tgt != nil {
-		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Checker: tgt.checker, Policies: tgt.policies}
+		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar}
 	}
 	s := service.New(service.Node{
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
@@ -26,6 +27,7 @@ func openSource(n *node) (*sourceRole, error) {
 	c := n.cfg.Source
 	sc := groups.Host(n.cfg)
 	sc.Name, sc.RunDir, sc.Advertise, sc.Targets = n.cfg.Name, n.cfg.RunDir, n.cfg.Advertise, c.Targets
+	sc.TargetsNow = func() []string { return enrol.Nodes(n.cred, c.Targets) }
 	sc.Credentials, sc.Sockets, sc.Logger = n.cred, n.sockets, n.log
 	sc.Dial, sc.DialCompare = n.dial(netmux.ProtoShip, pki.RoleTarget), n.dial(netmux.ProtoCompare, pki.RoleTarget)
 	sc.KeepTrying = true
@@ -35,7 +37,7 @@ func openSource(n *node) (*sourceRole, error) {
 	}
 	n.groups = registry
 	s := &sourceRole{node: n, host: registry.Host(), done: make(chan struct{})}
-	s.site = &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: func() []string { return c.Targets }, Patience: 10 * time.Second}
+	s.site = &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	return s, nil
 }

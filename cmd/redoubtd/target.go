@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/hook"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
@@ -24,6 +25,8 @@ import (
 
 // targetRole is a master target: its part of the cluster, its store and what it exports.
 type targetRole struct {
+	registrar *enrol.Registrar
+
 	node    *cluster.Node
 	store   *target.Store
 	exports *export.Manager
@@ -55,12 +58,16 @@ func openTarget(n *node) (t *targetRole, err error) {
 	peerCalls := n.mux.Listener(netmux.ProtoPeer, pki.RoleTarget)
 	go n.report("peer calls", func() error { return calls.Serve(peerCalls) })
 
+	dir := filepath.Join(n.cfg.DataDir, "cluster")
+	if err := foundedBefore(n, dir); err != nil {
+		return t, err
+	}
 	var peers []cluster.Peer
 	for _, b := range c.Bootstrap {
 		peers = append(peers, cluster.Peer{ID: b.Name, Addr: b.Address})
 	}
 	t.node, err = cluster.Open(cluster.Options{
-		ID: id, Advertise: n.cfg.Advertise, Dir: filepath.Join(n.cfg.DataDir, "cluster"), Bootstrap: peers, Join: c.Join, Domain: c.Domain,
+		ID: id, Advertise: n.cfg.Advertise, Dir: dir, Bootstrap: peers, Join: c.Join, Domain: c.Domain,
 		Dial: func(ctx context.Context, addr, proto string) (net.Conn, error) {
 			return netmux.Dial(ctx, addr, proto, n.cred, pki.RoleTarget)
 		},
@@ -120,6 +127,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.hosts = rpc.NewServer(n.log)
 	t.undo.add(t.hosts.Close)
 	t.keepPolicies(n, policy)
+	t.registrar = enrol.NewRegistrar(t.node, n.cred, n.mux, t.hosts, n.log)
 	return t, nil
 }
 

@@ -158,6 +158,30 @@ const (
 	AdminServiceGrowDiskProcedure = "/redoubt.admin.v1.AdminService/GrowDisk"
 	// AdminServiceRemoveDiskProcedure is the fully-qualified name of the AdminService's RemoveDisk RPC.
 	AdminServiceRemoveDiskProcedure = "/redoubt.admin.v1.AdminService/RemoveDisk"
+	// AdminServiceCreateTokenProcedure is the fully-qualified name of the AdminService's CreateToken
+	// RPC.
+	AdminServiceCreateTokenProcedure = "/redoubt.admin.v1.AdminService/CreateToken"
+	// AdminServiceListTokensProcedure is the fully-qualified name of the AdminService's ListTokens RPC.
+	AdminServiceListTokensProcedure = "/redoubt.admin.v1.AdminService/ListTokens"
+	// AdminServiceDeleteTokenProcedure is the fully-qualified name of the AdminService's DeleteToken
+	// RPC.
+	AdminServiceDeleteTokenProcedure = "/redoubt.admin.v1.AdminService/DeleteToken"
+	// AdminServiceListHostsProcedure is the fully-qualified name of the AdminService's ListHosts RPC.
+	AdminServiceListHostsProcedure = "/redoubt.admin.v1.AdminService/ListHosts"
+	// AdminServiceApproveHostProcedure is the fully-qualified name of the AdminService's ApproveHost
+	// RPC.
+	AdminServiceApproveHostProcedure = "/redoubt.admin.v1.AdminService/ApproveHost"
+	// AdminServiceDenyHostProcedure is the fully-qualified name of the AdminService's DenyHost RPC.
+	AdminServiceDenyHostProcedure = "/redoubt.admin.v1.AdminService/DenyHost"
+	// AdminServiceRenameHostProcedure is the fully-qualified name of the AdminService's RenameHost RPC.
+	AdminServiceRenameHostProcedure = "/redoubt.admin.v1.AdminService/RenameHost"
+	// AdminServiceRevokeHostProcedure is the fully-qualified name of the AdminService's RevokeHost RPC.
+	AdminServiceRevokeHostProcedure = "/redoubt.admin.v1.AdminService/RevokeHost"
+	// AdminServiceRemoveHostProcedure is the fully-qualified name of the AdminService's RemoveHost RPC.
+	AdminServiceRemoveHostProcedure = "/redoubt.admin.v1.AdminService/RemoveHost"
+	// AdminServiceRotateAuthorityProcedure is the fully-qualified name of the AdminService's
+	// RotateAuthority RPC.
+	AdminServiceRotateAuthorityProcedure = "/redoubt.admin.v1.AdminService/RotateAuthority"
 	// AdminServiceAddNodeProcedure is the fully-qualified name of the AdminService's AddNode RPC.
 	AdminServiceAddNodeProcedure = "/redoubt.admin.v1.AdminService/AddNode"
 	// AdminServiceDrainNodeProcedure is the fully-qualified name of the AdminService's DrainNode RPC.
@@ -322,6 +346,26 @@ type AdminServiceClient interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// CreateToken makes a token by which a host or a person joins (target).
+	CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error)
+	// ListTokens lists the tokens, without their secrets (target).
+	ListTokens(context.Context, *v1.ListTokensRequest) (*v1.ListTokensResponse, error)
+	// DeleteToken ends a token (target).
+	DeleteToken(context.Context, *v1.DeleteTokenRequest) (*v1.DeleteTokenResponse, error)
+	// ListHosts lists the holders of certificates that the site knows (target).
+	ListHosts(context.Context, *v1.ListHostsRequest) (*v1.ListHostsResponse, error)
+	// ApproveHost lets a host in (target).
+	ApproveHost(context.Context, *v1.ApproveHostRequest) (*v1.HostResponse, error)
+	// DenyHost refuses a host that waits for approval (target).
+	DenyHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
+	// RenameHost gives a host another name (target).
+	RenameHost(context.Context, *v1.RenameHostRequest) (*v1.HostResponse, error)
+	// RevokeHost has all refuse a host's certificates (target).
+	RevokeHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
+	// RemoveHost revokes a host without groups, and forgets it (target).
+	RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
+	// RotateAuthority begins to replace the site's authority (target).
+	RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error)
 	// AddNode lets a new node join.
 	AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error)
 	// DrainNode has a node's shards and groups move to the others.
@@ -664,6 +708,68 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 			connect.WithClientOptions(opts...),
 		),
+		createToken: connect.NewClient[v1.CreateTokenRequest, v1.CreateTokenResponse](
+			httpClient,
+			baseURL+AdminServiceCreateTokenProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CreateToken")),
+			connect.WithClientOptions(opts...),
+		),
+		listTokens: connect.NewClient[v1.ListTokensRequest, v1.ListTokensResponse](
+			httpClient,
+			baseURL+AdminServiceListTokensProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListTokens")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		deleteToken: connect.NewClient[v1.DeleteTokenRequest, v1.DeleteTokenResponse](
+			httpClient,
+			baseURL+AdminServiceDeleteTokenProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DeleteToken")),
+			connect.WithClientOptions(opts...),
+		),
+		listHosts: connect.NewClient[v1.ListHostsRequest, v1.ListHostsResponse](
+			httpClient,
+			baseURL+AdminServiceListHostsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListHosts")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		approveHost: connect.NewClient[v1.ApproveHostRequest, v1.HostResponse](
+			httpClient,
+			baseURL+AdminServiceApproveHostProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ApproveHost")),
+			connect.WithClientOptions(opts...),
+		),
+		denyHost: connect.NewClient[v1.HostRequest, v1.HostResponse](
+			httpClient,
+			baseURL+AdminServiceDenyHostProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DenyHost")),
+			connect.WithClientOptions(opts...),
+		),
+		renameHost: connect.NewClient[v1.RenameHostRequest, v1.HostResponse](
+			httpClient,
+			baseURL+AdminServiceRenameHostProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RenameHost")),
+			connect.WithClientOptions(opts...),
+		),
+		revokeHost: connect.NewClient[v1.HostRequest, v1.HostResponse](
+			httpClient,
+			baseURL+AdminServiceRevokeHostProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RevokeHost")),
+			connect.WithClientOptions(opts...),
+		),
+		removeHost: connect.NewClient[v1.HostRequest, v1.HostResponse](
+			httpClient,
+			baseURL+AdminServiceRemoveHostProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RemoveHost")),
+			connect.WithClientOptions(opts...),
+		),
+		rotateAuthority: connect.NewClient[v1.RotateAuthorityRequest, v1.RotateAuthorityResponse](
+			httpClient,
+			baseURL+AdminServiceRotateAuthorityProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RotateAuthority")),
+			connect.WithClientOptions(opts...),
+		),
 		addNode: connect.NewClient[v1.AddNodeRequest, v1.AddNodeResponse](
 			httpClient,
 			baseURL+AdminServiceAddNodeProcedure,
@@ -879,6 +985,16 @@ type adminServiceClient struct {
 	listChecks          *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
 	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
+	createToken         *connect.Client[v1.CreateTokenRequest, v1.CreateTokenResponse]
+	listTokens          *connect.Client[v1.ListTokensRequest, v1.ListTokensResponse]
+	deleteToken         *connect.Client[v1.DeleteTokenRequest, v1.DeleteTokenResponse]
+	listHosts           *connect.Client[v1.ListHostsRequest, v1.ListHostsResponse]
+	approveHost         *connect.Client[v1.ApproveHostRequest, v1.HostResponse]
+	denyHost            *connect.Client[v1.HostRequest, v1.HostResponse]
+	renameHost          *connect.Client[v1.RenameHostRequest, v1.HostResponse]
+	revokeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
+	removeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
+	rotateAuthority     *connect.Client[v1.RotateAuthorityRequest, v1.RotateAuthorityResponse]
 	addNode             *connect.Client[v1.AddNodeRequest, v1.AddNodeResponse]
 	drainNode           *connect.Client[v1.DrainNodeRequest, v1.DrainNodeResponse]
 	replaceNode         *connect.Client[v1.ReplaceNodeRequest, v1.ReplaceNodeResponse]
@@ -1295,6 +1411,96 @@ func (c *adminServiceClient) RemoveDisk(ctx context.Context, req *v1.RemoveDiskR
 	return nil, err
 }
 
+// CreateToken calls redoubt.admin.v1.AdminService.CreateToken.
+func (c *adminServiceClient) CreateToken(ctx context.Context, req *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error) {
+	response, err := c.createToken.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListTokens calls redoubt.admin.v1.AdminService.ListTokens.
+func (c *adminServiceClient) ListTokens(ctx context.Context, req *v1.ListTokensRequest) (*v1.ListTokensResponse, error) {
+	response, err := c.listTokens.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DeleteToken calls redoubt.admin.v1.AdminService.DeleteToken.
+func (c *adminServiceClient) DeleteToken(ctx context.Context, req *v1.DeleteTokenRequest) (*v1.DeleteTokenResponse, error) {
+	response, err := c.deleteToken.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListHosts calls redoubt.admin.v1.AdminService.ListHosts.
+func (c *adminServiceClient) ListHosts(ctx context.Context, req *v1.ListHostsRequest) (*v1.ListHostsResponse, error) {
+	response, err := c.listHosts.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ApproveHost calls redoubt.admin.v1.AdminService.ApproveHost.
+func (c *adminServiceClient) ApproveHost(ctx context.Context, req *v1.ApproveHostRequest) (*v1.HostResponse, error) {
+	response, err := c.approveHost.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DenyHost calls redoubt.admin.v1.AdminService.DenyHost.
+func (c *adminServiceClient) DenyHost(ctx context.Context, req *v1.HostRequest) (*v1.HostResponse, error) {
+	response, err := c.denyHost.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RenameHost calls redoubt.admin.v1.AdminService.RenameHost.
+func (c *adminServiceClient) RenameHost(ctx context.Context, req *v1.RenameHostRequest) (*v1.HostResponse, error) {
+	response, err := c.renameHost.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RevokeHost calls redoubt.admin.v1.AdminService.RevokeHost.
+func (c *adminServiceClient) RevokeHost(ctx context.Context, req *v1.HostRequest) (*v1.HostResponse, error) {
+	response, err := c.revokeHost.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RemoveHost calls redoubt.admin.v1.AdminService.RemoveHost.
+func (c *adminServiceClient) RemoveHost(ctx context.Context, req *v1.HostRequest) (*v1.HostResponse, error) {
+	response, err := c.removeHost.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RotateAuthority calls redoubt.admin.v1.AdminService.RotateAuthority.
+func (c *adminServiceClient) RotateAuthority(ctx context.Context, req *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error) {
+	response, err := c.rotateAuthority.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // AddNode calls redoubt.admin.v1.AdminService.AddNode.
 func (c *adminServiceClient) AddNode(ctx context.Context, req *v1.AddNodeRequest) (*v1.AddNodeResponse, error) {
 	response, err := c.addNode.CallUnary(ctx, connect.NewRequest(req))
@@ -1625,6 +1831,26 @@ type AdminServiceHandler interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// CreateToken makes a token by which a host or a person joins (target).
+	CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error)
+	// ListTokens lists the tokens, without their secrets (target).
+	ListTokens(context.Context, *v1.ListTokensRequest) (*v1.ListTokensResponse, error)
+	// DeleteToken ends a token (target).
+	DeleteToken(context.Context, *v1.DeleteTokenRequest) (*v1.DeleteTokenResponse, error)
+	// ListHosts lists the holders of certificates that the site knows (target).
+	ListHosts(context.Context, *v1.ListHostsRequest) (*v1.ListHostsResponse, error)
+	// ApproveHost lets a host in (target).
+	ApproveHost(context.Context, *v1.ApproveHostRequest) (*v1.HostResponse, error)
+	// DenyHost refuses a host that waits for approval (target).
+	DenyHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
+	// RenameHost gives a host another name (target).
+	RenameHost(context.Context, *v1.RenameHostRequest) (*v1.HostResponse, error)
+	// RevokeHost has all refuse a host's certificates (target).
+	RevokeHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
+	// RemoveHost revokes a host without groups, and forgets it (target).
+	RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
+	// RotateAuthority begins to replace the site's authority (target).
+	RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error)
 	// AddNode lets a new node join.
 	AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error)
 	// DrainNode has a node's shards and groups move to the others.
@@ -1963,6 +2189,68 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceCreateTokenHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCreateTokenProcedure,
+		svc.CreateToken,
+		connect.WithSchema(adminServiceMethods.ByName("CreateToken")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListTokensHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListTokensProcedure,
+		svc.ListTokens,
+		connect.WithSchema(adminServiceMethods.ByName("ListTokens")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDeleteTokenHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDeleteTokenProcedure,
+		svc.DeleteToken,
+		connect.WithSchema(adminServiceMethods.ByName("DeleteToken")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListHostsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListHostsProcedure,
+		svc.ListHosts,
+		connect.WithSchema(adminServiceMethods.ByName("ListHosts")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceApproveHostHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceApproveHostProcedure,
+		svc.ApproveHost,
+		connect.WithSchema(adminServiceMethods.ByName("ApproveHost")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDenyHostHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDenyHostProcedure,
+		svc.DenyHost,
+		connect.WithSchema(adminServiceMethods.ByName("DenyHost")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRenameHostHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRenameHostProcedure,
+		svc.RenameHost,
+		connect.WithSchema(adminServiceMethods.ByName("RenameHost")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRevokeHostHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRevokeHostProcedure,
+		svc.RevokeHost,
+		connect.WithSchema(adminServiceMethods.ByName("RevokeHost")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRemoveHostHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRemoveHostProcedure,
+		svc.RemoveHost,
+		connect.WithSchema(adminServiceMethods.ByName("RemoveHost")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRotateAuthorityHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRotateAuthorityProcedure,
+		svc.RotateAuthority,
+		connect.WithSchema(adminServiceMethods.ByName("RotateAuthority")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceAddNodeHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceAddNodeProcedure,
 		svc.AddNode,
@@ -2219,6 +2507,26 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGrowDiskHandler.ServeHTTP(w, r)
 		case AdminServiceRemoveDiskProcedure:
 			adminServiceRemoveDiskHandler.ServeHTTP(w, r)
+		case AdminServiceCreateTokenProcedure:
+			adminServiceCreateTokenHandler.ServeHTTP(w, r)
+		case AdminServiceListTokensProcedure:
+			adminServiceListTokensHandler.ServeHTTP(w, r)
+		case AdminServiceDeleteTokenProcedure:
+			adminServiceDeleteTokenHandler.ServeHTTP(w, r)
+		case AdminServiceListHostsProcedure:
+			adminServiceListHostsHandler.ServeHTTP(w, r)
+		case AdminServiceApproveHostProcedure:
+			adminServiceApproveHostHandler.ServeHTTP(w, r)
+		case AdminServiceDenyHostProcedure:
+			adminServiceDenyHostHandler.ServeHTTP(w, r)
+		case AdminServiceRenameHostProcedure:
+			adminServiceRenameHostHandler.ServeHTTP(w, r)
+		case AdminServiceRevokeHostProcedure:
+			adminServiceRevokeHostHandler.ServeHTTP(w, r)
+		case AdminServiceRemoveHostProcedure:
+			adminServiceRemoveHostHandler.ServeHTTP(w, r)
+		case AdminServiceRotateAuthorityProcedure:
+			adminServiceRotateAuthorityHandler.ServeHTTP(w, r)
 		case AdminServiceAddNodeProcedure:
 			adminServiceAddNodeHandler.ServeHTTP(w, r)
 		case AdminServiceDrainNodeProcedure:
@@ -2454,6 +2762,46 @@ func (UnimplementedAdminServiceHandler) GrowDisk(context.Context, *v1.GrowDiskRe
 
 func (UnimplementedAdminServiceHandler) RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveDisk is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CreateToken is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListTokens(context.Context, *v1.ListTokensRequest) (*v1.ListTokensResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListTokens is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DeleteToken(context.Context, *v1.DeleteTokenRequest) (*v1.DeleteTokenResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DeleteToken is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListHosts(context.Context, *v1.ListHostsRequest) (*v1.ListHostsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListHosts is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ApproveHost(context.Context, *v1.ApproveHostRequest) (*v1.HostResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ApproveHost is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DenyHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DenyHost is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RenameHost(context.Context, *v1.RenameHostRequest) (*v1.HostResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RenameHost is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RevokeHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RevokeHost is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveHost is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RotateAuthority is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -42,7 +43,15 @@ func (s *health) certificates() (out []*adminv1.Certificate) {
 	if s.node.Credentials == nil {
 		return nil
 	}
-	for _, x := range s.node.Credentials.Expiries() {
+	all := s.node.Credentials.Expiries()
+	if s.target != nil && s.target.Registrar != nil {
+		seen := map[string]bool{}
+		for _, x := range all {
+			seen[x.Holder] = true
+		}
+		all = append(all, slices.DeleteFunc(s.target.Registrar.Expiries(), func(x pki.Expiry) bool { return seen[x.Holder] })...)
+	}
+	for _, x := range all {
 		out = append(out, &adminv1.Certificate{Holder: x.Holder, Kind: string(x.Kind), Expires: timestamppb.New(x.Ends)})
 	}
 	return out

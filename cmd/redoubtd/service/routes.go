@@ -112,6 +112,17 @@ var routes = map[string]route{
 	"AddBookmarkSet": {masterTarget, "add bookmarks", nil},
 	"Barrier":        {sourceHost, "take part in bookmark", nil},
 
+	"CreateToken":     {masterTarget, "create token", nil},
+	"ListTokens":      {masterTarget, "list tokens", nil},
+	"DeleteToken":     {masterTarget, "delete token", nil},
+	"ListHosts":       {masterTarget, "list hosts", nil},
+	"ApproveHost":     {masterTarget, "approve host", nil},
+	"DenyHost":        {masterTarget, "deny host", nil},
+	"RenameHost":      {masterTarget, "rename host", nil},
+	"RevokeHost":      {masterTarget, "revoke host", nil},
+	"RemoveHost":      {masterTarget, "remove host", nil},
+	"RotateAuthority": {masterTarget, "rotate authority", nil},
+
 	"AddNode":     {masterTarget, "add node", nil},
 	"DrainNode":   {masterTarget, "drain node", nil},
 	"ReplaceNode": {masterTarget, "replace node", nil},

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -42,6 +43,8 @@ type Source interface {
 
 // Target is what a Service asks of the role target.
 type Target struct {
+	Registrar *enrol.Registrar
+
 	Node    *cluster.Node
 	Store   *target.Store
 	Exports *export.Manager
@@ -67,6 +70,7 @@ type Service struct {
 	*receipts
 	*comparisons
 	*nodes
+	*enrolment
 	*plans
 	*scripts
 
@@ -101,6 +105,7 @@ func New(n Node, src Source, t *Target) *Service {
 		receipts:    &receipts{node: n, source: src, target: t, peers: p},
 		comparisons: &comparisons{source: src, target: t, peers: p, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
 		nodes:       &nodes{here},
+		enrolment:   &enrolment{t},
 		plans:       &plans{node: n, target: t, peers: p, scripts: sc},
 		scripts:     sc,
 		router:      r,

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+func joinCommand(a *app) *cobra.Command {
+	var replace bool
+	m := &machine{app: a}
+	c := &cobra.Command{
+		Use: "join TOKEN", Short: "join a secondary site, as what the token says", Args: args("TOKEN"),
+		Long: `Makes a key, which stays here, and has the site certify it. On a source or a node it writes the
+configuration, and enables and starts redoubtd; a person gives a folder as --identity. If an
+operator must approve, it waits. A second run repairs. TOKEN - is read from standard input.`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			token, err := readToken(c, args[0])
+			if err != nil {
+				return err
+			}
+			if err := m.survey(c, token.Role, token.Nodes); err != nil {
+				return err
+			}
+			ctx := c.Context()
+			if c.Flags().Changed("timeout") && a.timeout > 0 { // an operator may take longer than its default
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, a.timeout)
+				defer cancel()
+			}
+			if err := m.join(ctx, token, replace); err != nil {
+				return err
+			}
+			runs, err := m.setUp(ctx, replace)
+			if err != nil {
+				return err
+			}
+			return m.report(runs)
+		}),
+	}
+	m.flags(c)
+	c.Flags().BoolVar(&replace, "replace", false, "give up the key and certificate that are here for new ones")
+	return c
+}
+
+func readToken(c *cobra.Command, arg string) (enrol.Token, error) {
+	if arg != "-" {
+		return enrol.ParseToken(arg)
+	}
+	b, err := io.ReadAll(io.LimitReader(c.InOrStdin(), 16<<10))
+	if err != nil {
+		return enrol.Token{}, err
+	}
+	return enrol.ParseToken(string(b))
+}
+
+// join leaves a valid certificate of the token's site in the identity's folder.
+func (m *machine) join(ctx context.Context, token enrol.Token, replace bool) error {
+	cred, err := m.credentials()
+	switch {
+	case replace || cred == nil && err == nil:
+		err = m.newcomer().Join(ctx, token, func(name string, key pki.Fingerprint) {
+			fmt.Fprintf(m.err, "waiting for approval of the key %s; at a node: redoubt host approve %s\n", key, name)
+		})
+		if err == nil {
+			cred, err = pki.Load(m.identity)
+		}
+	case err == nil && cred.Identity().Role != token.Role:
+		err = otherRole(token.Role, m.identity+" is of "+cred.Identity().String())
+	}
+	if err != nil {
+		return err
+	}
+	name := cred.Identity().Name
+	if m.configured && m.name != name {
+		return &redoubt.Error{Op: "join as", Object: name, Err: fmt.Errorf("%s has the name %s: %w", m.config, m.name, redoubt.ErrInvalid), Hint: "change it there, and run this again"}
+	}
+	if err = enrol.Renew(ctx, cred, token.Nodes, token.Authority); errors.Is(err, redoubt.ErrDenied) {
+		return &redoubt.Error{Op: "join", Err: fmt.Errorf("the certificate in %s is from another site than the token, or is refused there: %w", m.identity, err),
+			Hint: "to give it up for a new one: redoubt join --replace TOKEN; if the site knows this name, with a token of --name " + name}
+	} else if err != nil {
+		return err
+	}
+	m.name, m.nodes = name, cred.Trust().Nodes
+	if m.role == pki.RoleClient {
+		return pki.LinkForNBD(m.identity)
+	}
+	return nil
+}
+
+func otherRole(role pki.Role, here string) error {
+	return &redoubt.Error{Op: "set up the role", Object: string(role), Err: fmt.Errorf("%s, another role: %w", here, redoubt.ErrDenied),
+		Hint: "take a token of that role; a second role on one machine needs its own --identity and --config"}
+}
+
+func renewCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "renew", Short: "bring the certificate of --identity up to date, also after its end", Args: args(),
+		Long: "For people and NBD clients that have joined by a token. redoubtd does the same by itself.",
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			cred, err := pki.Load(a.identity)
+			if err != nil {
+				return err
+			}
+			if len(cred.Trust().Nodes) == 0 {
+				return &redoubt.Error{Op: "renew", Object: a.identity, Err: fmt.Errorf("it was issued by hand: %w", redoubt.ErrState), Hint: "issue another one: docs/CERTIFICATES.md"}
+			}
+			if err := enrol.Renew(c.Context(), cred, cred.Trust().Nodes, ""); err != nil {
+				return err
+			}
+			ends := cred.Certificate().Leaf.NotAfter
+			if a.json {
+				return a.printJSON(map[string]any{"identity": cred.Identity().String(), "expires": ends})
+			}
+			fmt.Fprintf(a.out, "%s is valid until %s\n", cred.Identity(), ends.Format(time.DateOnly))
+			return nil
+		}),
+	}
+}
