@@ -57,6 +57,10 @@ splitbrain: deps ## both sites write, then meet again: ROUNDS=20 SEED=n; BROKEN=
 wirebytes: deps ## what a failback puts on the wire, counted by the kernel: MIB=16 changed on each side; BROKEN=whole (root)
 	$(call JUDGE,-timeout 30m -run '^TestBytesOnTheWire$$',-judge.rounds=$(or $(MIB),16))
 
+.PHONY: linklimit
+linklimit: deps ## limits are met within 5 % over a minute, a seeded disk ships at most 1 %: counted by the kernel (root)
+	$(call JUDGE,-timeout 30m -run '^Test(LimitOfA|SeededDisk)',-link.minute)
+
 .PHONY: databases
 databases: deps ## PostgreSQL and SQLite on a protected disk, checked at ROUNDS=40 points and after planned and unplanned failover: SEED=n; BROKEN=stale|stop (root)
 	$(call JUDGE,-timeout 60m -run '^TestDatabases$$',-judge.rounds=$(or $(ROUNDS),40))

@@ -127,7 +127,7 @@ func (g *guarded) call(ctx context.Context, spec connect.Spec, from connect.Peer
 // reads is said at debug level, because a watcher asks every second.
 func logCall(ctx context.Context, logger *slog.Logger, proc string, peer Peer, what slog.Attr, readOnly bool, took time.Duration, err error) {
 	level := slog.LevelInfo
-	if readOnly {
+	if readOnly || err == nil && proc == adminv1connect.AdminServiceImportSeedProcedure { // a seed has thousands of parts
 		level = slog.LevelDebug
 	}
 	attrs := []any{"procedure", proc, "peer", peer.String(), "took", took, what}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // The levels of a group's health.
@@ -130,7 +131,7 @@ func (h *health) state() {
 	case "Unprotected":
 		h.add(false, "unprotected", "redoubt group protect "+id, "nothing is replicated")
 	case "InitialSync":
-		h.add(false, "copying", "", "the first copy is under way: there is no recovery point yet")
+		h.firstCopy()
 	case "Resyncing":
 		h.add(false, "copying", "", "a copy is under way: new recovery points exist when it is complete")
 	case "ResyncRequired":
@@ -172,7 +173,7 @@ func (h *health) stream() {
 	}
 	if g.LagSeconds != nil && h.ships() {
 		if lag := time.Duration(g.GetLagSeconds() * float64(time.Second)); lag >= lagWarning {
-			h.add(lag >= lagCritical, "lag", "", "replication lag: the oldest unreplicated write is %s old", lag.Round(time.Second))
+			h.add(lag >= lagCritical, "lag", h.limitHint(), "replication lag: the oldest unreplicated write is %s old", lag.Round(time.Second))
 		}
 	}
 }
@@ -215,7 +216,9 @@ func (h *health) gap() {
 		h.add(false, "overflow", "", "journal overflowed after LSN %d%s, up to LSN %d: %s to catch up; older points stay usable",
 			o.AfterLsn, dated(o.GetSince()), o.UpToLsn, FormatSize(o.DirtyBytes))
 	}
-	if p := h.g.GetGap(); p != nil {
+	if p := h.g.GetGap(); p.GetCause() == timeline.GapResync.String() && h.g.GetBaselineLsn() == 0 { // as with a seed
+		h.add(false, "gap", "", "%s: there is no recovery point until the secondary has caught up", p.Cause)
+	} else if p != nil {
 		h.add(false, "gap", "", "%s: no recovery point after %d:%d%s until the secondary has caught up; older points stay usable",
 			p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince()))
 	}

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -16,7 +17,8 @@ type Differ struct {
 	Disks  Disks
 	Rate   int64 // bytes a second that are read here at most; 0: no limit
 
-	l *local
+	l     *local
+	there []redoubt.Disk
 }
 
 // Open opens the newest content at the server, whole or not.
@@ -25,8 +27,14 @@ func (f *Differ) Open() error { return f.OpenAt(redoubt.Position{}) }
 // OpenAt opens a recovery point instead, unless at is zero. redoubt.ErrNotFound: it is none.
 func (f *Differ) OpenAt(at redoubt.Position) error {
 	f.l = newLocal(f.Disks, f.Rate)
-	_, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero()})
+	o, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero()})
+	f.there = o.Disks
 	return err
+}
+
+// Smaller reports whether d is smaller in what was opened at the server.
+func (f *Differ) Smaller(d redoubt.Disk) bool {
+	return slices.ContainsFunc(f.there, func(k redoubt.Disk) bool { return k.ID == d.ID && k.Size < d.Size })
 }
 
 // Each calls fn for each window of the disk from the offset from on, with the

@@ -229,3 +229,12 @@ func onDisk(k redoubt.Kind) bool {
 func validSize(disk redoubt.DiskID, x redoubt.Extent) bool {
 	return disk != 0 && x.Len == 0 && x.Off > 0 && x.Off <= redoubt.MaxDiskSize && x.Off%redoubt.SectorSize == 0
 }
+
+// Move gives all of a whole delta one position and one time, in its encoding too.
+func (d *Delta) Move(to redoubt.Position, time int64) {
+	d.Epoch, d.First, d.Last, d.FirstTime, d.LastTime = to.Epoch, to.LSN, to.LSN, time, time
+	for i := range d.Entries {
+		d.Entries[i].LSN, d.Entries[i].Time = to.LSN, time
+	}
+	copy(d.raw, appendHead(nil, d))
+}

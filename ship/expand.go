@@ -65,14 +65,19 @@ func (s *Sender) addCopy(b *Builder, w *redoubt.Write, reverse bool) (redoubt.LS
 		}
 		return head, b.Put(redoubt.KindCopy, w.Disk, w.Extent, buf, redoubt.Checksum(buf))
 	}
-	return head, zeroRuns(w.Extent.Off, buf, func(from, to int, zero bool) error {
+	return head, b.PutCopy(w.Disk, w.Extent.Off, buf)
+}
+
+// PutCopy adds what a disk holds from off on, at the present LSN; zeros take no room.
+func (b *Builder) PutCopy(disk redoubt.DiskID, off uint64, buf []byte) error {
+	return zeroRuns(off, buf, func(from, to int, zero bool) error {
 		if zero {
-			return b.Put(redoubt.KindZero, w.Disk, redoubt.Extent{Off: w.Extent.Off + uint64(from), Len: uint64(to - from)}, nil, 0)
+			return b.Put(redoubt.KindZero, disk, redoubt.Extent{Off: off + uint64(from), Len: uint64(to - from)}, nil, 0)
 		}
 		for at := from; at < to; at += MaxBlock {
 			p := buf[at:min(to, at+MaxBlock)]
-			x := redoubt.Extent{Off: w.Extent.Off + uint64(at), Len: uint64(len(p))}
-			if err := b.Put(redoubt.KindCopy, w.Disk, x, p, redoubt.Checksum(p)); err != nil {
+			x := redoubt.Extent{Off: off + uint64(at), Len: uint64(len(p))}
+			if err := b.Put(redoubt.KindCopy, disk, x, p, redoubt.Checksum(p)); err != nil {
 				return err
 			}
 		}

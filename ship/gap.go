@@ -128,6 +128,9 @@ func (p *producer) overtaken(err error) bool {
 // later is left out, and a baseline counts only if nothing is left to be copied.
 func (p *producer) add(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 	s := p.x.s
+	if p.x.copiedLater(w) {
+		return w.LSN, b.Advance(w.LSN, w.Time)
+	}
 	if !p.x.gapOpen() {
 		return s.add(b, w, p.x.hello.Reverse)
 	}

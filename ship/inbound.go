@@ -85,7 +85,7 @@ func (in *inbound) run() error {
 		}
 	}
 	in.welcome, in.stream = w, st
-	in.welcome.Accepted = st != nil
+	in.welcome.Accepted, in.welcome.Pieces = st != nil, st != nil
 	if ws, ok := st.(wholeTeller); ok && in.hello.Whole && !in.hello.Reverse {
 		in.teller, in.welcome.Whole = ws, true
 	}
@@ -191,7 +191,13 @@ func (in *inbound) read() error {
 			}
 			return err
 		}
-		if err := in.take(typ, b, r.Sum); err != nil {
+		if typ == framePiece && len(b) <= maxPiece {
+			mem.done() // who waits for room holds none
+			err = in.assemble(r, b)
+		} else {
+			err = in.take(typ, b, r.Sum)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -212,6 +218,8 @@ func (in *inbound) take(typ uint8, b []byte, sum uint32) error {
 		}
 		in.stream.Heartbeat(redoubt.LSN(v[0]), int64(v[1]), int64(v[2]))
 		return nil
+	case frameDelays:
+		return in.takeDelays(b)
 	case frameDelta:
 		return in.delta(b, sum)
 	}

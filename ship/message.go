@@ -123,6 +123,12 @@ type Welcome struct {
 	Life    string           `json:"life,omitempty"` // of the source, as the receiver knows it
 	Second  *Second          `json:"second,omitempty"`
 	Nodes   []string         `json:"nodes,omitempty"` // the members of the secondary's cluster; an older version names none
+	// Pieces says that the receiver takes framePiece and frameDelays. Set by the Receiver.
+	Pieces bool `json:"pieces,omitempty"`
+	// SharedLink says that the source ships no faster than its share of its site's limit.
+	SharedLink bool `json:"shared_link,omitempty"`
+	// Seeding says, with Lost, that nothing is amiss: a seed is being imported.
+	Seeding bool `json:"seeding,omitempty"`
 	// Troubles are what the receiver's site suffers from. They come before the
 	// Welcome, and with an error in its place.
 	Troubles []Trouble `json:"-"`

@@ -50,6 +50,13 @@ type SenderOptions struct {
 	// changed; it returns the LSN at which the stream begins. Without it such a
 	// Welcome is an error. Heartbeats go on meanwhile.
 	OnResync func(ctx context.Context, w Welcome, dirty map[redoubt.DiskID][]redoubt.Extent) (start redoubt.LSN, err error)
+	// Pacer, if set, holds deltas back, and nothing else.
+	Pacer Pacer
+	// Delays, if set, is asked at each heartbeat.
+	Delays func() Delays
+	// BeforeCopy, if set, reports whether the first copy has yet to look at the disks.
+	// Until it does, and if the receiver has no points, writes are shipped without entries.
+	BeforeCopy func() bool
 
 	MaxDelta  int           // stored bytes of a delta, and half of its raw bytes; default 4 MiB, at most 16 MiB
 	Window    int           // deltas under way without an ack; default 8

@@ -62,7 +62,7 @@ type producer struct {
 // idle group's write leaves at once, and a busy group's writes leave together.
 func (p *producer) delta() (parcel, error) {
 	s := p.x.s
-	codec, _ := s.meter.state()
+	codec, most := s.nextDelta()
 	s.comp.SetCodec(codec)
 	b := NewBuilder(p.x.hello.Group, p.x.hello.Epoch, s.comp)
 	var syncTo redoubt.LSN
@@ -71,14 +71,14 @@ func (p *producer) delta() (parcel, error) {
 		if err := p.leap(b); err != nil {
 			return parcel{}, err
 		}
-		if err := p.fill(b); p.overtaken(err) {
+		if err := p.fill(b, most); p.overtaken(err) {
 			continue
 		} else if err != nil {
 			return parcel{}, err
 		}
 		for len(p.pending) > 0 {
 			w := &p.pending[0]
-			if w.Time = s.o.Journal.TimeOf(w.LSN, w.Time); full(b, w, s.o.MaxDelta) {
+			if w.Time = s.o.Journal.TimeOf(w.LSN, w.Time); full(b, w, most) {
 				break
 			}
 			if w.LSN != p.next {
@@ -98,7 +98,7 @@ func (p *producer) delta() (parcel, error) {
 		if !more || p.hot {
 			p.letGo()
 		}
-		if more || b.weight() >= s.o.MaxDelta || !time.Now().Before(due) {
+		if more || b.weight() >= most || !time.Now().Before(due) {
 			break
 		}
 		if err := p.gather(due); err != nil {
@@ -136,7 +136,7 @@ func full(b *Builder, w *redoubt.Write, most int) bool {
 
 // fill reads records if none are pending. It waits for one only as long as b is
 // empty.
-func (p *producer) fill(b *Builder) error {
+func (p *producer) fill(b *Builder, most int) error {
 	if len(p.pending) > 0 {
 		return nil
 	}
@@ -151,7 +151,7 @@ func (p *producer) fill(b *Builder) error {
 	} else if s.o.Journal.Head().LSN < p.next {
 		return nil
 	}
-	want := max(64<<10, s.o.MaxDelta-b.weight())
+	want := max(64<<10, most-b.weight())
 	var ws []redoubt.Write
 	var done func()
 	if s.o.Recent != nil {
@@ -247,7 +247,7 @@ func (x *session) send(p parcel) error {
 		s.o.OnSend(d.Last)
 	}
 	begin := time.Now()
-	if err := x.writeSummed(frameDelta, directorySum(d.raw, d.blocks), p.parts...); err != nil {
+	if err := x.writeDelta(directorySum(d.raw, d.blocks), p.parts); err != nil {
 		return err
 	}
 	s.meter.wrote(d.Size(), time.Since(begin))

@@ -24,6 +24,10 @@ type session struct {
 	hello Hello
 	out   *limitedWriter
 
+	pieces bool   // see Welcome.Pieces
+	points bool   // the receiver had a baseline
+	delays Delays // as they were told last; owned by beat
+
 	ctx  context.Context
 	end  context.CancelCauseFunc
 	wmu  sync.Mutex // one frame at a time on the wire
@@ -91,6 +95,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	x := &session{s: s, cur: cur, conn: conn, hello: h, free: make(chan struct{}, s.o.Window), dirtyDone: make(chan struct{})}
 	x.ctx, x.end = context.WithCancelCause(ctx)
 	x.out = &limitedWriter{ctx: x.ctx, conn: conn, rate: s.o.RateLimit}
+	x.pieces, x.points = w.Pieces, w.Baseline != 0
 	defer x.end(nil)
 	stop2 := context.AfterFunc(x.ctx, func() { conn.Close() })
 	defer stop2()
@@ -213,6 +218,10 @@ func (x *session) write(typ uint8, body ...[]byte) error {
 func (x *session) writeSummed(typ uint8, sum uint32, parts ...[]byte) error {
 	x.wmu.Lock()
 	defer x.wmu.Unlock()
+	return x.writeLocked(typ, sum, parts...)
+}
+
+func (x *session) writeLocked(typ uint8, sum uint32, parts ...[]byte) error {
 	if err := wire.WriteSummed(x.out, typ, sum, parts...); err != nil {
 		if x.ctx.Err() != nil {
 			return context.Cause(x.ctx)
@@ -241,7 +250,14 @@ func (x *session) beat() error {
 	defer t.Stop()
 	j := x.s.o.Journal
 	for {
-		if err := x.write(frameHeartbeat, encodeNumbers(uint64(j.Head().LSN), uint64(j.HeadTime()), uint64(x.s.o.Now().UnixNano()))); err != nil {
+		if err := x.tellDelays(); err != nil {
+			return err
+		}
+		x.wmu.Lock() // before the clock is read: a slow frame would make it seem behind
+		b := encodeNumbers(uint64(j.Head().LSN), uint64(j.HeadTime()), uint64(x.s.o.Now().UnixNano()))
+		err := x.writeLocked(frameHeartbeat, redoubt.Checksum(b), b)
+		x.wmu.Unlock()
+		if err != nil {
 			return err
 		}
 		select {

@@ -45,6 +45,9 @@ type Config struct {
 	// cannot be verified.
 	DialCompare func(ctx context.Context, addr string) (net.Conn, error)
 
+	// Link is the share of a limit for several hosts. Nil: such a limit is ignored.
+	Link SharedLink
+
 	Logger *slog.Logger
 	Now    func() time.Time
 
@@ -74,6 +77,7 @@ type GroupConfig struct {
 	VerifyEvery time.Duration // from the end of a comparison to the next; 0: only when asked
 	Disks       []DiskConfig
 	Hooks       Hooks
+	Link        LinkConfig
 	// Lease is after how long without an answer of the secondary this side takes no
 	// writes, until there is one; 0: it writes on.
 	Lease time.Duration

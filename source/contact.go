@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/throttle"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -21,6 +22,7 @@ type contact struct {
 	*core
 	authority *authority
 	receipts  *receipts
+	limit     *limit
 
 	acked chan struct{} // holds one when the secondary has acknowledged something
 	sent  atomic.Uint64 // LSN up to which something may have left this host
@@ -42,7 +44,9 @@ type heard struct {
 }
 
 func newContact(a *authority, rs *receipts) *contact {
-	return &contact{core: a.core, authority: a, receipts: rs, acked: make(chan struct{}, 1)}
+	c := &contact{core: a.core, authority: a, receipts: rs, acked: make(chan struct{}, 1)}
+	c.limit = &limit{core: a.core, contact: c, bucket: throttle.NewBucket()}
+	return c
 }
 
 // hello is how this side introduces itself, whatever it wants.
@@ -166,6 +170,9 @@ func (c *contact) setSender(s *ship.Sender) {
 }
 
 func (c *contact) keepWelcome(w ship.Welcome) {
+	if w.SharedLink && c.host.Link != nil {
+		c.host.Link.Join()
+	}
 	c.mu.Lock()
 	c.last.welcome, c.last.at, c.last.lost = &w, c.host.Now(), w.Lost
 	c.mu.Unlock()

@@ -40,6 +40,8 @@ type copyState struct {
 	Epoch    redoubt.Epoch  `json:"epoch,omitempty"` // in which a disk is added
 	Told     redoubt.LSN    `json:"told,omitempty"`  // where it was said to have joined
 	Zeros    bool           `json:"zeros,omitempty"` // holes are copied too: the history beneath may hold data there
+	// Deferred says that the first copy waits and has never begun: no write was shipped.
+	Deferred bool `json:"deferred,omitempty"`
 	// Resync, if not nil, says that only what differs from its base is copied.
 	Resync *resyncState `json:"resync,omitempty"`
 }
@@ -81,6 +83,7 @@ func (c *copier) open() error {
 // goroutine uses the copier.
 func (c *copier) restart(zeros bool) error {
 	st := c.initial(zeros)
+	st.Deferred = !zeros && c.settings().Link.waitsFor(c.host.Now()) != ""
 	c.mu.Lock()
 	c.state, c.announced = st, false
 	c.mu.Unlock()
@@ -193,7 +196,7 @@ func (q *queue) settle(ctx context.Context, limit uint64) error {
 // announce puts the extent into the ordered stream, in pieces.
 func (q *queue) announce(ctx context.Context, d redoubt.DiskID, e redoubt.Extent) error {
 	for !e.Empty() {
-		if err := q.settle(ctx, q.c.host.room.share()); err != nil {
+		if err := q.settle(ctx, q.c.lead()); err != nil {
 			return err
 		}
 		x := redoubt.Extent{Off: e.Off, Len: min(e.Len, copyExtent-e.Off%copyExtent)}
@@ -215,6 +218,9 @@ func (c *copier) run(ctx context.Context) error {
 	cursor := c.secondary()
 	if st.Done || cursor == nil || st.Resync != nil && st.Resync.Epoch != c.journal.Epoch() {
 		return nil // the journal is of another epoch: the secondary says what to do
+	}
+	if err := c.start(ctx); err != nil {
+		return err
 	}
 	defer c.host.room.enter()()
 	q := &queue{c: c, cursor: cursor}
@@ -259,6 +265,9 @@ func (c *copier) everything(ctx context.Context, st copyState, q *queue) error {
 			from = st.Next
 		}
 		for e, more := c.next(d, from, st.Zeros); more; e, more = c.next(d, from, st.Zeros) {
+			if err := c.await(ctx); err != nil {
+				return err
+			}
 			e.Len = min(e.Len, copyExtent-e.Off%copyExtent)
 			if err := q.announce(ctx, d.ID, e); err != nil {
 				return err

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
@@ -98,6 +99,9 @@ func (c *copier) compareOn(ctx context.Context, st *copyState, q *queue) error {
 		if disk.ID < st.Disk {
 			continue
 		}
+		if d.Smaller(disk) {
+			return fmt.Errorf("the secondary does not know yet that disk %s has grown: %w", disk.Name, redoubt.ErrUnavailable)
+		}
 		from := uint64(0)
 		if disk.ID == st.Disk {
 			from = st.Next
@@ -131,7 +135,7 @@ func (q *queue) passed(ctx context.Context, d redoubt.DiskID, end uint64) error 
 	}
 	q.ahead = append(q.ahead, announced{lsn, d, end, 0})
 	q.saved += passCost
-	return q.settle(ctx, q.c.host.room.share())
+	return q.settle(ctx, q.c.lead())
 }
 
 // passCost is what a window that was compared counts towards the next saving

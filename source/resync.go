@@ -21,7 +21,7 @@ type resyncState struct {
 // begun the resynchronisation that it needs, and begins it then. Until then
 // writes go on, and nothing of the journal is worth keeping.
 func (m writer) awaitResync(ctx context.Context, w ship.Welcome) {
-	if w.Lost != "" {
+	if w.Lost != "" && !w.Seeding {
 		m.log.Error("the secondary takes nothing from this host", "why", w.Lost, "hint", "redoubt resync "+string(m.cfg.Name))
 	}
 	for err := error(nil); ctx.Err() == nil; w, err = m.contact.ask(ctx) {

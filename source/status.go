@@ -46,6 +46,9 @@ type Status struct {
 	CopyAgain           bool        // the copy follows older points: the group was protected again
 	Baseline            redoubt.LSN // last record of the copy; 0 until it is complete
 
+	Delays  ship.Delays // why less is shipped than could be
+	Seeding bool        // the secondary imports a seed, and takes nothing from here meanwhile
+
 	Hold ship.Hold // why the writes are kept here; its State is "" if they are shipped
 	Ask  *ship.Ask // what was asked for here and the secondary has not heard yet
 	// Lasts is how long the journal has room while nothing of it goes, at the
@@ -134,6 +137,9 @@ func (g *Group) Status() Status {
 		s.Welcome = &w
 	}
 	s.ContactAt, s.Lost = last.at, last.lost
+	if s.Delays = g.delays(); last.welcome != nil && last.welcome.Seeding {
+		s.Seeding, s.Lost = true, ""
+	}
 	s.ReverseOn, s.HasReceipt = g.reverse.Load() != nil, g.receipts.last.Load() != nil
 	return s
 }

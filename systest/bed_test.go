@@ -99,6 +99,15 @@ func newBedOf(t *testing.T, o site.Options) *bed {
 // newBedWith is newBedOf with another load and other disks.
 func newBedWith(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.Disk) *bed {
 	t.Helper()
+	b := layBed(t, o, mix, disks...)
+	b.start()
+	b.serve(b.copied())
+	return b
+}
+
+// layBed makes the disks, the site and the model, and starts nothing.
+func layBed(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.Disk) *bed {
+	t.Helper()
 	b := &bed{T: t, ctx: t.Context(), seed: newSeed(), disks: disks}
 	t.Logf("seed %d (-judge.seed)", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 0))
@@ -134,25 +143,36 @@ func newBedWith(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.D
 	t.Cleanup(func() { b.model.Close() })
 	b.state, err = b.model.State()
 	b.must(err)
+	return b
+}
+
+func (b *bed) start() {
 	for _, n := range b.site.Nodes() {
 		b.must(n.Start())
 	}
-	g := b.wait(b.site.Source, "the initial copy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+}
+
+func (b *bed) copied() *adminv1.Group {
+	return b.wait(b.site.Source, "the initial copy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !g.GetCopy().GetComplete() || g.State != "Protected" || len(g.Disks) != len(b.disks) {
 			return fmt.Errorf("state %s, copy %v", g.GetState(), g.GetCopy())
 		}
 		return nil
 	})
+}
+
+// serve puts the relay before the disks of g.
+func (b *bed) serve(g *adminv1.Group) {
+	var err error
 	var ups []oracle.Upstream
 	for _, d := range b.disks {
-		x := disk(t, g.Disks, d.Name)
+		x := disk(b.T, g.Disks, d.Name)
 		ups = append(ups, oracle.Upstream{Disk: d, Socket: x.Socket, Export: x.Export})
 	}
 	b.relay, err = oracle.NewRelay(b.model, 1, filepath.Join(b.dir, "r"), ups)
 	b.must(err)
-	t.Cleanup(func() { b.relay.Close() })
+	b.Cleanup(func() { b.relay.Close() })
 	b.anchor()
-	return b
 }
 
 // end stops the sites and shows the logs of a test that failed. A daemon that

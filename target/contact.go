@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/peers"
 )
 
@@ -19,6 +20,8 @@ type Contact struct {
 	Lag      int64         `json:"lag"`            // age of its oldest delta that waits for its commit, nanoseconds
 	Skew     int64         `json:"skew,omitempty"` // by which its clock is ahead of the owner's, nanoseconds
 	Last     int64         `json:"last"`           // when the writer was last heard of, by the owner's clock
+
+	Delays ship.Delays `json:"delays,omitzero"`
 
 	heard time.Time // when this node learned it
 }
@@ -40,13 +43,13 @@ func (s *Store) Head(id redoubt.GroupID) (head redoubt.LSN, headTime, lastContac
 // its writes are.
 func (st *stream) contact(head redoubt.LSN, headTime int64) {
 	st.mu.Lock()
-	skew, ahead := st.skew, st.ahead
+	skew, ahead, delays := st.skew, st.ahead, st.delays
 	st.mu.Unlock()
 	now := st.s.o.Now().UnixNano()
 	if headTime != 0 { // else the writer does not know it
 		headTime = min(headTime-int64(ahead), now)
 	}
-	st.s.learnContact(st.group, Contact{UUID: st.series.UUID, Epoch: st.series.Epoch, Head: head, HeadTime: headTime, Skew: int64(skew), Last: now})
+	st.s.learnContact(st.group, Contact{UUID: st.series.UUID, Epoch: st.series.Epoch, Head: head, HeadTime: headTime, Skew: int64(skew), Last: now, Delays: delays})
 }
 
 func (s *Store) learnContact(id redoubt.GroupID, c Contact) {

@@ -26,6 +26,9 @@ type Options struct {
 	// Uptime is a clock that cannot be set, by which Now is judged; default
 	// uptime.Now, or none where Now is set.
 	Uptime func() time.Duration
+	// SharesLink, if set, reports whether a source is under a limit with other hosts, by the
+	// documents of the catalog.
+	SharesLink func(host string) bool
 
 	K, M int // shards of a group whose source asks for no number; default 2+1
 

@@ -27,6 +27,12 @@ func (s *Store) checkJournal(ctx context.Context, g *catalog.Group, h *ship.Hell
 	if h.Inquires() {
 		return nil // it has none
 	}
+	if s.Seeding(g) {
+		if !g.Held() { // else it gets no stream anyway
+			w.Lost, w.Reason, w.Seeding = seedingReason, seedingReason, true
+		}
+		return nil
+	}
 	if w.Compare = s.resyncFrom(g); !w.Compare.IsZero() && h.Epoch < g.Epoch {
 		w.Reason = fmt.Sprintf("epoch %d begins with a comparison of the disks", g.Epoch)
 		return nil // whatever its journal is: another one begins
@@ -123,6 +129,9 @@ func (s *Store) ResyncWith(ctx context.Context, id redoubt.GroupID, host string)
 	l := s.catalog.Lives(id)
 	with, err := s.choose(&g, &l, host)
 	if err != nil {
+		return g, err
+	}
+	if err := s.endSeeding(ctx, &g); err != nil {
 		return g, err
 	}
 	if with.Life == l.Life {

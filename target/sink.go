@@ -97,7 +97,7 @@ func (c *caller) identify(ctx context.Context) (w ship.Welcome, ok bool, err err
 		}
 	}
 	c.primary = c.peer.Role == pki.RoleSource && c.peer.String() == c.g.Writer && h.Epoch >= s.catalog.Standing(c.g.ID).Anew
-	if !c.primary {
+	if !c.primary || s.Seeding(&c.g) { // what a seed has stored, no host has shipped
 		return w, true, nil
 	}
 	if h.Life != nil && !h.Probe && c.g.Owner != s.o.ID {
@@ -246,6 +246,7 @@ func (s *Store) welcome(g *catalog.Group) ship.Welcome {
 	w := ship.Welcome{Epoch: g.Epoch, Lineage: g.Lineage, Writer: g.Writer, Committed: g.Committed, Baseline: g.Baseline,
 		State: g.State.String(), Owner: string(g.Owner), Anew: st.Anew, Jobs: true, Job: s.order(g), Life: s.catalog.Lives(g.ID).Life}
 	w.Disks, w.NextDisk = g.Disks, s.catalog.NextDisk(g.ID)
+	w.SharedLink = s.sharesLink(g)
 	for _, n := range s.catalog.Nodes() {
 		w.Nodes = append(w.Nodes, string(n.ID))
 	}

@@ -254,6 +254,7 @@ func (s *Store) checkStream(g *catalog.Group) {
 	default:
 		st.noteJob(g)
 		st.noteSecond(g)
+		st.noteLink(g)
 		st.noteLater(g)
 	}
 }

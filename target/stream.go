@@ -37,6 +37,10 @@ type stream struct {
 	ctx    context.Context // ends with the stream
 	cancel context.CancelFunc
 
+	seed     bool   // its deltas are those of a seed, not of the writer
+	revision uint64 // of the documents when shares was found; both owned by follow
+	shares   bool   // the source shares a link
+
 	mu      sync.Mutex    // never held when the store's is taken
 	next    redoubt.LSN   // first LSN of the next delta
 	ordinal uint64        // of the next segment
@@ -44,6 +48,7 @@ type stream struct {
 	own     int64         // the same by the writer's clock, without ahead; 0: not known
 	skew    time.Duration // by which the writer's clock differs from this side's; negative: it is behind
 	ahead   time.Duration // that is taken from the writer's times
+	delays  ship.Delays   // as the sender told them
 	pending []*item       // in order; the first of them may be in a proposal
 	flying  int           // items of pending that are in a proposal
 	err     error         // why the stream is over
@@ -113,7 +118,9 @@ func (st *stream) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 		return
 	}
 	st.s.counter.bytesIn.Add(uint64(d.Size()))
-	st.contact(d.Last, d.LastTime)
+	if !st.seed {
+		st.contact(d.Last, d.LastTime)
+	}
 }
 
 // storeItem makes one delta durable and hands it to the committer.

@@ -862,6 +862,7 @@ type Group struct {
 	Verify            *VerifyStatus          `protobuf:"bytes,70,opt,name=verify,proto3" json:"verify,omitempty"`                                 // unset if the sites were never compared
 	Job               *Job                   `protobuf:"bytes,61,opt,name=job,proto3" json:"job,omitempty"`                                       // under way, at a target; at a source only its id, while its writers are stopped for it
 	Health            *Health                `protobuf:"bytes,65,opt,name=health,proto3" json:"health,omitempty"`
+	Delays            *Delays                `protobuf:"bytes,110,opt,name=delays,proto3" json:"delays,omitempty"`                       // unset if there are none
 	Standing          *Standing              `protobuf:"bytes,66,opt,name=standing,proto3" json:"standing,omitempty"`                    // unset if there is nothing to say
 	Overflow          *Overflow              `protobuf:"bytes,75,opt,name=overflow,proto3" json:"overflow,omitempty"`                    // set at a source whose journal gave up what was not shipped
 	Gap               *Gap                   `protobuf:"bytes,76,opt,name=gap,proto3" json:"gap,omitempty"`                              // set at a target while the newest of the history is no point
@@ -1163,6 +1164,13 @@ func (x *Group) GetJob() *Job {
 func (x *Group) GetHealth() *Health {
 	if x != nil {
 		return x.Health
+	}
+	return nil
+}
+
+func (x *Group) GetDelays() *Delays {
+	if x != nil {
+		return x.Delays
 	}
 	return nil
 }
@@ -7551,7 +7559,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -7614,7 +7622,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xa8\x0e\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xda\x0e\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -7659,7 +7667,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\rresync_reason\x18G \x01(\tR\fresyncReason\x126\n" +
 	"\x06verify\x18F \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06verify\x12'\n" +
 	"\x03job\x18= \x01(\v2\x15.redoubt.admin.v1.JobR\x03job\x120\n" +
-	"\x06health\x18A \x01(\v2\x18.redoubt.admin.v1.HealthR\x06health\x126\n" +
+	"\x06health\x18A \x01(\v2\x18.redoubt.admin.v1.HealthR\x06health\x120\n" +
+	"\x06delays\x18n \x01(\v2\x18.redoubt.admin.v1.DelaysR\x06delays\x126\n" +
 	"\bstanding\x18B \x01(\v2\x1a.redoubt.admin.v1.StandingR\bstanding\x126\n" +
 	"\boverflow\x18K \x01(\v2\x1a.redoubt.admin.v1.OverflowR\boverflow\x12'\n" +
 	"\x03gap\x18L \x01(\v2\x15.redoubt.admin.v1.GapR\x03gap\x12?\n" +
@@ -8223,7 +8232,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\x8b:\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xc3=\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8251,7 +8260,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x10ReverseReplicate\x12).redoubt.admin.v1.ReverseReplicateRequest\x1a*.redoubt.admin.v1.ReverseReplicateResponse\x12H\n" +
 	"\x05Scrub\x12\x1e.redoubt.admin.v1.ScrubRequest\x1a\x1f.redoubt.admin.v1.ScrubResponse\x12V\n" +
 	"\tReadPoint\x12\".redoubt.admin.v1.ReadPointRequest\x1a#.redoubt.admin.v1.ReadPointResponse0\x01\x12`\n" +
-	"\rResynchronise\x12&.redoubt.admin.v1.ResynchroniseRequest\x1a'.redoubt.admin.v1.ResynchroniseResponse\x12K\n" +
+	"\rResynchronise\x12&.redoubt.admin.v1.ResynchroniseRequest\x1a'.redoubt.admin.v1.ResynchroniseResponse\x12N\n" +
+	"\aSetLink\x12 .redoubt.admin.v1.SetLinkRequest\x1a!.redoubt.admin.v1.SetLinkResponse\x12W\n" +
+	"\n" +
+	"DeleteLink\x12#.redoubt.admin.v1.DeleteLinkRequest\x1a$.redoubt.admin.v1.DeleteLinkResponse\x12Y\n" +
+	"\tListLinks\x12\".redoubt.admin.v1.ListLinksRequest\x1a#.redoubt.admin.v1.ListLinksResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\n" +
+	"ExportSeed\x12#.redoubt.admin.v1.ExportSeedRequest\x1a$.redoubt.admin.v1.ExportSeedResponse0\x01\x12W\n" +
+	"\n" +
+	"ImportSeed\x12#.redoubt.admin.v1.ImportSeedRequest\x1a$.redoubt.admin.v1.ImportSeedResponse\x12K\n" +
 	"\x06Verify\x12\x1f.redoubt.admin.v1.VerifyRequest\x1a .redoubt.admin.v1.VerifyResponse\x12Y\n" +
 	"\tGetVerify\x12\".redoubt.admin.v1.GetVerifyRequest\x1a#.redoubt.admin.v1.GetVerifyResponse\"\x03\x90\x02\x01\x12Q\n" +
 	"\bFailback\x12!.redoubt.admin.v1.FailbackRequest\x1a\".redoubt.admin.v1.FailbackResponse\x12f\n" +
@@ -8433,117 +8450,128 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*Health)(nil),                      // 97: redoubt.admin.v1.Health
 	(*VerifyStatus)(nil),                // 98: redoubt.admin.v1.VerifyStatus
 	(*Job)(nil),                         // 99: redoubt.admin.v1.Job
-	(*Standing)(nil),                    // 100: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 101: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 102: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 103: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 104: redoubt.admin.v1.Check
-	(*PointDisk)(nil),                   // 105: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 106: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 107: google.protobuf.Duration
-	(*HookStep)(nil),                    // 108: redoubt.admin.v1.HookStep
-	(*AddBookmarkSetRequest)(nil),       // 109: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 110: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 111: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 112: redoubt.admin.v1.ResynchroniseRequest
-	(*VerifyRequest)(nil),               // 113: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 114: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 115: redoubt.admin.v1.PlannedFailoverRequest
-	(*ListJobsRequest)(nil),             // 116: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 117: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 118: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 119: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 120: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 121: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 122: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 123: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 124: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 125: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 126: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 127: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 128: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 129: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 130: redoubt.admin.v1.RemoveDiskRequest
-	(*CreateTokenRequest)(nil),          // 131: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 132: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 133: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 134: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 135: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 136: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 137: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 138: redoubt.admin.v1.RotateAuthorityRequest
-	(*PutPolicyRequest)(nil),            // 139: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 140: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 141: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 142: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 143: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 144: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 145: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 146: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 147: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 148: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 149: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 150: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 151: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 152: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 153: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 154: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 155: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 156: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 157: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 158: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 159: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 160: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*AddBookmarkSetResponse)(nil),      // 161: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 162: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 163: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 164: redoubt.admin.v1.ResynchroniseResponse
-	(*VerifyResponse)(nil),              // 165: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 166: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 167: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 168: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 169: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 170: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 171: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 172: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 173: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 174: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 175: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 176: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 177: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 178: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 179: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 180: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 181: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 182: redoubt.admin.v1.RemoveDiskResponse
-	(*CreateTokenResponse)(nil),         // 183: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 184: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 185: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 186: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 187: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 188: redoubt.admin.v1.RotateAuthorityResponse
-	(*PutPolicyResponse)(nil),           // 189: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 190: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 191: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 192: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 193: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 194: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 195: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 196: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 197: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 198: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 199: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 200: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 201: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 202: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 203: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 204: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 205: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 206: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 207: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 208: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 209: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 210: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Delays)(nil),                      // 100: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 101: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 102: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 103: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 104: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 105: redoubt.admin.v1.Check
+	(*PointDisk)(nil),                   // 106: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 107: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 108: google.protobuf.Duration
+	(*HookStep)(nil),                    // 109: redoubt.admin.v1.HookStep
+	(*AddBookmarkSetRequest)(nil),       // 110: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 111: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 112: redoubt.admin.v1.ListBookmarksRequest
+	(*ResynchroniseRequest)(nil),        // 113: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 114: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 115: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 116: redoubt.admin.v1.ListLinksRequest
+	(*ExportSeedRequest)(nil),           // 117: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 118: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 119: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 120: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 121: redoubt.admin.v1.PlannedFailoverRequest
+	(*ListJobsRequest)(nil),             // 122: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 123: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 124: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 125: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 126: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 127: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 128: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 129: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 130: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 131: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 132: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 133: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 134: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 135: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 136: redoubt.admin.v1.RemoveDiskRequest
+	(*CreateTokenRequest)(nil),          // 137: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 138: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 139: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 140: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 141: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 142: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 143: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 144: redoubt.admin.v1.RotateAuthorityRequest
+	(*PutPolicyRequest)(nil),            // 145: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 146: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 147: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 148: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 149: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 150: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 151: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 152: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 153: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 154: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 155: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 156: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 157: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 158: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 159: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 160: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 161: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 162: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 163: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 164: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 165: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 166: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*AddBookmarkSetResponse)(nil),      // 167: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 168: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 169: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 170: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 171: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 172: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 173: redoubt.admin.v1.ListLinksResponse
+	(*ExportSeedResponse)(nil),          // 174: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 175: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 176: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 177: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 178: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 179: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 180: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 181: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 182: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 183: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 184: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 185: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 186: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 187: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 188: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 189: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 190: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 191: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 192: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 193: redoubt.admin.v1.RemoveDiskResponse
+	(*CreateTokenResponse)(nil),         // 194: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 195: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 196: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 197: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 198: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 199: redoubt.admin.v1.RotateAuthorityResponse
+	(*PutPolicyResponse)(nil),           // 200: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 201: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 202: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 203: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 204: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 205: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 206: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 207: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 208: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 209: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 210: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 211: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 212: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 213: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 214: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 215: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 216: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 217: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 218: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 219: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 220: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 221: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	94,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8577,284 +8605,295 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	98,  // 28: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
 	99,  // 29: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
 	97,  // 30: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	100, // 31: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	101, // 32: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	102, // 33: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	103, // 34: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	104, // 35: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	29,  // 36: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	94,  // 37: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	31,  // 38: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	16,  // 39: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	17,  // 40: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	94,  // 41: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	94,  // 42: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	94,  // 43: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	18,  // 44: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	18,  // 45: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	17,  // 46: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	16,  // 47: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 48: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	94,  // 49: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	94,  // 50: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	94,  // 51: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	94,  // 52: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 53: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	31,  // 54: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	94,  // 55: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	25,  // 56: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	24,  // 57: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 58: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 59: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	27,  // 60: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	24,  // 61: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 62: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	24,  // 63: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	30,  // 64: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	32,  // 65: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	94,  // 66: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	35,  // 67: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	35,  // 68: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	35,  // 69: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	38,  // 70: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	102, // 71: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	0,   // 72: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	94,  // 73: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	94,  // 74: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	105, // 75: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	106, // 76: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 77: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	94,  // 78: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	107, // 79: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	108, // 80: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	94,  // 81: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	94,  // 82: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 83: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	94,  // 84: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	94,  // 85: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	94,  // 86: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	39,  // 87: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	38,  // 88: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	94,  // 89: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	94,  // 90: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	94,  // 91: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	43,  // 92: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	43,  // 93: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	38,  // 94: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	94,  // 95: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 96: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	94,  // 97: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	39,  // 98: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 99: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	94,  // 100: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	39,  // 101: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	94,  // 102: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	57,  // 103: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 104: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	94,  // 105: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 106: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	94,  // 107: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	58,  // 108: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	3,   // 109: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 110: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	62,  // 111: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	63,  // 112: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 113: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	94,  // 114: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 115: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	57,  // 116: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 117: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	21,  // 118: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	57,  // 119: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 120: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	21,  // 121: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	57,  // 122: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 123: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 124: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	92,  // 125: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 126: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	23,  // 127: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 128: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 129: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 130: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	90,  // 131: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 132: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	94,  // 133: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 134: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	94,  // 135: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	94,  // 136: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	94,  // 137: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	94,  // 138: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	91,  // 139: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	92,  // 140: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	94,  // 141: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 142: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 143: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 144: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	33,  // 145: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	55,  // 146: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	88,  // 147: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	36,  // 148: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	109, // 149: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	110, // 150: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	111, // 151: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	40,  // 152: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	42,  // 153: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	45,  // 154: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	47,  // 155: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	49,  // 156: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	51,  // 157: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	53,  // 158: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	64,  // 159: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	66,  // 160: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	68,  // 161: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	70,  // 162: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	72,  // 163: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	74,  // 164: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	76,  // 165: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	19,  // 166: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	59,  // 167: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	112, // 168: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	113, // 169: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	114, // 170: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	78,  // 171: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	115, // 172: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	116, // 173: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	117, // 174: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	118, // 175: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	119, // 176: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	120, // 177: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	121, // 178: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	122, // 179: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	123, // 180: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	124, // 181: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	125, // 182: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	126, // 183: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	127, // 184: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	128, // 185: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	129, // 186: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	130, // 187: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	131, // 188: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	132, // 189: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	133, // 190: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	134, // 191: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	135, // 192: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	136, // 193: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	137, // 194: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	136, // 195: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	136, // 196: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	138, // 197: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	80,  // 198: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	82,  // 199: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	84,  // 200: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	86,  // 201: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	139, // 202: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	140, // 203: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	141, // 204: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	142, // 205: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	143, // 206: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	144, // 207: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	145, // 208: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	146, // 209: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	147, // 210: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	148, // 211: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	149, // 212: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	150, // 213: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	151, // 214: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	152, // 215: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	153, // 216: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	154, // 217: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	155, // 218: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	156, // 219: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	157, // 220: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	158, // 221: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	159, // 222: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	160, // 223: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 224: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	34,  // 225: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	56,  // 226: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	89,  // 227: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	37,  // 228: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	161, // 229: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	162, // 230: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	163, // 231: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	41,  // 232: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	44,  // 233: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	46,  // 234: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	48,  // 235: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	50,  // 236: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	52,  // 237: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	54,  // 238: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	65,  // 239: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	67,  // 240: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	69,  // 241: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	71,  // 242: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	73,  // 243: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	75,  // 244: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	77,  // 245: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	20,  // 246: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	60,  // 247: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	164, // 248: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	165, // 249: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	166, // 250: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	79,  // 251: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	167, // 252: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	168, // 253: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	169, // 254: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	170, // 255: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	171, // 256: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	172, // 257: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	173, // 258: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	174, // 259: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	175, // 260: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	176, // 261: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	177, // 262: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	178, // 263: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	179, // 264: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	180, // 265: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	181, // 266: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	182, // 267: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	183, // 268: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	184, // 269: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	185, // 270: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	186, // 271: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	187, // 272: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	187, // 273: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	187, // 274: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	187, // 275: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	187, // 276: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	188, // 277: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	81,  // 278: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	83,  // 279: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	85,  // 280: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	87,  // 281: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	189, // 282: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	190, // 283: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	191, // 284: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	192, // 285: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	193, // 286: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	194, // 287: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	195, // 288: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	196, // 289: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	197, // 290: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	198, // 291: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	199, // 292: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	200, // 293: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	201, // 294: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	202, // 295: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	203, // 296: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	204, // 297: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	205, // 298: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	206, // 299: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	207, // 300: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	208, // 301: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	209, // 302: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	210, // 303: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	224, // [224:304] is the sub-list for method output_type
-	144, // [144:224] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	100, // 31: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	101, // 32: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	102, // 33: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	103, // 34: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	104, // 35: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	105, // 36: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	29,  // 37: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	94,  // 38: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	31,  // 39: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	16,  // 40: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	17,  // 41: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	94,  // 42: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	94,  // 43: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	94,  // 44: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	18,  // 45: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	18,  // 46: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	17,  // 47: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	16,  // 48: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 49: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	94,  // 50: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	94,  // 51: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	94,  // 52: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	94,  // 53: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 54: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	31,  // 55: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	94,  // 56: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	25,  // 57: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	24,  // 58: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	24,  // 59: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	24,  // 60: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	27,  // 61: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	24,  // 62: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	24,  // 63: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	24,  // 64: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	30,  // 65: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	32,  // 66: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	94,  // 67: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	35,  // 68: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	35,  // 69: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	35,  // 70: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	38,  // 71: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	103, // 72: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	0,   // 73: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	94,  // 74: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	94,  // 75: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	106, // 76: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	107, // 77: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 78: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	94,  // 79: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	108, // 80: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	109, // 81: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	94,  // 82: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	94,  // 83: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 84: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	94,  // 85: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	94,  // 86: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	94,  // 87: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	39,  // 88: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	38,  // 89: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	94,  // 90: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	94,  // 91: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	94,  // 92: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	43,  // 93: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	43,  // 94: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	38,  // 95: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	94,  // 96: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 97: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	94,  // 98: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	39,  // 99: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 100: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	94,  // 101: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	39,  // 102: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	94,  // 103: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	57,  // 104: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 105: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	94,  // 106: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 107: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	94,  // 108: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	58,  // 109: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	3,   // 110: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	61,  // 111: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	62,  // 112: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	63,  // 113: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 114: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	94,  // 115: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 116: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	57,  // 117: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 118: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	21,  // 119: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	57,  // 120: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 121: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	21,  // 122: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	57,  // 123: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 124: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 125: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	92,  // 126: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 127: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	23,  // 128: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	23,  // 129: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	23,  // 130: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	23,  // 131: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	90,  // 132: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 133: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	94,  // 134: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 135: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	94,  // 136: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	94,  // 137: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	94,  // 138: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	94,  // 139: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	91,  // 140: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	92,  // 141: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	94,  // 142: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 143: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 144: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 145: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	33,  // 146: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	55,  // 147: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	88,  // 148: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	36,  // 149: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	110, // 150: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	111, // 151: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	112, // 152: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	40,  // 153: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	42,  // 154: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	45,  // 155: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	47,  // 156: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	49,  // 157: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	51,  // 158: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	53,  // 159: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	64,  // 160: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	66,  // 161: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	68,  // 162: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	70,  // 163: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	72,  // 164: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	74,  // 165: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	76,  // 166: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	19,  // 167: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	59,  // 168: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	113, // 169: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	114, // 170: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	115, // 171: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	116, // 172: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	117, // 173: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	118, // 174: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	119, // 175: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	120, // 176: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	78,  // 177: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	121, // 178: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	122, // 179: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	123, // 180: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	124, // 181: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	125, // 182: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	126, // 183: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	127, // 184: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	128, // 185: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	129, // 186: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	130, // 187: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	131, // 188: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	132, // 189: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	133, // 190: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	134, // 191: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	135, // 192: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	136, // 193: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	137, // 194: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	138, // 195: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	139, // 196: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	140, // 197: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	141, // 198: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	142, // 199: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	143, // 200: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	142, // 201: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	142, // 202: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	144, // 203: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	80,  // 204: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	82,  // 205: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	84,  // 206: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	86,  // 207: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	145, // 208: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	146, // 209: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	147, // 210: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	148, // 211: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	149, // 212: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	150, // 213: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	151, // 214: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	152, // 215: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	153, // 216: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	154, // 217: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	155, // 218: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	156, // 219: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	157, // 220: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	158, // 221: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	159, // 222: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	160, // 223: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	161, // 224: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	162, // 225: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	163, // 226: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	164, // 227: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	165, // 228: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	166, // 229: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 230: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	34,  // 231: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	56,  // 232: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	89,  // 233: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	37,  // 234: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	167, // 235: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	168, // 236: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	169, // 237: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	41,  // 238: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	44,  // 239: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	46,  // 240: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	48,  // 241: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	50,  // 242: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	52,  // 243: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	54,  // 244: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	65,  // 245: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	67,  // 246: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	69,  // 247: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	71,  // 248: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	73,  // 249: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	75,  // 250: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	77,  // 251: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	20,  // 252: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	60,  // 253: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	170, // 254: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	171, // 255: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	172, // 256: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	173, // 257: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	174, // 258: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	175, // 259: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	176, // 260: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	177, // 261: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	79,  // 262: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	178, // 263: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	179, // 264: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	180, // 265: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	181, // 266: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	182, // 267: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	183, // 268: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	184, // 269: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	185, // 270: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	186, // 271: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	187, // 272: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	188, // 273: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	189, // 274: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	190, // 275: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	191, // 276: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	192, // 277: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	193, // 278: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	194, // 279: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	195, // 280: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	196, // 281: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	197, // 282: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	198, // 283: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	198, // 284: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	198, // 285: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	198, // 286: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	198, // 287: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	199, // 288: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	81,  // 289: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	83,  // 290: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	85,  // 291: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	87,  // 292: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	200, // 293: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	201, // 294: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	202, // 295: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	203, // 296: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	204, // 297: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	205, // 298: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	206, // 299: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	207, // 300: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	208, // 301: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	209, // 302: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	210, // 303: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	211, // 304: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	212, // 305: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	213, // 306: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	214, // 307: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	215, // 308: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	216, // 309: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	217, // 310: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	218, // 311: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	219, // 312: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	220, // 313: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	221, // 314: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	230, // [230:315] is the sub-list for method output_type
+	145, // [145:230] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -8865,6 +8904,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_disks_proto_init()
 	file_admin_v1_resync_proto_init()
 	file_admin_v1_enrol_proto_init()
+	file_admin_v1_link_proto_init()
 	file_admin_v1_verify_proto_init()
 	file_admin_v1_states_proto_init()
 	file_admin_v1_branch_proto_init()

@@ -104,7 +104,12 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	if g.ResyncReason != "" {
 		add("RESYNCHRONISATION NEEDED: %s; new writes are not replicated: redoubt resync %s (at the secondary)", g.ResyncReason, g.Id)
 	}
-	if c := g.GetCopy(); c.GetComparing() && !c.Complete {
+	if l := g.GetDelays().GetLimit(); l != "" {
+		add("held back by %s", l)
+	}
+	if c := g.GetCopy(); c.GetComparing() && !c.Complete && g.BaselineLsn == 0 {
+		add("comparing, %s of %s (%s), %s differed; no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
+	} else if c.GetComparing() && !c.Complete {
 		add("resynchronising, %s of %s compared (%s), %s differed; earlier recovery points stay", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
 	} else if c != nil && !c.Complete && c.TotalBytes == 0 {
 		add("copying, nothing copied yet; no recovery point yet")

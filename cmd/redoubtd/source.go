@@ -30,7 +30,8 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.TargetsNow = func() []string { return enrol.Nodes(n.cred, c.Targets) }
 	sc.Credentials, sc.Sockets, sc.Logger = n.cred, n.sockets, n.log
 	sc.Dial, sc.DialCompare = n.dial(netmux.ProtoShip, pki.RoleTarget), n.dial(netmux.ProtoCompare, pki.RoleTarget)
-	sc.KeepTrying = true
+	share, renew := newShare(n)
+	sc.Link, sc.KeepTrying = share, true
 	registry, err := groups.Open(n.cfg, sc, nil)
 	if err != nil {
 		return nil, err
@@ -39,6 +40,7 @@ func openSource(n *node) (*sourceRole, error) {
 	s := &sourceRole{node: n, host: registry.Host(), done: make(chan struct{})}
 	s.site = &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
 	s.ctx, s.end = context.WithCancel(context.Background())
+	go renew(s.ctx)
 	return s, nil
 }
 

@@ -99,7 +99,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	}
 	t.store, err = target.Open(target.Options{
 		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool,
-		Logger: n.log, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota),
+		Logger: n.log, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota), SharesLink: t.sharesLink,
 		CacheBytes: int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
 		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
 	})
@@ -126,6 +126,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(t.checker.Close)
 	t.hosts = rpc.NewServer(n.log)
 	t.undo.add(t.hosts.Close)
+	t.lendShares(n)
 	t.keepPolicies(n, policy)
 	t.registrar = enrol.NewRegistrar(t.node, n.cred, n.mux, t.hosts, n.log)
 	return t, nil

@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 )
 
@@ -37,4 +38,12 @@ func (r Rule) Holds(day time.Weekday, minute int) bool {
 		return r.Days[day] && r.From <= minute && minute < r.To
 	}
 	return r.Days[day] && minute >= r.From || r.Days[(day+6)%7] && minute < r.To
+}
+
+// Format returns a rate as an operator reads it, such as "1.5 MiB/s".
+func Format(rate int64) string {
+	if rate < 1<<20 {
+		return fmt.Sprintf("%d KiB/s", rate>>10)
+	}
+	return fmt.Sprintf("%.1f MiB/s", float64(rate)/(1<<20))
 }

@@ -1,7 +1,7 @@
 // Package throttle holds work to a rate in bytes a second: a sender's link, comparisons,
 // hydration and, through target/pace, repair and scrub.
 //
-// It is no token bucket. Idle time earns no burst, which would hit the disks or the link
+// A Limiter is no token bucket. Idle time earns no burst, which would hit the disks
 // that the limit protects; and a piece of any size passes, at the cost of the next one.
 package throttle
 

@@ -113,6 +113,16 @@ const (
 	// AdminServiceResynchroniseProcedure is the fully-qualified name of the AdminService's
 	// Resynchronise RPC.
 	AdminServiceResynchroniseProcedure = "/redoubt.admin.v1.AdminService/Resynchronise"
+	// AdminServiceSetLinkProcedure is the fully-qualified name of the AdminService's SetLink RPC.
+	AdminServiceSetLinkProcedure = "/redoubt.admin.v1.AdminService/SetLink"
+	// AdminServiceDeleteLinkProcedure is the fully-qualified name of the AdminService's DeleteLink RPC.
+	AdminServiceDeleteLinkProcedure = "/redoubt.admin.v1.AdminService/DeleteLink"
+	// AdminServiceListLinksProcedure is the fully-qualified name of the AdminService's ListLinks RPC.
+	AdminServiceListLinksProcedure = "/redoubt.admin.v1.AdminService/ListLinks"
+	// AdminServiceExportSeedProcedure is the fully-qualified name of the AdminService's ExportSeed RPC.
+	AdminServiceExportSeedProcedure = "/redoubt.admin.v1.AdminService/ExportSeed"
+	// AdminServiceImportSeedProcedure is the fully-qualified name of the AdminService's ImportSeed RPC.
+	AdminServiceImportSeedProcedure = "/redoubt.admin.v1.AdminService/ImportSeed"
 	// AdminServiceVerifyProcedure is the fully-qualified name of the AdminService's Verify RPC.
 	AdminServiceVerifyProcedure = "/redoubt.admin.v1.AdminService/Verify"
 	// AdminServiceGetVerifyProcedure is the fully-qualified name of the AdminService's GetVerify RPC.
@@ -305,6 +315,16 @@ type AdminServiceClient interface {
 	// Resynchronise has the source compare its disks with what is stored, and
 	// ship what differs (target).
 	Resynchronise(context.Context, *v1.ResynchroniseRequest) (*v1.ResynchroniseResponse, error)
+	// SetLink adds or replaces a limit for several hosts together.
+	SetLink(context.Context, *v1.SetLinkRequest) (*v1.SetLinkResponse, error)
+	// DeleteLink takes such a limit away.
+	DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error)
+	// ListLinks lists them.
+	ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error)
+	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
+	ExportSeed(context.Context, *v1.ExportSeedRequest) (*connect.ServerStreamForClient[v1.ExportSeedResponse], error)
+	// ImportSeed stores a part of a seed.
+	ImportSeed(context.Context, *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error)
 	// Verify begins to compare the sites of a group by hashes, or to compute a
 	// point's root hash.
 	Verify(context.Context, *v1.VerifyRequest) (*v1.VerifyResponse, error)
@@ -587,6 +607,37 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceResynchroniseProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("Resynchronise")),
+			connect.WithClientOptions(opts...),
+		),
+		setLink: connect.NewClient[v1.SetLinkRequest, v1.SetLinkResponse](
+			httpClient,
+			baseURL+AdminServiceSetLinkProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SetLink")),
+			connect.WithClientOptions(opts...),
+		),
+		deleteLink: connect.NewClient[v1.DeleteLinkRequest, v1.DeleteLinkResponse](
+			httpClient,
+			baseURL+AdminServiceDeleteLinkProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DeleteLink")),
+			connect.WithClientOptions(opts...),
+		),
+		listLinks: connect.NewClient[v1.ListLinksRequest, v1.ListLinksResponse](
+			httpClient,
+			baseURL+AdminServiceListLinksProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListLinks")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		exportSeed: connect.NewClient[v1.ExportSeedRequest, v1.ExportSeedResponse](
+			httpClient,
+			baseURL+AdminServiceExportSeedProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ExportSeed")),
+			connect.WithClientOptions(opts...),
+		),
+		importSeed: connect.NewClient[v1.ImportSeedRequest, v1.ImportSeedResponse](
+			httpClient,
+			baseURL+AdminServiceImportSeedProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ImportSeed")),
 			connect.WithClientOptions(opts...),
 		),
 		verify: connect.NewClient[v1.VerifyRequest, v1.VerifyResponse](
@@ -966,6 +1017,11 @@ type adminServiceClient struct {
 	scrub               *connect.Client[v1.ScrubRequest, v1.ScrubResponse]
 	readPoint           *connect.Client[v1.ReadPointRequest, v1.ReadPointResponse]
 	resynchronise       *connect.Client[v1.ResynchroniseRequest, v1.ResynchroniseResponse]
+	setLink             *connect.Client[v1.SetLinkRequest, v1.SetLinkResponse]
+	deleteLink          *connect.Client[v1.DeleteLinkRequest, v1.DeleteLinkResponse]
+	listLinks           *connect.Client[v1.ListLinksRequest, v1.ListLinksResponse]
+	exportSeed          *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
+	importSeed          *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
 	verify              *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
 	getVerify           *connect.Client[v1.GetVerifyRequest, v1.GetVerifyResponse]
 	failback            *connect.Client[v1.FailbackRequest, v1.FailbackResponse]
@@ -1238,6 +1294,47 @@ func (c *adminServiceClient) ReadPoint(ctx context.Context, req *v1.ReadPointReq
 // Resynchronise calls redoubt.admin.v1.AdminService.Resynchronise.
 func (c *adminServiceClient) Resynchronise(ctx context.Context, req *v1.ResynchroniseRequest) (*v1.ResynchroniseResponse, error) {
 	response, err := c.resynchronise.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetLink calls redoubt.admin.v1.AdminService.SetLink.
+func (c *adminServiceClient) SetLink(ctx context.Context, req *v1.SetLinkRequest) (*v1.SetLinkResponse, error) {
+	response, err := c.setLink.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DeleteLink calls redoubt.admin.v1.AdminService.DeleteLink.
+func (c *adminServiceClient) DeleteLink(ctx context.Context, req *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error) {
+	response, err := c.deleteLink.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListLinks calls redoubt.admin.v1.AdminService.ListLinks.
+func (c *adminServiceClient) ListLinks(ctx context.Context, req *v1.ListLinksRequest) (*v1.ListLinksResponse, error) {
+	response, err := c.listLinks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ExportSeed calls redoubt.admin.v1.AdminService.ExportSeed.
+func (c *adminServiceClient) ExportSeed(ctx context.Context, req *v1.ExportSeedRequest) (*connect.ServerStreamForClient[v1.ExportSeedResponse], error) {
+	return c.exportSeed.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ImportSeed calls redoubt.admin.v1.AdminService.ImportSeed.
+func (c *adminServiceClient) ImportSeed(ctx context.Context, req *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error) {
+	response, err := c.importSeed.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1790,6 +1887,16 @@ type AdminServiceHandler interface {
 	// Resynchronise has the source compare its disks with what is stored, and
 	// ship what differs (target).
 	Resynchronise(context.Context, *v1.ResynchroniseRequest) (*v1.ResynchroniseResponse, error)
+	// SetLink adds or replaces a limit for several hosts together.
+	SetLink(context.Context, *v1.SetLinkRequest) (*v1.SetLinkResponse, error)
+	// DeleteLink takes such a limit away.
+	DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error)
+	// ListLinks lists them.
+	ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error)
+	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
+	ExportSeed(context.Context, *v1.ExportSeedRequest, *connect.ServerStream[v1.ExportSeedResponse]) error
+	// ImportSeed stores a part of a seed.
+	ImportSeed(context.Context, *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error)
 	// Verify begins to compare the sites of a group by hashes, or to compute a
 	// point's root hash.
 	Verify(context.Context, *v1.VerifyRequest) (*v1.VerifyResponse, error)
@@ -2068,6 +2175,37 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceResynchroniseProcedure,
 		svc.Resynchronise,
 		connect.WithSchema(adminServiceMethods.ByName("Resynchronise")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceSetLinkHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSetLinkProcedure,
+		svc.SetLink,
+		connect.WithSchema(adminServiceMethods.ByName("SetLink")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDeleteLinkHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDeleteLinkProcedure,
+		svc.DeleteLink,
+		connect.WithSchema(adminServiceMethods.ByName("DeleteLink")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListLinksHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListLinksProcedure,
+		svc.ListLinks,
+		connect.WithSchema(adminServiceMethods.ByName("ListLinks")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceExportSeedHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceExportSeedProcedure,
+		svc.ExportSeed,
+		connect.WithSchema(adminServiceMethods.ByName("ExportSeed")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceImportSeedHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceImportSeedProcedure,
+		svc.ImportSeed,
+		connect.WithSchema(adminServiceMethods.ByName("ImportSeed")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceVerifyHandler := connect.NewUnaryHandlerSimple(
@@ -2469,6 +2607,16 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceReadPointHandler.ServeHTTP(w, r)
 		case AdminServiceResynchroniseProcedure:
 			adminServiceResynchroniseHandler.ServeHTTP(w, r)
+		case AdminServiceSetLinkProcedure:
+			adminServiceSetLinkHandler.ServeHTTP(w, r)
+		case AdminServiceDeleteLinkProcedure:
+			adminServiceDeleteLinkHandler.ServeHTTP(w, r)
+		case AdminServiceListLinksProcedure:
+			adminServiceListLinksHandler.ServeHTTP(w, r)
+		case AdminServiceExportSeedProcedure:
+			adminServiceExportSeedHandler.ServeHTTP(w, r)
+		case AdminServiceImportSeedProcedure:
+			adminServiceImportSeedHandler.ServeHTTP(w, r)
 		case AdminServiceVerifyProcedure:
 			adminServiceVerifyHandler.ServeHTTP(w, r)
 		case AdminServiceGetVerifyProcedure:
@@ -2686,6 +2834,26 @@ func (UnimplementedAdminServiceHandler) ReadPoint(context.Context, *v1.ReadPoint
 
 func (UnimplementedAdminServiceHandler) Resynchronise(context.Context, *v1.ResynchroniseRequest) (*v1.ResynchroniseResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Resynchronise is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SetLink(context.Context, *v1.SetLinkRequest) (*v1.SetLinkResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetLink is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DeleteLink is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListLinks is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ExportSeed(context.Context, *v1.ExportSeedRequest, *connect.ServerStream[v1.ExportSeedResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ExportSeed is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ImportSeed(context.Context, *v1.ImportSeedRequest) (*v1.ImportSeedResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ImportSeed is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) Verify(context.Context, *v1.VerifyRequest) (*v1.VerifyResponse, error) {

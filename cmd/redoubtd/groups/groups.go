@@ -22,6 +22,7 @@ func From(c *config.Source) (out []source.GroupConfig) {
 			BookmarkEvery: time.Duration(g.BookmarkEvery), Lease: time.Duration(g.Lease),
 		}
 		gc.CompareRate, gc.VerifyEvery = int64(g.Verify.Rate), time.Duration(g.Verify.Every)
+		gc.Link = linkOf(g.Link)
 		for _, d := range g.Disks {
 			gc.Disks = append(gc.Disks, source.DiskConfig{Name: d.Name, Path: d.Path, Raw: d.Format == "raw"})
 		}

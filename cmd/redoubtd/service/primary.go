@@ -88,6 +88,9 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 		out.Error, out.Hint = st.Err.Error(), redoubt.Hint(st.Err)
 	}
 	out.ResyncReason = st.Lost
+	if out.Delays = delays(st.Delays, st.Seeding); st.Seeding || st.Delays.FirstCopy != "" {
+		out.LagSeconds, out.Copy = nil, nil // no write is safe, and nothing is on its way
+	}
 	if g := protectedHere(s.source, st.ID); g != nil {
 		out.Verify = briefly(verifyStatus(g))
 	}
@@ -168,7 +171,7 @@ func sourceLink(st source.Status) *adminv1.Link {
 		}
 		return out
 	}
-	asks := st.Role.Mode != source.ModeWriter || st.Hold.State != ""
+	asks := st.Role.Mode != source.ModeWriter || st.Hold.State != "" || st.Seeding
 	out := &adminv1.Link{Connected: asks && time.Since(st.ContactAt) < answerFresh, LastContact: stamp(st.ContactAt)}
 	if w := st.Welcome; w != nil && w.Owner != "" {
 		out.Peer = "target/" + w.Owner

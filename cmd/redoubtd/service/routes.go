@@ -108,6 +108,12 @@ var routes = map[string]route{
 	"GrowDisk":                       {sourceHost, "grow disk", nil},
 	"RemoveDisk":                     {sourceHost, "remove disk", nil},
 
+	"SetLink":    {masterTarget, "set link", nil},
+	"DeleteLink": {masterTarget, "delete link", nil},
+	"ListLinks":  {masterTarget, "list links", nil},
+	"ExportSeed": {sourceHost, "export seed of group", nil},
+	"ImportSeed": {masterTarget, "import seed of group", to(client.ImportSeed, toOwner)},
+
 	"AddBookmark":    {sourceHost, "add bookmark", nil},
 	"AddBookmarkSet": {masterTarget, "add bookmarks", nil},
 	"Barrier":        {sourceHost, "take part in bookmark", nil},

@@ -58,6 +58,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 			out.LagSeconds = targetLag(head > g.Committed.LSN || behind != nil, seen, at, contact, s.target.Store.Waits(g.ID))
 		}
 	}
+	s.noteDelays(out, &g)
 	if g.PromotedAt != 0 {
 		out.Promotion = promotion(g)
 	}

@@ -68,6 +68,7 @@ type Service struct {
 	*failovers
 	*branches
 	*receipts
+	*links
 	*comparisons
 	*nodes
 	*enrolment
@@ -102,6 +103,7 @@ func New(n Node, src Source, t *Target) *Service {
 		tests:       ts,
 		failovers:   &failovers{secondary: here, source: src, peers: p},
 		branches:    b,
+		links:       &links{source: src, target: t},
 		receipts:    &receipts{node: n, source: src, target: t, peers: p},
 		comparisons: &comparisons{source: src, target: t, peers: p, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
 		nodes:       &nodes{here},

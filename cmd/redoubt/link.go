@@ -1,0 +1,82 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+func linkCommand(a *app) *cobra.Command {
+	return parent("link", "limit what the hosts of a primary site ship together", linkSetCommand(a), linkListCommand(a), linkDeleteCommand(a))
+}
+
+func linkSetCommand(a *app) *cobra.Command {
+	var labels map[string]string
+	c := &cobra.Command{
+		Use: "set NAME LIMIT", Short: "add or replace a limit for all hosts, or those with some labels", Args: args("NAME", "LIMIT"),
+		Long: `LIMIT is bytes a second, or rules "[DAYS] [HOURS] RATE" of which the first that holds
+decides. Hours are in UTC unless a time zone is named. Idle hosts leave their part to
+busy ones. A planned failover is not limited. Asked of a master target.`,
+		Example: `  redoubt link set wan 10MiB
+  redoubt link set berlin 'mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin' --label site=berlin`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).SetLink, &adminv1.SetLinkRequest{Name: args[0], Limit: args[1], Labels: labels})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) { printLinks(w, r.Links) })
+		}),
+	}
+	c.Flags().StringToStringVar(&labels, "label", nil, "only hosts with this label, as `KEY=VALUE`; may be repeated")
+	return c
+}
+
+func linkListCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "the limits, and the hosts under each", Args: args(),
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).ListLinks, &adminv1.ListLinksRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) { printLinks(w, r.Links) })
+		}),
+	}
+}
+
+func linkDeleteCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "delete NAME", Short: "take a limit away", Args: args("NAME"),
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).DeleteLink, &adminv1.DeleteLinkRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "link %s is deleted\n", args[0]) })
+		}),
+	}
+}
+
+func printLinks(w io.Writer, links []*adminv1.LinkLimit) {
+	t := newTable(w, "LINK", "NOW", "LIMIT", "FOR", "HOSTS")
+	for _, l := range links {
+		now := "unlimited"
+		if l.BytesPerSecond > 0 {
+			now = iec(l.BytesPerSecond) + "/s"
+		}
+		var labels []string
+		for _, k := range slices.Sorted(maps.Keys(l.Labels)) {
+			labels = append(labels, k+"="+l.Labels[k])
+		}
+		t.row(l.Name, now, l.Limit, cmp.Or(strings.Join(labels, ","), "any host"), strings.Join(l.Hosts, ","))
+	}
+	t.flush()
+}

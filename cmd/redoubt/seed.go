@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/seed"
+)
+
+func seedCommand(a *app) *cobra.Command {
+	c := parent("seed", "carry the first copy to the secondary site as a file", seedExportCommand(a), seedVerifyCommand(a), seedImportCommand(a))
+	c.Example = `  redoubt seed export shop /mnt/usb/shop.seed    # at the source
+  redoubt seed import /mnt/usb/shop.seed --wait  # at a master target`
+	return c
+}
+
+func seedVerifyCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "verify FILE", Short: "check all of a seed and say whose it is; needs no daemon", Args: args("FILE"),
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			f, err := os.Open(args[0])
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			r, err := a.verifySeed(c.Context(), f)
+			if err != nil {
+				return err
+			}
+			return a.showSeed(r)
+		}),
+	}
+}
+
+func (a *app) verifySeed(ctx context.Context, in io.Reader) (*seed.Reader, error) {
+	r, err := seed.NewReader(in)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range r.Without {
+		a.warn([]string{"disk " + d + " was added after the group was made: it is not in the seed, and is copied over the link"})
+	}
+	return r, r.Verify(ctx, a.seedProgress())
+}
+
+// seedProgress returns what says, every few seconds, how much of a seed has passed.
+func (a *app) seedProgress() func(bytes uint64) {
+	said := time.Now()
+	return func(bytes uint64) {
+		if !a.json && time.Since(said) >= 5*time.Second {
+			said = time.Now()
+			fmt.Fprintf(a.err, "%s so far\n", iec(bytes))
+		}
+	}
+}
+
+func (a *app) showSeed(r *seed.Reader) error {
+	if a.json {
+		return a.printJSON(r)
+	}
+	fmt.Fprintf(a.out, "seed of group %s at %s, written %s: %s, complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes))
+	for _, d := range r.Disks {
+		fmt.Fprintf(a.out, "  disk %s, %s\n", d.Name, iec(d.Size))
+	}
+	return nil
+}

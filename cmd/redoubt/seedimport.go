@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/seed"
+)
+
+func seedImportCommand(a *app) *cobra.Command {
+	var wait bool
+	c := &cobra.Command{
+		Use: "import FILE", Short: "take a seed in; the source then ships what differs", Args: args("FILE"),
+		Long: `There are recovery points when the source has compared all of its disks with the
+seed, by hashes. After an interruption the same command goes on where it was.
+Asked of a master target.`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			f, err := os.Open(args[0])
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			r, err := seed.NewReader(f)
+			if err != nil {
+				return err
+			}
+			got, err := a.importSeed(c.Context(), r)
+			if err == nil && wait {
+				err = a.awaitFirstPoint(c.Context(), string(r.Group))
+			}
+			if err != nil {
+				return err
+			}
+			return a.show(got, func(w io.Writer) {
+				switch {
+				case got.Stored == 0:
+					fmt.Fprintf(w, "%s has had this seed already: nothing was changed\n", r.Group)
+				case wait:
+					fmt.Fprintf(w, "%s: %s imported and compared with the disks; there are recovery points\n", r.Group, iec(r.Bytes))
+				default:
+					fmt.Fprintf(w, "%s: %s imported; there is no recovery point until %s has compared its disks: see redoubt status there\n", r.Group, iec(r.Bytes), r.Source)
+				}
+			})
+		}),
+	}
+	c.Flags().BoolVar(&wait, "wait", false, "wait until there is a recovery point")
+	return c
+}
+
+// seedPart is how many deltas a call carries: so many of seed.MaxDelta fit into a message.
+const seedPart = 3
+
+// importSeed sends what the secondary does not have yet, part by part.
+func (a *app) importSeed(ctx context.Context, r *seed.Reader) (*adminv1.ImportSeedResponse, error) {
+	part := &adminv1.ImportSeedRequest{Group: string(r.Group), Uuid: r.UUID, Id: r.ID}
+	progress := a.seedProgress()
+	for {
+		got, err := ask(ctx, a, (*admin.Client).ImportSeed, part)
+		if err != nil || got.Over {
+			return got, err
+		}
+		for part.First, part.Deltas = got.Stored, nil; len(part.Deltas) < seedPart && !part.Last && ctx.Err() == nil; progress(r.Bytes) {
+			switch b, err := r.Next(); {
+			case errors.Is(err, io.EOF):
+				part.Last = true
+			case err != nil:
+				return nil, err
+			case r.Deltas > got.Stored:
+				part.Deltas = append(part.Deltas, b)
+			}
+		}
+	}
+}
+
+// awaitFirstPoint waits for the comparison that follows an import. The node that is asked
+// may hear of its beginning a moment after the owner.
+func (a *app) awaitFirstPoint(ctx context.Context, group string) error {
+	for {
+		_, g, err := a.findGroup(ctx, group)
+		if err != nil {
+			return err
+		}
+		if g.State != "InitialSync" && !g.GetDelays().GetSeeding() {
+			return a.awaitResync(ctx, group)
+		}
+		if err := uptime.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	sitelink "github.com/redoubt-dr/redoubt/link"
+	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target"
+)
+
+// links answers what spares the link between the sites: limits and seeds.
+type links struct {
+	source Source
+	target *Target
+}
+
+// SetLink adds or replaces a limit.
+func (s *links) SetLink(ctx context.Context, r *adminv1.SetLinkRequest) (*adminv1.SetLinkResponse, error) {
+	if err := sitelink.Set(ctx, s.target.Node, sitelink.Limit{Name: r.GetName(), Schedule: r.GetLimit(), Labels: r.GetLabels()}); err != nil {
+		return nil, err
+	}
+	all, err := s.ListLinks(ctx, nil)
+	return &adminv1.SetLinkResponse{Links: all.GetLinks()}, err
+}
+
+// DeleteLink takes a limit away.
+func (s *links) DeleteLink(ctx context.Context, r *adminv1.DeleteLinkRequest) (*adminv1.DeleteLinkResponse, error) {
+	return &adminv1.DeleteLinkResponse{}, sitelink.Delete(ctx, s.target.Node, r.GetName())
+}
+
+// ListLinks lists the limits, with the hosts under each.
+func (s *links) ListLinks(ctx context.Context, _ *adminv1.ListLinksRequest) (*adminv1.ListLinksResponse, error) {
+	if err := s.target.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	c, hosts := s.target.Node.Catalog(), map[string][]string{}
+	for _, g := range c.Groups() {
+		if l, err := sitelink.Of(c, g.Source); err != nil {
+			return nil, err
+		} else if l != nil {
+			hosts[l.Name] = append(hosts[l.Name], g.Source)
+		}
+	}
+	all, err := sitelink.Limits(c)
+	out := &adminv1.ListLinksResponse{}
+	for _, l := range all {
+		schedule, err := config.ParseLimit(l.Schedule)
+		if err != nil {
+			return nil, err
+		}
+		slices.Sort(hosts[l.Name])
+		out.Links = append(out.Links, &adminv1.LinkLimit{Name: l.Name, Limit: l.Schedule, Labels: l.Labels,
+			BytesPerSecond: uint64(schedule.At(time.Now())), Hosts: slices.Compact(hosts[l.Name])})
+	}
+	return out, err
+}
+
+// ExportSeed streams a group's disks as a seed.
+func (s *links) ExportSeed(ctx context.Context, r *adminv1.ExportSeedRequest, out *connect.ServerStream[adminv1.ExportSeedResponse]) error {
+	g, err := s.source.Group(redoubt.GroupID(r.GetGroup()))
+	if err != nil {
+		return err
+	}
+	return g.WriteSeed(ctx, seedStream{out})
+}
+
+type seedStream struct {
+	*connect.ServerStream[adminv1.ExportSeedResponse]
+}
+
+func (s seedStream) Write(p []byte) (int, error) {
+	return len(p), s.Send(&adminv1.ExportSeedResponse{Data: p})
+}
+
+// ImportSeed stores a part of a seed.
+func (s *links) ImportSeed(ctx context.Context, r *adminv1.ImportSeedRequest) (*adminv1.ImportSeedResponse, error) {
+	stored, over, err := s.target.Store.ImportSeed(ctx, target.SeedPart{Group: redoubt.GroupID(r.GetGroup()), UUID: r.GetUuid(), Seed: r.GetId(),
+		First: r.GetFirst(), Deltas: r.GetDeltas(), Last: r.GetLast()})
+	return &adminv1.ImportSeedResponse{Stored: stored, Over: over}, err
+}
+
+// toOwner forwards, once, to the node that takes the group's stream.
+func toOwner(ctx context.Context, r *router, request *adminv1.ImportSeedRequest) (*admin.Client, error) {
+	if len(admin.ForwardedBy(ctx)) > 0 {
+		return nil, nil
+	}
+	g, _ := r.target.Node.Catalog().Group(redoubt.GroupID(request.GetGroup()))
+	return r.peers.node(ctx, g.Owner)
+}
+
+// delays is nil if there are none.
+func delays(d ship.Delays, seeding bool) *adminv1.Delays {
+	switch {
+	case seeding:
+		return &adminv1.Delays{Seeding: true}
+	case d == ship.Delays{}:
+		return nil
+	}
+	return &adminv1.Delays{FirstCopy: d.FirstCopy, Limit: d.Limit}
+}
+
+// noteDelays adds to a group's status why it ships less than it could.
+func (s *secondary) noteDelays(out *adminv1.Group, g *catalog.Group) {
+	out.Delays = delays(s.target.Store.Delays(g.ID), s.target.Store.Seeding(g))
+	switch {
+	case out.Delays.GetSeeding(): // the source has no stream
+		out.Head, out.HeadTime, out.Link, out.LagSeconds = nil, nil, nil, nil
+	case out.Delays.GetFirstCopy() != "": // no write is safe
+		out.LagSeconds = nil
+	case g.State == catalog.StateProtected && g.Committed.LSN < g.Baseline: // compared with a seed; the first point is on its way
+		out.State = catalog.StateResyncing.String()
+	}
+}

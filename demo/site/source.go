@@ -1,0 +1,19 @@
+package site
+
+import "context"
+
+// NewSource prepares a further protected host, whose group has its name. It starts nothing,
+// and the host is none of Nodes.
+func (s *Site) NewSource(ctx context.Context, name string, disks ...Disk) (*Node, error) {
+	ports, err := freePorts(1)
+	if err != nil {
+		return nil, err
+	}
+	n := s.node(name, ports[0])
+	its := *s
+	its.Source, its.Group, its.Disks = n, name, disks
+	if err := its.certificate(ctx, n); err != nil {
+		return nil, err
+	}
+	return n, its.config(n)
+}

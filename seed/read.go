@@ -1,0 +1,96 @@
+package seed
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/wire"
+)
+
+// Reader reads a seed from its beginning to its end. It is for one goroutine. Damage is
+// redoubt.ErrCorrupt, and so is an early end.
+type Reader struct {
+	Header
+	Deltas uint64 `json:"deltas"` // read so far
+	Bytes  uint64 `json:"bytes"`  // of the file, read so far
+
+	frames wire.Reader
+}
+
+// NewReader reads the header. redoubt.ErrInvalid: this is no seed.
+func NewReader(in io.Reader) (*Reader, error) {
+	begin, err := io.ReadAll(io.LimitReader(in, int64(len(magic))))
+	if err != nil {
+		return nil, err
+	}
+	if string(begin) != magic {
+		return nil, &redoubt.Error{Op: "read seed", Err: fmt.Errorf("the file is no seed: %w", redoubt.ErrInvalid), Hint: "redoubt seed export writes one at the source"}
+	}
+	r := &Reader{Bytes: uint64(len(magic)), frames: wire.Reader{R: in, Max: MaxDelta}}
+	typ, b, err := r.frame()
+	if err != nil {
+		return nil, err
+	}
+	r.Header, err = wire.DecodeJSON[Header](b)
+	switch {
+	case r.Version > version:
+		return nil, &redoubt.Error{Op: "read seed", Err: fmt.Errorf("version %d: %w", r.Version, redoubt.ErrVersion), Hint: "upgrade this program"}
+	case err != nil || typ != frameHeader || r.Version != version:
+		return nil, r.damaged("has no header")
+	}
+	return r, nil
+}
+
+// Next returns the next delta, for Parse, or io.EOF at the end of a seed that is complete.
+func (r *Reader) Next() ([]byte, error) {
+	typ, b, err := r.frame()
+	switch {
+	case err != nil:
+		return nil, err
+	case typ == frameDelta:
+		r.Deltas++
+		return b, nil
+	case typ == frameEnd && len(b) == 8 && binary.LittleEndian.Uint64(b) == r.Deltas:
+		return nil, io.EOF
+	}
+	return nil, r.damaged("lacks a part")
+}
+
+// Verify reads and checks all that is left, and shows each delta's end to progress.
+func (r *Reader) Verify(ctx context.Context, progress func(bytes uint64)) error {
+	for ctx.Err() == nil {
+		b, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if _, err := Parse(b, r.Deltas-1, r.Group, r.Disks); err != nil {
+			return err
+		}
+		progress(r.Bytes)
+	}
+	return ctx.Err()
+}
+
+func (r *Reader) frame() (uint8, []byte, error) {
+	typ, b, err := r.frames.Next()
+	switch {
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		err = r.damaged("is truncated")
+	case errors.Is(err, redoubt.ErrCorrupt):
+		err = r.damaged("is damaged")
+	case err == nil:
+		r.Bytes += uint64(wire.HeaderLen + len(b))
+	}
+	return typ, b, err
+}
+
+func (r *Reader) damaged(how string) error {
+	return &redoubt.Error{Op: "read seed", Err: fmt.Errorf("the file %s after byte %d: %w", how, r.Bytes, redoubt.ErrCorrupt),
+		Hint: "copy or export it again; if a part was imported, redoubt resync GROUP ships the rest over the link"}
+}

@@ -1,0 +1,44 @@
+package ship
+
+import (
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/wire"
+)
+
+// Delays say, in words, why a sender ships less than it could. A Stream that has the
+// method Delayed(Delays) hears of each change.
+type Delays struct {
+	FirstCopy string `json:"first_copy,omitempty"` // what the first copy waits for, such as "for a seed"
+	Limit     string `json:"limit,omitempty"`      // which limit holds deltas back
+}
+
+// tellDelays tells the receiver if they have changed.
+func (x *session) tellDelays() error {
+	if !x.pieces || x.s.o.Delays == nil {
+		return nil
+	}
+	d := x.s.o.Delays()
+	if d == x.delays {
+		return nil
+	}
+	body, err := encodeJSON(d)
+	if err != nil {
+		return err
+	}
+	x.delays = d
+	return x.write(frameDelays, body)
+}
+
+func (in *inbound) takeDelays(body []byte) error {
+	d, err := wire.DecodeJSON[Delays](body)
+	if st, ok := in.stream.(interface{ Delayed(Delays) }); ok && err == nil {
+		st.Delayed(Delays{redoubt.Clip(d.FirstCopy, maxText), redoubt.Clip(d.Limit, maxText)})
+	}
+	return err
+}
+
+// copiedLater reports whether w need not be shipped: it is in no point, and the first copy
+// will read what it has left on the disk.
+func (x *session) copiedLater(w *redoubt.Write) bool {
+	return !x.points && onDisk(w.Kind) && x.s.o.BeforeCopy != nil && x.s.o.BeforeCopy()
+}

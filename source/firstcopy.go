@@ -1,0 +1,83 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/seed"
+)
+
+// waitsFor says what keeps the first copy from going on, "" if nothing does. No other
+// copy waits: not one over an older history, nor a comparison, such as that with a seed.
+func (c *copier) waitsFor() string {
+	c.mu.Lock()
+	first := c.key == copyKey && !c.announced && !c.state.Done && !c.state.Zeros && c.state.Resync == nil
+	c.mu.Unlock()
+	if w := c.contact.heard().welcome; !first || w != nil && w.Baseline != 0 {
+		return ""
+	}
+	return c.settings().Link.waitsFor(c.host.Now())
+}
+
+func (l LinkConfig) waitsFor(now time.Time) string {
+	switch {
+	case l.Seed:
+		return "for a seed"
+	case now.Before(l.CopyAt):
+		return "until " + l.CopyAt.Format(time.RFC3339)
+	}
+	return ""
+}
+
+// await returns when the copy may go on. It looks at the clock again and again: that may be set.
+func (c *copier) await(ctx context.Context) error {
+	for c.waitsFor() != "" && ctx.Err() == nil {
+		pause(ctx, c.cfg.PollInterval)
+	}
+	return ctx.Err()
+}
+
+// deferred reports whether the first copy has yet to look at the disks.
+func (c *copier) deferred() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.state.Deferred && !c.state.Done
+}
+
+// start waits for the copy's turn, and has writes shipped from then on. That is durable
+// first: a trim that was left out after a write that was not would be in no copy.
+func (c *copier) start(ctx context.Context) error {
+	if err := c.await(ctx); err != nil || !c.deferred() {
+		return err
+	}
+	st := c.initial(false)
+	if err := c.putState(c.key, st); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.state = st
+	c.mu.Unlock()
+	c.log.Info("the first copy begins", "bytes", st.Total)
+	// The sender may have left out a write that is in the journal and cannot be read yet.
+	// It can when another submission has had its turn.
+	return c.disks.AppendControl([]redoubt.Write{{Disk: st.Disk, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Len: redoubt.SectorSize}}})
+}
+
+// WriteSeed writes the disks as a seed while clients go on using them. It changes nothing.
+func (g *Group) WriteSeed(ctx context.Context, out io.Writer) error {
+	if _, _, complete := g.copy.Progress(); complete && g.secondary() != nil {
+		return &redoubt.Error{Op: "export seed of group", Object: string(g.cfg.Name), Err: fmt.Errorf("its first copy is complete: %w", redoubt.ErrState),
+			Hint: "a seed takes the place of the first copy only; redoubt export --to writes a recovery point as an image"}
+	}
+	id := g.authority.identity()
+	h := seed.Header{Group: g.cfg.Name, UUID: id.UUID, Source: g.host.Name, Written: g.host.Now().UTC(), Disks: id.members()}
+	for _, d := range id.Disks {
+		if id.joins(d.ID) {
+			h.Without = append(h.Without, d.Name)
+		}
+	}
+	return seed.Write(ctx, out, h, g.disks)
+}
