@@ -111,7 +111,7 @@ func (h *health) certificates(s Site) {
 		if left >= certificateWarning {
 			continue
 		}
-		who, hint := c.GetHolder(), "issue another one and replace its files, which needs no restart: docs/CERTIFICATES.md"
+		who, hint := c.GetHolder(), "its holder runs redoubt renew; or issue another one and replace its files, which needs no restart: docs/CERTIFICATES.md"
 		if c.GetKind() == "authority" {
 			who, hint = "the authority "+who, "make a new authority, node by node and without an outage: docs/CERTIFICATES.md"
 		}
@@ -123,7 +123,7 @@ func (h *health) certificates(s Site) {
 		h.add(left < certificateCritical, "certificate", hint, "the certificate of %s ends on %s, in %s: its connections end with it", who, day, inDays(left))
 	}
 	if s.OpenKey != "" {
-		h.add(false, "open-key", "chmod 600 "+s.OpenKey+"; if it may have been copied, issue another certificate from a new authority: docs/CERTIFICATES.md",
+		h.add(false, "open-key", "chmod 600 "+s.OpenKey+"; if it may have been copied, revoke its certificate: docs/CERTIFICATES.md",
 			"every user of the host may read the private key of this node")
 	}
 }

@@ -89,11 +89,11 @@ func (b *book) newcomer(a application) (Host, error) {
 	if len(h.Hosts) > 8 || slices.ContainsFunc(h.Hosts, func(s string) bool { return !hostName.MatchString(s) }) {
 		return h, refuse("join", "", redoubt.ErrInvalid, "see --advertise", "%q are not up to 8 host names or addresses", h.Hosts)
 	}
-	if err := b.vacant(h.ID()); err != nil && g.Name == "" {
-		return h, err
-	} else if err != nil { // it takes the place of another machine, with that one's labels
+	if old, err := b.find(h.ID().String()); err == nil && g.Name != "" { // it takes that one's place, and labels
+		h.Name, h.Alias, h.Labels = old.Name, old.Alias, nil
 		b.revoke(h.ID(), h.Key)
-		h.Labels = nil
+	} else if err := b.vacant(h.ID()); err != nil {
+		return h, err
 	}
 	if g.Approved {
 		b.approve(&h)

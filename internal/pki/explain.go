@@ -58,7 +58,7 @@ func Explain(err error) error {
 	case alertCertRequired:
 		return say("the peer wants a certificate", "give a folder with node.crt, node.key and ca.crt")
 	case alertBadCertificate, alertCertificateUnknown:
-		return say("the peer refuses our certificate", "`redoubt host list` at the secondary site shows if it is revoked; else issue it with `redoubt ca issue`")
+		return say("the peer refuses our certificate, which may be revoked", "`redoubt host list` at the secondary site shows if it is revoked; else issue it with `redoubt ca issue`")
 	case alertNoProtocol:
 		return say("the peer does not serve this protocol", "check address and port, and the roles in the peer's configuration")
 	case alertProtocolVersion, alertHandshakeFailure:
