@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
@@ -16,6 +17,7 @@ type Site struct {
 	NoMajority time.Duration // for how long the nodes of the secondary have had no leader; 0: they have one, or it is an election
 	Silent     []string      // voters that do not answer, then
 	Nodes      []*adminv1.ClusterNode
+	Unlisted   error // why this host may have groups that it does not list
 
 	Now          time.Time
 	Certificates []*adminv1.Certificate
@@ -25,12 +27,20 @@ type Site struct {
 // SiteHealth says how well a node can do its part for all groups, and why not better.
 func SiteHealth(s Site) *adminv1.Health {
 	h := &health{}
+	h.listed(s)
 	h.founded(s)
 	h.majority(s)
 	h.away(s)
 	h.room(s.Nodes)
 	h.certificates(s)
 	return h.sum()
+}
+
+// listed: a host that has lost its list of groups must not look like one that has none.
+func (h *health) listed(s Site) {
+	if s.Unlisted != nil {
+		h.add(true, "groups-unlisted", redoubt.Hint(s.Unlisted), "groups of this host may be missing: %v", s.Unlisted)
+	}
 }
 
 // founded: a founder waits for all others, which may have what it has lost.

@@ -50,7 +50,7 @@ func (im *Image) CheckRaw() error {
 		}
 		if bytes.Equal(got, []byte(f.magic)) {
 			return &redoubt.Error{Op: "open disk", Object: im.path, Err: fmt.Errorf("it holds a disk in the format %s, not the disk's own bytes: %w", f.name, redoubt.ErrInvalid),
-				Hint: fmt.Sprintf("make a raw image of it: qemu-img convert -f %s -O raw %s NEW; if it is one, and its content only looks so, say format: raw in the disk's configuration", f.qemu, im.path)}
+				Hint: fmt.Sprintf("make a raw image of it: qemu-img convert -f %s -O raw %s NEW; if it is one, and its content only looks so, say format: raw in the disk's configuration, or --raw", f.qemu, im.path)}
 		}
 	}
 	return nil

@@ -7559,7 +7559,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -8232,7 +8232,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xc3=\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xb2@\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8292,6 +8292,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bGrowDisk\x12!.redoubt.admin.v1.GrowDiskRequest\x1a\".redoubt.admin.v1.GrowDiskResponse\x12W\n" +
 	"\n" +
 	"RemoveDisk\x12#.redoubt.admin.v1.RemoveDiskRequest\x1a$.redoubt.admin.v1.RemoveDiskResponse\x12Z\n" +
+	"\vCreateGroup\x12$.redoubt.admin.v1.CreateGroupRequest\x1a%.redoubt.admin.v1.CreateGroupResponse\x12Z\n" +
+	"\vChangeGroup\x12$.redoubt.admin.v1.ChangeGroupRequest\x1a%.redoubt.admin.v1.ChangeGroupResponse\x12Z\n" +
+	"\vDeleteGroup\x12$.redoubt.admin.v1.DeleteGroupRequest\x1a%.redoubt.admin.v1.DeleteGroupResponse\x12Y\n" +
+	"\tGetConfig\x12\".redoubt.admin.v1.GetConfigRequest\x1a#.redoubt.admin.v1.GetConfigResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vCreateToken\x12$.redoubt.admin.v1.CreateTokenRequest\x1a%.redoubt.admin.v1.CreateTokenResponse\x12\\\n" +
 	"\n" +
 	"ListTokens\x12#.redoubt.admin.v1.ListTokensRequest\x1a$.redoubt.admin.v1.ListTokensResponse\"\x03\x90\x02\x01\x12Z\n" +
@@ -8487,91 +8491,99 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ListChecksRequest)(nil),           // 134: redoubt.admin.v1.ListChecksRequest
 	(*GrowDiskRequest)(nil),             // 135: redoubt.admin.v1.GrowDiskRequest
 	(*RemoveDiskRequest)(nil),           // 136: redoubt.admin.v1.RemoveDiskRequest
-	(*CreateTokenRequest)(nil),          // 137: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 138: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 139: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 140: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 141: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 142: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 143: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 144: redoubt.admin.v1.RotateAuthorityRequest
-	(*PutPolicyRequest)(nil),            // 145: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 146: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 147: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 148: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 149: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 150: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 151: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 152: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 153: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 154: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 155: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 156: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 157: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 158: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 159: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 160: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 161: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 162: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 163: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 164: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 165: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 166: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*AddBookmarkSetResponse)(nil),      // 167: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 168: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 169: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 170: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 171: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 172: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 173: redoubt.admin.v1.ListLinksResponse
-	(*ExportSeedResponse)(nil),          // 174: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 175: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 176: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 177: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 178: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 179: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 180: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 181: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 182: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 183: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 184: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 185: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 186: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 187: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 188: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 189: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 190: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 191: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 192: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 193: redoubt.admin.v1.RemoveDiskResponse
-	(*CreateTokenResponse)(nil),         // 194: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 195: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 196: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 197: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 198: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 199: redoubt.admin.v1.RotateAuthorityResponse
-	(*PutPolicyResponse)(nil),           // 200: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 201: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 202: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 203: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 204: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 205: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 206: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 207: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 208: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 209: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 210: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 211: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 212: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 213: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 214: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 215: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 216: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 217: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 218: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 219: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 220: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 221: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*CreateGroupRequest)(nil),          // 137: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 138: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 139: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 140: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 141: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 142: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 143: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 144: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 145: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 146: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 147: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 148: redoubt.admin.v1.RotateAuthorityRequest
+	(*PutPolicyRequest)(nil),            // 149: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 150: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 151: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 152: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 153: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 154: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 155: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 156: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 157: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 158: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 159: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 160: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 161: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 162: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 163: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 164: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 165: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 166: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 167: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 168: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 169: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 170: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*AddBookmarkSetResponse)(nil),      // 171: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 172: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 173: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 174: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 175: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 176: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 177: redoubt.admin.v1.ListLinksResponse
+	(*ExportSeedResponse)(nil),          // 178: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 179: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 180: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 181: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 182: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 183: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 184: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 185: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 186: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 187: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 188: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 189: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 190: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 191: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 192: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 193: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 194: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 195: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 196: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 197: redoubt.admin.v1.RemoveDiskResponse
+	(*CreateGroupResponse)(nil),         // 198: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 199: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 200: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 201: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 202: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 203: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 204: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 205: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 206: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 207: redoubt.admin.v1.RotateAuthorityResponse
+	(*PutPolicyResponse)(nil),           // 208: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 209: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 210: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 211: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 212: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 213: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 214: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 215: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 216: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 217: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 218: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 219: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 220: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 221: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 222: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 223: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 224: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 225: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 226: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 227: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 228: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 229: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	94,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8768,129 +8780,137 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	134, // 191: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
 	135, // 192: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
 	136, // 193: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	137, // 194: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	138, // 195: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	139, // 196: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	140, // 197: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	141, // 198: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	142, // 199: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	143, // 200: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	142, // 201: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	142, // 202: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	144, // 203: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	80,  // 204: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	82,  // 205: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	84,  // 206: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	86,  // 207: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	145, // 208: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	146, // 209: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	147, // 210: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	148, // 211: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	149, // 212: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	150, // 213: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	151, // 214: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	152, // 215: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	153, // 216: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	154, // 217: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	155, // 218: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	156, // 219: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	157, // 220: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	158, // 221: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	159, // 222: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	160, // 223: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	161, // 224: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	162, // 225: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	163, // 226: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	164, // 227: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	165, // 228: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	166, // 229: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 230: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	34,  // 231: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	56,  // 232: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	89,  // 233: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	37,  // 234: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	167, // 235: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	168, // 236: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	169, // 237: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	41,  // 238: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	44,  // 239: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	46,  // 240: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	48,  // 241: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	50,  // 242: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	52,  // 243: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	54,  // 244: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	65,  // 245: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	67,  // 246: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	69,  // 247: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	71,  // 248: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	73,  // 249: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	75,  // 250: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	77,  // 251: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	20,  // 252: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	60,  // 253: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	170, // 254: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	171, // 255: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	172, // 256: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	173, // 257: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	174, // 258: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	175, // 259: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	176, // 260: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	177, // 261: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	79,  // 262: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	178, // 263: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	179, // 264: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	180, // 265: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	181, // 266: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	182, // 267: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	183, // 268: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	184, // 269: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	185, // 270: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	186, // 271: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	187, // 272: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	188, // 273: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	189, // 274: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	190, // 275: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	191, // 276: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	192, // 277: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	193, // 278: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	194, // 279: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	195, // 280: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	196, // 281: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	197, // 282: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	198, // 283: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	198, // 284: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	198, // 285: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	198, // 286: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	198, // 287: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	199, // 288: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	81,  // 289: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	83,  // 290: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	85,  // 291: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	87,  // 292: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	200, // 293: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	201, // 294: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	202, // 295: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	203, // 296: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	204, // 297: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	205, // 298: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	206, // 299: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	207, // 300: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	208, // 301: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	209, // 302: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	210, // 303: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	211, // 304: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	212, // 305: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	213, // 306: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	214, // 307: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	215, // 308: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	216, // 309: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	217, // 310: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	218, // 311: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	219, // 312: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	220, // 313: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	221, // 314: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	230, // [230:315] is the sub-list for method output_type
-	145, // [145:230] is the sub-list for method input_type
+	137, // 194: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	138, // 195: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	139, // 196: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	140, // 197: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	141, // 198: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	142, // 199: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	143, // 200: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	144, // 201: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	145, // 202: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	146, // 203: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	147, // 204: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	146, // 205: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	146, // 206: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	148, // 207: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	80,  // 208: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	82,  // 209: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	84,  // 210: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	86,  // 211: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	149, // 212: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	150, // 213: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	151, // 214: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	152, // 215: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	153, // 216: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	154, // 217: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	155, // 218: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	156, // 219: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	157, // 220: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	158, // 221: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	159, // 222: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	160, // 223: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	161, // 224: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	162, // 225: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	163, // 226: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	164, // 227: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	165, // 228: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	166, // 229: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	167, // 230: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	168, // 231: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	169, // 232: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	170, // 233: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 234: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	34,  // 235: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	56,  // 236: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	89,  // 237: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	37,  // 238: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	171, // 239: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	172, // 240: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	173, // 241: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	41,  // 242: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	44,  // 243: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	46,  // 244: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	48,  // 245: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	50,  // 246: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	52,  // 247: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	54,  // 248: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	65,  // 249: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	67,  // 250: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	69,  // 251: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	71,  // 252: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	73,  // 253: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	75,  // 254: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	77,  // 255: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	20,  // 256: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	60,  // 257: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	174, // 258: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	175, // 259: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	176, // 260: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	177, // 261: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	178, // 262: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	179, // 263: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	180, // 264: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	181, // 265: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	79,  // 266: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	182, // 267: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	183, // 268: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	184, // 269: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	185, // 270: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	186, // 271: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	187, // 272: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	188, // 273: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	189, // 274: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	190, // 275: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	191, // 276: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	192, // 277: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	193, // 278: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	194, // 279: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	195, // 280: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	196, // 281: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	197, // 282: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	198, // 283: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	199, // 284: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	200, // 285: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	201, // 286: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	202, // 287: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	203, // 288: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	204, // 289: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	205, // 290: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	206, // 291: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	206, // 292: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	206, // 293: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	206, // 294: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	206, // 295: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	207, // 296: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	81,  // 297: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	83,  // 298: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	85,  // 299: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	87,  // 300: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	208, // 301: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	209, // 302: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	210, // 303: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	211, // 304: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	212, // 305: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	213, // 306: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	214, // 307: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	215, // 308: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	216, // 309: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	217, // 310: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	218, // 311: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	219, // 312: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	220, // 313: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	221, // 314: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	222, // 315: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	223, // 316: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	224, // 317: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	225, // 318: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	226, // 319: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	227, // 320: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	228, // 321: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	229, // 322: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	234, // [234:323] is the sub-list for method output_type
+	145, // [145:234] is the sub-list for method input_type
 	145, // [145:145] is the sub-list for extension type_name
 	145, // [145:145] is the sub-list for extension extendee
 	0,   // [0:145] is the sub-list for field type_name
@@ -8902,6 +8922,7 @@ func file_admin_v1_admin_proto_init() {
 		return
 	}
 	file_admin_v1_disks_proto_init()
+	file_admin_v1_groups_proto_init()
 	file_admin_v1_resync_proto_init()
 	file_admin_v1_enrol_proto_init()
 	file_admin_v1_link_proto_init()

@@ -43,7 +43,7 @@ func configCommand(a *app) *cobra.Command {
 			return nil
 		}),
 	}
-	return parent("config", "the daemon's configuration", check)
+	return parent("config", "the daemon's configuration", check, showConfigCommand(a))
 }
 
 // certificateWarnings says why the daemon would not start with its certificate. One

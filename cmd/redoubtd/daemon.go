@@ -213,6 +213,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar}
 	}
 	s := service.New(service.Node{
+		Config: n.cfg, Groups: n.groups,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Logger: n.log,
 	}, host, t)

@@ -75,3 +75,19 @@ func (c *Config) NewGroup(name string) Group {
 	g.Journal.Dir = filepath.Join(c.DataDir, "groups", name, "journal")
 	return g
 }
+
+// Defaults returns what a node of c's name and roles has if nothing else is said.
+func (c *Config) Defaults() *Config {
+	from := Config{Name: c.Name, Listen: c.Listen, RunDir: c.RunDir}
+	from.derive()
+	d := &Config{Name: c.Name, Advertise: from.Advertise, Metrics: from.Metrics}
+	d.preset()
+	if c.Source != nil {
+		d.Source = &Source{}
+	}
+	if c.Target != nil {
+		d.Target = &Target{}
+		d.Target.preset()
+	}
+	return d
+}

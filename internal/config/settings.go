@@ -55,13 +55,21 @@ func (g *Group) set(key, value string) Faults {
 
 // Values returns each of GroupKeys with its value, as Set reads it. Equal sizes and
 // durations have equal texts.
-func (g *Group) Values() map[string]string {
+func (g *Group) Values() map[string]string { return texts(g.settings()) }
+
+// Values returns each dotted key outside of the groups with its value.
+func (c *Config) Values() map[string]string { return texts(keysOf(c, "source.groups")) }
+
+func texts(fields iter.Seq2[string, reflect.Value]) map[string]string {
 	out := map[string]string{}
-	for key, field := range g.settings() {
-		if list, ok := field.Interface().([]string); ok {
-			out[key] = strings.Join(list, ",")
-		} else {
-			out[key] = fmt.Sprint(field.Interface())
+	for key, field := range fields {
+		out[key] = fmt.Sprint(field.Interface())
+		if field.Kind() == reflect.Slice {
+			var items []string
+			for _, item := range field.Seq2() {
+				items = append(items, fmt.Sprint(item.Interface()))
+			}
+			out[key] = strings.Join(items, ",")
 		}
 	}
 	return out
@@ -69,15 +77,19 @@ func (g *Group) Values() map[string]string {
 
 // settings yields each of GroupKeys with its field.
 func (g *Group) settings() iter.Seq2[string, reflect.Value] {
-	return func(yield func(string, reflect.Value) bool) { leaves("", reflect.ValueOf(g).Elem(), yield) }
+	return keysOf(g, "name", "disks", "labels", "-")
+}
+
+// keysOf yields the dotted keys of the struct that p points to, each with its field.
+func keysOf(p any, but ...string) iter.Seq2[string, reflect.Value] {
+	return func(yield func(string, reflect.Value) bool) {
+		leaves("", reflect.ValueOf(p), func(key string, v reflect.Value) bool { return slices.Contains(but, key) || yield(key, v) })
+	}
 }
 
 func leaves(key string, v reflect.Value, yield func(string, reflect.Value) bool) bool {
-	switch {
-	case key == "name", key == "disks", key == "labels", key == "-":
-		return true
-	case v.Kind() != reflect.Struct:
-		return yield(key, v)
+	if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+		return !v.IsValid() || yield(key, v)
 	}
 	for i := range v.NumField() {
 		if !leaves(join(key, v.Type().Field(i).Tag.Get("yaml")), v.Field(i), yield) {

@@ -168,6 +168,17 @@ const (
 	AdminServiceGrowDiskProcedure = "/redoubt.admin.v1.AdminService/GrowDisk"
 	// AdminServiceRemoveDiskProcedure is the fully-qualified name of the AdminService's RemoveDisk RPC.
 	AdminServiceRemoveDiskProcedure = "/redoubt.admin.v1.AdminService/RemoveDisk"
+	// AdminServiceCreateGroupProcedure is the fully-qualified name of the AdminService's CreateGroup
+	// RPC.
+	AdminServiceCreateGroupProcedure = "/redoubt.admin.v1.AdminService/CreateGroup"
+	// AdminServiceChangeGroupProcedure is the fully-qualified name of the AdminService's ChangeGroup
+	// RPC.
+	AdminServiceChangeGroupProcedure = "/redoubt.admin.v1.AdminService/ChangeGroup"
+	// AdminServiceDeleteGroupProcedure is the fully-qualified name of the AdminService's DeleteGroup
+	// RPC.
+	AdminServiceDeleteGroupProcedure = "/redoubt.admin.v1.AdminService/DeleteGroup"
+	// AdminServiceGetConfigProcedure is the fully-qualified name of the AdminService's GetConfig RPC.
+	AdminServiceGetConfigProcedure = "/redoubt.admin.v1.AdminService/GetConfig"
 	// AdminServiceCreateTokenProcedure is the fully-qualified name of the AdminService's CreateToken
 	// RPC.
 	AdminServiceCreateTokenProcedure = "/redoubt.admin.v1.AdminService/CreateToken"
@@ -366,6 +377,14 @@ type AdminServiceClient interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
+	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
+	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
+	ChangeGroup(context.Context, *v1.ChangeGroupRequest) (*v1.ChangeGroupResponse, error)
+	// DeleteGroup ends such a group; its images and recovery points stay (source).
+	DeleteGroup(context.Context, *v1.DeleteGroupRequest) (*v1.DeleteGroupResponse, error)
+	// GetConfig says what is in force at this node, and where it comes from.
+	GetConfig(context.Context, *v1.GetConfigRequest) (*v1.GetConfigResponse, error)
 	// CreateToken makes a token by which a host or a person joins (target).
 	CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error)
 	// ListTokens lists the tokens, without their secrets (target).
@@ -759,6 +778,31 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 			connect.WithClientOptions(opts...),
 		),
+		createGroup: connect.NewClient[v1.CreateGroupRequest, v1.CreateGroupResponse](
+			httpClient,
+			baseURL+AdminServiceCreateGroupProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CreateGroup")),
+			connect.WithClientOptions(opts...),
+		),
+		changeGroup: connect.NewClient[v1.ChangeGroupRequest, v1.ChangeGroupResponse](
+			httpClient,
+			baseURL+AdminServiceChangeGroupProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ChangeGroup")),
+			connect.WithClientOptions(opts...),
+		),
+		deleteGroup: connect.NewClient[v1.DeleteGroupRequest, v1.DeleteGroupResponse](
+			httpClient,
+			baseURL+AdminServiceDeleteGroupProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DeleteGroup")),
+			connect.WithClientOptions(opts...),
+		),
+		getConfig: connect.NewClient[v1.GetConfigRequest, v1.GetConfigResponse](
+			httpClient,
+			baseURL+AdminServiceGetConfigProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetConfig")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		createToken: connect.NewClient[v1.CreateTokenRequest, v1.CreateTokenResponse](
 			httpClient,
 			baseURL+AdminServiceCreateTokenProcedure,
@@ -1041,6 +1085,10 @@ type adminServiceClient struct {
 	listChecks          *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
 	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
+	createGroup         *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
+	changeGroup         *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
+	deleteGroup         *connect.Client[v1.DeleteGroupRequest, v1.DeleteGroupResponse]
+	getConfig           *connect.Client[v1.GetConfigRequest, v1.GetConfigResponse]
 	createToken         *connect.Client[v1.CreateTokenRequest, v1.CreateTokenResponse]
 	listTokens          *connect.Client[v1.ListTokensRequest, v1.ListTokensResponse]
 	deleteToken         *connect.Client[v1.DeleteTokenRequest, v1.DeleteTokenResponse]
@@ -1508,6 +1556,42 @@ func (c *adminServiceClient) RemoveDisk(ctx context.Context, req *v1.RemoveDiskR
 	return nil, err
 }
 
+// CreateGroup calls redoubt.admin.v1.AdminService.CreateGroup.
+func (c *adminServiceClient) CreateGroup(ctx context.Context, req *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {
+	response, err := c.createGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ChangeGroup calls redoubt.admin.v1.AdminService.ChangeGroup.
+func (c *adminServiceClient) ChangeGroup(ctx context.Context, req *v1.ChangeGroupRequest) (*v1.ChangeGroupResponse, error) {
+	response, err := c.changeGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DeleteGroup calls redoubt.admin.v1.AdminService.DeleteGroup.
+func (c *adminServiceClient) DeleteGroup(ctx context.Context, req *v1.DeleteGroupRequest) (*v1.DeleteGroupResponse, error) {
+	response, err := c.deleteGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetConfig calls redoubt.admin.v1.AdminService.GetConfig.
+func (c *adminServiceClient) GetConfig(ctx context.Context, req *v1.GetConfigRequest) (*v1.GetConfigResponse, error) {
+	response, err := c.getConfig.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // CreateToken calls redoubt.admin.v1.AdminService.CreateToken.
 func (c *adminServiceClient) CreateToken(ctx context.Context, req *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error) {
 	response, err := c.createToken.CallUnary(ctx, connect.NewRequest(req))
@@ -1938,6 +2022,14 @@ type AdminServiceHandler interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
+	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
+	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
+	ChangeGroup(context.Context, *v1.ChangeGroupRequest) (*v1.ChangeGroupResponse, error)
+	// DeleteGroup ends such a group; its images and recovery points stay (source).
+	DeleteGroup(context.Context, *v1.DeleteGroupRequest) (*v1.DeleteGroupResponse, error)
+	// GetConfig says what is in force at this node, and where it comes from.
+	GetConfig(context.Context, *v1.GetConfigRequest) (*v1.GetConfigResponse, error)
 	// CreateToken makes a token by which a host or a person joins (target).
 	CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error)
 	// ListTokens lists the tokens, without their secrets (target).
@@ -2327,6 +2419,31 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceCreateGroupHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCreateGroupProcedure,
+		svc.CreateGroup,
+		connect.WithSchema(adminServiceMethods.ByName("CreateGroup")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceChangeGroupHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceChangeGroupProcedure,
+		svc.ChangeGroup,
+		connect.WithSchema(adminServiceMethods.ByName("ChangeGroup")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDeleteGroupHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDeleteGroupProcedure,
+		svc.DeleteGroup,
+		connect.WithSchema(adminServiceMethods.ByName("DeleteGroup")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetConfigHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetConfigProcedure,
+		svc.GetConfig,
+		connect.WithSchema(adminServiceMethods.ByName("GetConfig")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceCreateTokenHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCreateTokenProcedure,
 		svc.CreateToken,
@@ -2655,6 +2772,14 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGrowDiskHandler.ServeHTTP(w, r)
 		case AdminServiceRemoveDiskProcedure:
 			adminServiceRemoveDiskHandler.ServeHTTP(w, r)
+		case AdminServiceCreateGroupProcedure:
+			adminServiceCreateGroupHandler.ServeHTTP(w, r)
+		case AdminServiceChangeGroupProcedure:
+			adminServiceChangeGroupHandler.ServeHTTP(w, r)
+		case AdminServiceDeleteGroupProcedure:
+			adminServiceDeleteGroupHandler.ServeHTTP(w, r)
+		case AdminServiceGetConfigProcedure:
+			adminServiceGetConfigHandler.ServeHTTP(w, r)
 		case AdminServiceCreateTokenProcedure:
 			adminServiceCreateTokenHandler.ServeHTTP(w, r)
 		case AdminServiceListTokensProcedure:
@@ -2930,6 +3055,22 @@ func (UnimplementedAdminServiceHandler) GrowDisk(context.Context, *v1.GrowDiskRe
 
 func (UnimplementedAdminServiceHandler) RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveDisk is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CreateGroup is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ChangeGroup(context.Context, *v1.ChangeGroupRequest) (*v1.ChangeGroupResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ChangeGroup is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DeleteGroup(context.Context, *v1.DeleteGroupRequest) (*v1.DeleteGroupResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DeleteGroup is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetConfig(context.Context, *v1.GetConfigRequest) (*v1.GetConfigResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetConfig is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error) {

@@ -90,7 +90,7 @@ func (r *Registry) command(do func() (record, error)) (Group, error) {
 	}
 	rec, err := do()
 	if err != nil {
-		return Group{}, err
+		return Group{}, blameUnit(err)
 	}
 	return r.inForce(rec), nil
 }

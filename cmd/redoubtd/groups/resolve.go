@@ -45,6 +45,18 @@ type Group struct {
 	lenient bool // not only the file speaks of it, which is checked before each reload
 }
 
+// NodeSettings returns the keys of a configuration outside of its groups.
+func NodeSettings(c *config.Config) map[string]Setting {
+	out, defaults := map[string]Setting{}, c.Defaults().Values()
+	for key, value := range c.Values() {
+		out[key] = Setting{value, FromFile}
+		if key != "name" && value == defaults[key] {
+			out[key] = Setting{value, FromDefault}
+		}
+	}
+	return out
+}
+
 // said returns the group as the host alone has it, without what cannot be read.
 func (s Spec) said(c *config.Config) (g config.Group, err error) {
 	g = c.NewGroup(s.Name)

@@ -11,6 +11,7 @@ import (
 
 // groups begins, pauses and ends the replication of a group, and changes its disks.
 type groups struct {
+	node   Node
 	source Source  // nil without the role
 	target *Target // nil without the role
 }
@@ -118,13 +119,9 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 
 // RemoveDisk takes a disk out of its group.
 func (s *groups) RemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (*adminv1.RemoveDiskResponse, error) {
-	g, err := s.source.Group(redoubt.GroupID(r.GetGroup()))
+	d, forgotten, err := s.node.Groups.RemoveDisk(ctx, r.GetGroup(), r.GetDisk())
 	if err != nil {
 		return nil, err
 	}
-	d, err := g.RemoveDisk(ctx, r.GetDisk())
-	if err != nil {
-		return nil, err
-	}
-	return &adminv1.RemoveDiskResponse{Id: uint32(d.ID), Size: d.Size}, nil
+	return &adminv1.RemoveDiskResponse{Id: uint32(d.ID), Size: d.Size, Forgotten: forgotten}, nil
 }

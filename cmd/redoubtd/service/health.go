@@ -62,6 +62,9 @@ func (s *health) certificates() (out []*adminv1.Certificate) {
 func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	site := s.identity()
 	site.Nodes = nodes
+	if s.node.Groups != nil {
+		site.Unlisted = s.node.Groups.Trouble()
+	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
 		if q := s.target.Node.Quorum(); q.Lost {

@@ -114,6 +114,11 @@ var routes = map[string]route{
 	"ExportSeed": {sourceHost, "export seed of group", nil},
 	"ImportSeed": {masterTarget, "import seed of group", to(client.ImportSeed, toOwner)},
 
+	"CreateGroup": {sourceHost, "create group", nil},
+	"ChangeGroup": {sourceHost, "change group", nil},
+	"DeleteGroup": {sourceHost, "delete group", nil},
+	"GetConfig":   {by: everyNode},
+
 	"AddBookmark":    {sourceHost, "add bookmark", nil},
 	"AddBookmarkSet": {masterTarget, "add bookmarks", nil},
 	"Barrier":        {sourceHost, "take part in bookmark", nil},

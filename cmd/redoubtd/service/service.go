@@ -14,6 +14,9 @@ import (
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+
+	registry "github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -32,6 +35,9 @@ type Node struct {
 	Started     time.Time
 	Credentials *pki.Credentials // for calls to other nodes
 	Logger      *slog.Logger
+
+	Config *config.Config
+	Groups *registry.Registry // nil without the role source
 }
 
 // Source is what a Service asks of the role source.
@@ -60,6 +66,7 @@ type Service struct {
 	*status
 	*health
 	*groups
+	*configuration
 	*bookmarks
 	*points
 	*retention
@@ -95,7 +102,7 @@ func New(n Node, src Source, t *Target) *Service {
 	return &Service{
 		status:      &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h},
 		health:      h,
-		groups:      &groups{source: src, target: t},
+		groups:      &groups{node: n, source: src, target: t},
 		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
 		points:      &points{target: t, tests: ts},
 		retention:   &retention{target: t},
@@ -111,6 +118,8 @@ func New(n Node, src Source, t *Target) *Service {
 		plans:       &plans{node: n, target: t, peers: p, scripts: sc},
 		scripts:     sc,
 		router:      r,
+
+		configuration: &configuration{n},
 	}
 }
 

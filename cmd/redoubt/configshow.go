@@ -1,0 +1,72 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
+)
+
+func showConfigCommand(a *app) *cobra.Command {
+	var all bool
+	c := &cobra.Command{
+		Use: "show [GROUP]", Short: "what is in force in the running daemon, and where each part comes from", Args: args("[GROUP]"),
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			o, err := ask(c.Context(), a, (*admin.Client).GetConfig, &adminv1.GetConfigRequest{Group: optional(args, 0)})
+			if err != nil {
+				return err
+			}
+			return a.show(o, func(w io.Writer) {
+				if len(args) > 0 {
+					printConfigured(w, o.Groups[0], all)
+					return
+				}
+				t := newTable(w, "KEY", "VALUE", "FROM")
+				valueRows(t, o.Node, all)
+				t.flush()
+				for _, g := range o.Groups {
+					fmt.Fprintln(w)
+					printConfigured(w, g, all)
+				}
+			})
+		}),
+	}
+	c.Flags().BoolVar(&all, "all", false, "also the keys that have their default")
+	return c
+}
+
+func printConfigured(w io.Writer, g *adminv1.ConfiguredGroup, all bool) {
+	t := newTable(w, "GROUP "+g.Name, "VALUE", "FROM")
+	for _, d := range g.Disks {
+		t.row("disk "+d.Name, d.Path, g.From)
+	}
+	for _, key := range slices.Sorted(maps.Keys(g.Labels)) {
+		t.row("label "+key, g.Labels[key], g.From)
+	}
+	valueRows(t, g.Settings, all)
+	t.flush()
+	for _, key := range slices.Sorted(maps.Keys(g.Deviations)) {
+		fmt.Fprintf(w, "deviates from %s=%s (%s)\n", key, g.Deviations[key].Value, g.Deviations[key].From)
+	}
+	for _, key := range slices.Sorted(maps.Keys(g.Unapplied)) {
+		u := g.Unapplied[key]
+		fmt.Fprintf(w, "not applied: %s=%s (%s): %s\n", key, u.Value, u.From, u.WhyNot)
+	}
+	if g.Error != "" {
+		fmt.Fprintln(w, "NOT SERVED:", g.Error)
+	}
+}
+
+func valueRows(t *table, values map[string]*adminv1.ConfiguredValue, all bool) {
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if v := values[key]; all || v.From != groups.FromDefault {
+			t.row(key, v.Value, v.From)
+		}
+	}
+}

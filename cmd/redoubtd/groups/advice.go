@@ -1,0 +1,54 @@
+package groups
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// Warnings returns what an operator should know who has just made or changed g.
+func (r *Registry) Warnings(g Group) (out []string) {
+	alone := config.Config{Source: &config.Source{Groups: []config.Group{g.config}}}
+	for _, w := range alone.Warnings() {
+		out = append(out, strings.TrimPrefix(w, "source.groups[0]."))
+	}
+	for _, key := range slices.Sorted(maps.Keys(g.Unapplied)) {
+		u := g.Unapplied[key]
+		out = append(out, fmt.Sprintf("%s=%s (%s) is not applied: %s", key, u.Value, u.From, u.Why))
+	}
+	served, err := r.served(g.Name)
+	if err != nil {
+		return append(out, err.Error())
+	}
+	if st := served.Status(); st.Hold.State != "" || st.Lost != "" || st.Refused != nil || st.Role.Mode != source.ModeWriter {
+		out = append(out, "nothing is replicated from here at present: redoubt status "+g.Name)
+	}
+	return out
+}
+
+// blameUnit explains why a service of systemd cannot use a path that its operator can.
+func blameUnit(err error) error {
+	var at *fs.PathError
+	if os.Getenv("INVOCATION_ID") == "" || !errors.As(err, &at) {
+		return err
+	}
+	hint := ""
+	switch {
+	case errors.Is(at, syscall.EROFS):
+		hint = "redoubtd.service has /home, /root, /usr, /boot and /etc read-only: use another place, such as /srv; or add ReadWritePaths= by systemctl edit redoubtd, and restart it"
+	case errors.Is(at, fs.ErrNotExist) && (within("/tmp", at.Path) || within("/var/tmp", at.Path)):
+		hint = "redoubtd.service has a /tmp and a /var/tmp of its own: use another place, such as /srv"
+	default:
+		return err
+	}
+	return &redoubt.Error{Op: "as a service", Err: err, Hint: hint}
+}
