@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 )
 
 // workerEnv makes the test binary a worker: DIR, seed, life, mode.
@@ -46,7 +47,7 @@ func self(w Worker) *exec.Cmd {
 
 func options(t *testing.T, d time.Duration, broken ...Mode) Options {
 	t.Helper()
-	return Options{Seed: uint64(time.Now().UnixNano()), Time: d, Dir: t.TempDir(), Command: self, Broken: broken, Out: logger{t}}
+	return Options{Seed: seeded.Seed(t), Time: d, Dir: t.TempDir(), Command: self, Broken: broken, Out: logger{t}}
 }
 
 // logger writes lines to the test's log, so that the seed is there.

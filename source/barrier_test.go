@@ -15,6 +15,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/hook"
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 	"github.com/redoubt-dr/redoubt/target/barrier"
 )
 
@@ -52,7 +53,7 @@ func newFleet(t *testing.T, set func(i int, c *Config)) *fleet {
 		})
 		f.groups = append(f.groups, h.Groups()[0])
 	}
-	seed := uint64(time.Now().UnixNano())
+	seed := seeded.Seed(t)
 	t.Logf("seed %d", seed)
 	for c := range chains {
 		rng := rand.New(rand.NewPCG(seed, uint64(c)))

@@ -108,7 +108,7 @@ func newBedWith(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.D
 // layBed makes the disks, the site and the model, and starts nothing.
 func layBed(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.Disk) *bed {
 	t.Helper()
-	b := &bed{T: t, ctx: t.Context(), seed: newSeed(), disks: disks}
+	b := &bed{T: t, ctx: t.Context(), seed: newSeed(t), disks: disks}
 	t.Logf("seed %d (-judge.seed)", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 0))
 	b.work = oracle.NewWorkload(b.seed, b.disks, mix)

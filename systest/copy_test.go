@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
@@ -20,7 +19,7 @@ func TestInitialCopySurvivesKills(t *testing.T) {
 	b.dir = dir
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	img, base := filepath.Join(dir, "a"), filepath.Join(dir, "a.base")
-	b.must(site.MakeRaw(img, int64(sized(512, 128))<<20, uint64(time.Now().UnixNano())))
+	b.must(site.MakeRaw(img, int64(sized(512, 128))<<20, newSeed(t)))
 	b.must(site.CopyFile(b.ctx, img, base))
 	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: dir, Group: groupName, Disks: []site.Disk{{Name: "a", Path: img}}})
 	b.must(err)

@@ -39,13 +39,7 @@ func TestFileSystemsSurviveKills(t *testing.T) {
 	if err := site.CanMount(); err != nil {
 		t.Skipf("no file system on an NBD export here: %v (it needs root, /dev/fuse, loop devices, and the packages of scripts/deps.sh)", err)
 	}
-	seed := uint64(time.Now().UnixNano())
-	if s := os.Getenv("REDOUBT_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
+	seed := newSeed(t)
 	rounds := len(fileSystems)
 	if s := os.Getenv(fsRounds); s != "" {
 		var err error

@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 )
 
 // The flags of the judges that run longer behind make.
@@ -17,11 +18,12 @@ var (
 )
 
 // newSeed is what a judge's random choices come from.
-func newSeed() uint64 {
+func newSeed(t *testing.T) uint64 {
+	t.Helper()
 	if *judgeSeed != 0 {
 		return *judgeSeed
 	}
-	return uint64(time.Now().UnixNano())
+	return seeded.Seed(t)
 }
 
 // rounds is what the flag says, or short.

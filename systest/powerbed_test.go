@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -38,7 +37,7 @@ func newPowerBed(t *testing.T, lax bool) *powerBed {
 	}
 	b := &powerBed{bed: &bed{T: t, ctx: t.Context(), seed: *powerSeed}}
 	if b.seed == 0 {
-		b.seed = uint64(time.Now().UnixNano())
+		b.seed = newSeed(t)
 	}
 	t.Logf("seed %d", b.seed)
 	b.rng = rand.New(rand.NewPCG(b.seed, 0))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 )
 
 // extent is data that an image is given.
@@ -38,7 +39,7 @@ func extents(rng *rand.Rand, size uint64) (out []extent) {
 // An image is what it was given, with holes of any length between, whichever way
 // it goes to the disk, and its hash is that of the whole of it.
 func TestImageFile(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeded.Seed(t)
 	t.Logf("seed %d", seed)
 	for _, name := range []string{"direct", "refused", "raw"} {
 		t.Run(name, func(t *testing.T) {

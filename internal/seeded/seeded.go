@@ -10,9 +10,15 @@ import (
 	"time"
 )
 
-// Rand returns a source of chance. Its seed is printed as REDOUBT_SEED=N, and is
-// that of the environment if it is set there; what is no number there fails the test.
+// Rand returns the source of chance of Seed.
 func Rand(t testing.TB) *rand.Rand {
+	t.Helper()
+	return By(Seed(t))
+}
+
+// Seed returns a seed, and prints it as REDOUBT_SEED=N. It is that of the environment if it
+// is set there; what is no number there fails the test.
+func Seed(t testing.TB) uint64 {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
 	if v := os.Getenv("REDOUBT_SEED"); v != "" {
@@ -22,7 +28,7 @@ func Rand(t testing.TB) *rand.Rand {
 		}
 	}
 	t.Logf("REDOUBT_SEED=%d", seed)
-	return By(seed)
+	return seed
 }
 
 // By returns the source of chance of this seed, which is always the same.

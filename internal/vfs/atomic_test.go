@@ -6,6 +6,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 )
 
 func readAll(t *testing.T, fs FS, name string) string {
@@ -29,7 +31,7 @@ func readAll(t *testing.T, fs FS, name string) string {
 // TestWriteAtomic fails each operation in turn and cuts the power: the file
 // holds the old content or the new, and the new if no error was returned.
 func TestWriteAtomic(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeded.Seed(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	for n := int64(1); ; n++ {

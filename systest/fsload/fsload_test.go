@@ -7,13 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 )
 
 // lived returns a load that ran for a while in a plain folder, and a file of it
 // that is synced, under a durable name.
 func lived(t *testing.T) (*Load, string) {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
+	seed := seeded.Seed(t)
 	t.Logf("seed %d", seed)
 	l := New(t.TempDir(), seed)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/cluster/operation"
+	"github.com/redoubt-dr/redoubt/internal/seeded"
 )
 
 // sim is a group, its source and three nodes, without time, disks and network:
@@ -372,7 +373,7 @@ func simSeeds() int {
 // Whatever is killed between two steps, and whatever proposal is lost or late:
 // no write is lost, never do both sides write, and every job comes to an end.
 func TestJobsSurviveCrashesSimulated(t *testing.T) {
-	first := uint64(time.Now().UnixNano())
+	first := seeded.Seed(t)
 	t.Logf("seeds from %d", first)
 	kinds := map[string]int{}
 	for seed := first; seed < first+uint64(simSeeds()); seed++ {
