@@ -77,6 +77,10 @@ siteyear: deps ## what an administrator's year brings, in random order, 2 minute
 groups: deps ## a thousand small groups on three targets: lag, memory and descriptors; GROUPS=1000 SEED=n (3 minutes)
 	$(call JUDGE,-timeout 60m -run '^TestManyGroups$$',-judge.rounds=$(or $(GROUPS),1000))
 
+.PHONY: policies
+policies: deps ## one command changes the policy of GROUPS=1000 groups, a tenth on a host that is off (3 minutes)
+	$(call JUDGE,-timeout 60m -run '^TestPolicyReachesAllGroups$$',-judge.rounds=$(or $(GROUPS),1000))
+
 .PHONY: guest
 guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and loses its power
 	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown' ./systest

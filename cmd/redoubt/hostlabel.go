@@ -14,8 +14,7 @@ import (
 func hostLabelCommand(a *app) *cobra.Command {
 	q := &adminv1.LabelHostRequest{Set: map[string]string{}}
 	c := &cobra.Command{
-		Use: "label HOST [KEY=VALUE | KEY-]...", Short: "show, set or remove the labels by which policies choose a host",
-		Args: func(c *cobra.Command, given []string) error { return args("HOST")(c, given[:min(len(given), 1)]) },
+		Use: "label HOST [KEY=VALUE | KEY-]...", Short: "show, set or remove the labels by which policies choose a host", Args: argsOrMore("HOST"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			q.Name = args[0]
 			for _, arg := range args[1:] {

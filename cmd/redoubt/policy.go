@@ -189,8 +189,7 @@ func policyDeleteCommand(a *app) *cobra.Command {
 func policyAcceptCommand(a *app) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
-		Use: "accept GROUP...", Short: "let a shorter retention that is held come into force",
-		Args: func(c *cobra.Command, given []string) error { return args("GROUP")(c, given[:min(len(given), 1)]) },
+		Use: "accept GROUP...", Short: "let a shorter retention that is held come into force", Args: argsOrMore("GROUP"),
 		Long: `A group's labels are changed on its host, and a host must not delete recovery points. So
 if new labels ask for a shorter retention, that is held until this command. Points go for good.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {

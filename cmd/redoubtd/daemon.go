@@ -102,6 +102,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 	go remindOfCertificates(ctx, remind.C, svc.Certificates, log)
 	if src != nil {
 		src.start()
+		undo.add(inBackground(src.policies.Run))
 	}
 	if tgt != nil {
 		tgt.serveHosts(n)
@@ -217,6 +218,9 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Logger: n.log,
 	}, host, t)
+	if src != nil {
+		s.FollowPolicies(src.policies)
+	}
 	if tgt != nil {
 		s.DrivePlans(3 * time.Duration(n.cfg.Target.OwnerTimeout))
 	}

@@ -21,6 +21,8 @@ type sourceRole struct {
 	runs bool
 	done chan struct{}
 	ctx  context.Context
+
+	policies *hostPolicies
 }
 
 func openSource(n *node) (*sourceRole, error) {
@@ -32,13 +34,16 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.Dial, sc.DialCompare = n.dial(netmux.ProtoShip, pki.RoleTarget), n.dial(netmux.ProtoCompare, pki.RoleTarget)
 	share, renew := newShare(n)
 	sc.Link, sc.KeepTrying = share, true
-	registry, err := groups.Open(n.cfg, sc, nil)
+	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
+	policies := followPolicies(n, site)
+	sc.Dial = policies.onContact(sc.Dial)
+	registry, err := groups.Open(n.cfg, sc, policies.atStart())
 	if err != nil {
 		return nil, err
 	}
 	n.groups = registry
 	s := &sourceRole{node: n, host: registry.Host(), done: make(chan struct{})}
-	s.site = &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
+	s.site, s.policies = site, policies
 	s.ctx, s.end = context.WithCancel(context.Background())
 	go renew(s.ctx)
 	return s, nil

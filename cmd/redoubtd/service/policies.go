@@ -10,21 +10,34 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 )
 
+// HostPolicies is what a Service asks of the site policies that a source has.
+type HostPolicies interface {
+	// Refresh asks the site for them, and waits for a short time at most.
+	Refresh(ctx context.Context)
+	Explain(group string) policy.Explanation
+}
+
 // policies keeps site policies and the labels of hosts. A source only explains.
 type policies struct {
 	target *Target
-	// explainHere is set by ExplainBy.
-	explainHere func(group string) (policy.Explanation, error)
+	host   HostPolicies
 }
 
-// ExplainBy says how a source explains the policies of its groups. It is called before
-// the first request.
-func (s *policies) ExplainBy(explain func(group string) (policy.Explanation, error)) {
-	s.explainHere = explain
+// FollowPolicies is called at a source, before the first request.
+func (s *policies) FollowPolicies(host HostPolicies) { s.host = host }
+
+// CreateGroup makes a group under the newest policies: some keys count only at its beginning.
+func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {
+	if host := s.policies.host; host != nil {
+		host.Refresh(ctx)
+	}
+	return s.configuration.CreateGroup(ctx, r)
 }
 
 // PutPolicy stores a policy.
@@ -123,11 +136,7 @@ func (s *policies) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequ
 
 // ExplainPolicy says which policies hold for a group, and why.
 func (s *policies) ExplainPolicy(ctx context.Context, r *adminv1.ExplainPolicyRequest) (*adminv1.ExplainPolicyResponse, error) {
-	explain := s.explainHere
-	if s.target != nil {
-		explain = func(group string) (policy.Explanation, error) { return s.target.Policies.Explain(ctx, group) }
-	}
-	e, err := explain(r.GetGroup())
+	e, err := s.explain(ctx, r.GetGroup())
 	if err != nil {
 		return nil, err
 	}
@@ -138,6 +147,13 @@ func (s *policies) ExplainPolicy(ctx context.Context, r *adminv1.ExplainPolicyRe
 	return out, nil
 }
 
+func (s *policies) explain(ctx context.Context, group string) (policy.Explanation, error) {
+	if s.target == nil {
+		return s.host.Explain(group), nil
+	}
+	return s.target.Policies.Explain(ctx, group)
+}
+
 // AcceptPolicy lets a shorter retention that was held back come into force.
 func (s *policies) AcceptPolicy(ctx context.Context, r *adminv1.AcceptPolicyRequest) (*adminv1.AcceptPolicyResponse, error) {
 	changes, err := s.target.Policies.Accept(ctx, r.GetGroups(), r.GetDryRun())
@@ -146,10 +162,18 @@ func (s *policies) AcceptPolicy(ctx context.Context, r *adminv1.AcceptPolicyRequ
 
 // LabelHost changes the labels of a host.
 func (s *policies) LabelHost(ctx context.Context, r *adminv1.LabelHostRequest) (*adminv1.LabelHostResponse, error) {
-	labels, changes, err := s.target.Policies.Label(ctx, r.GetName(), r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
+	hosts, _, err := s.target.Registrar.Hosts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := r.GetName()
+	if i := slices.IndexFunc(hosts, func(h enrol.Host) bool { return h.Role == pki.RoleSource && cmp.Or(h.Alias, h.Name) == name }); i >= 0 {
+		name = hosts[i].Name // its groups know it by the one in its certificate
+	}
+	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
 	out := &adminv1.LabelHostResponse{Labels: labels, Changes: policyChanges(changes)}
-	if !s.target.Policies.Heard(r.GetName()) {
-		out.Warnings = []string{"no host " + r.GetName() + " has asked for its policies yet; is that its name?"}
+	if !s.target.Policies.Heard(name) {
+		out.Warnings = []string{"no host " + name + " has asked for its policies yet; is that its name?"}
 	}
 	return out, err
 }
