@@ -7,14 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/ship"
 )
-
-// namePatience is how long the secondary gets to say that a new group's name is taken.
-const namePatience = 3 * time.Second
 
 // Vet returns what speaks against one more group, here or at a secondary that answers.
 // It changes nothing. fresh says that the host has nothing of such a group; else Add goes
@@ -43,8 +39,6 @@ func vacant(dir string) bool {
 // vetName refuses a name under which the secondary would take nothing. A group of this host
 // that is protected there is no obstacle: so a host that was lost gets it back.
 func (c *contact) vetName(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, namePatience)
-	defer cancel()
 	name := string(c.cfg.Name)
 	err := c.anyTarget(ctx, ship.Hello{Group: c.cfg.Name, Source: c.host.Name}, func(_ string, w ship.Welcome) error {
 		if w.State != stateUnprotected {

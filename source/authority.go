@@ -167,5 +167,5 @@ func (a *authority) expire(over bool) (was bool) {
 // noContact is what clients get while the lease is over.
 func (a *authority) noContact() error {
 	return &redoubt.Error{Op: "write to group", Object: string(a.cfg.Name), Err: fmt.Errorf("no contact with the secondary for %s: %w", a.settings().Lease, redoubt.ErrReadOnly),
-		Hint: "writes go on by themselves when the secondary can be reached; without a secondary: redoubt group unprotect --alone " + string(a.cfg.Name) + " at this host, or take lease out of its configuration"}
+		Hint: "writes go on by themselves when the secondary can be reached; without a secondary: redoubt group unprotect --alone " + string(a.cfg.Name) + " at this host, or take lease out of its configuration, or say lease=0s with redoubt group set"}
 }

@@ -174,7 +174,7 @@ func mayUse(s tls.ConnectionState, clients []string, export string) error {
 	if id.Role == pki.RoleClient && slices.Contains(clients, id.Name) {
 		return nil
 	}
-	hint := "add " + id.Name + " to nbd.clients of the group in redoubtd.yaml"
+	hint := "add " + id.Name + " to nbd.clients of the group in redoubtd.yaml, or by redoubt group set"
 	if id.Role != pki.RoleClient {
 		hint = "use a certificate of the role client: redoubt ca issue --role client --name NAME"
 	}

@@ -2,10 +2,12 @@ package systest
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,7 +75,9 @@ func TestGroupByCommands(t *testing.T) {
 		"journal.max=1GiB memory=16MiB lease=1h", "journal.on_full=block bookmark_every=168h verify.every=24h lease=30m",
 		"nbd.listen=127.0.0.1:0 nbd.read_memory=1MiB", "nbd.clients=vm1", "--unset lease,bookmark_every --label tier=gold",
 	} {
-		b.atHost(append([]string{"group", "set", groupName}, strings.Fields(set)...)...)
+		b.wait(src, set, func(*adminv1.GetStatusResponse, *adminv1.Group) error { // a lease wants the link up
+			return b.site.Call(b.ctx, src, nil, strings.Fields("group set g "+set)...)
+		})
 	}
 	b.refusal(src, "first met the secondary", "group", "set", groupName, "redundancy.data=1")
 	c := b.image("c.img", 4<<20)
@@ -134,6 +138,53 @@ func TestGroupByCommands(t *testing.T) {
 	})
 	b.atHost("protect", c.Path, "--group", groupName)
 	b.linked(groupName)
+}
+
+// A client with TLS, which a reload would cut off, and a planned failover go on through changes.
+func TestGroupChangesGoUnnoticed(t *testing.T) {
+	b := &tlsBed{bed: newCommandBed(t)}
+	src, tgt := b.site.Source, b.site.Targets[0]
+	b.atHost("group", "set", groupName, "nbd.listen=127.0.0.1:0", "nbd.clients=vm1")
+	b.find()
+	object, image := b.qemu(b.identity("client", "vm1"), "a")
+	var out bytes.Buffer
+	client := exec.CommandContext(b.ctx, "qemu-io", append(object, "--image-opts", image)...)
+	client.Stdout, client.Stderr = &out, &out
+	in, err := client.StdinPipe()
+	b.must(err)
+	if err := client.Start(); err != nil {
+		t.Skip("qemu-io does not start: run scripts/deps.sh: ", err)
+	}
+	b.until(func() bool { return b.source("a").Clients > 0 })
+	b.atHost("protect", b.image("c", 1<<20).Path, "--group", groupName, "--set", "nbd.listen=127.0.0.2:0", "--set", "journal.max=1GiB")
+	fmt.Fprintln(in, "write -f -P 7 0 4k") // it cannot have connected again: its port is gone
+	if err := errors.Join(in.Close(), client.Wait()); err != nil || !strings.Contains(out.String(), "wrote 4096") {
+		t.Fatalf("qemu-io: %v: %s", err, &out)
+	}
+	b.disksAre(tgt, "a", "b", "c")
+	before := b.shoot(src)
+	b.unused(groupName)
+
+	changing, end := context.WithCancel(b.ctx)
+	defer end()
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 100; err == nil && changing.Err() == nil; i++ {
+			err = b.site.Call(b.ctx, src, nil, "group", "set", groupName, fmt.Sprintf("memory=%dMiB", i), fmt.Sprintf("verify.every=%dm", i))
+		}
+		done <- err
+	}()
+	b.must(b.site.Call(b.ctx, tgt, nil, "failover", "planned", groupName, "--node", tgt.Name))
+	b.inStateAt(src, "Fenced")
+	end()
+	b.must(<-done)
+	b.atHost("group", "delete", groupName, "--force")
+	r := &adminv1.ListExportsResponse{}
+	if b.must(b.site.Call(b.ctx, tgt, r, "disk", "list")); len(r.Exports) != 1 {
+		t.Fatalf("production: %v", r)
+	}
+	b.matches(r.Exports[0].Disks, before)
 }
 
 // unused waits until the source has seen the clients of a group go.

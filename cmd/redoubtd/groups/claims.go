@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 )
 
-// claims says which group has a name, a disk or a journal's folder.
+// claims says which group has a name, a disk, a port or a journal's folder.
 type claims map[string]string
 
 // take notes what g has, and refuses it if a group has some of that already.
@@ -26,6 +26,9 @@ func (c claims) take(g config.Group) (err error) {
 	}
 	claim("name "+g.Name, "its name")
 	claim("journal "+filepath.Clean(g.Journal.Dir), g.Journal.Dir)
+	if addr := g.NBD.Listen; addr != "" && !strings.HasSuffix(addr, ":0") {
+		claim("port "+addr, addr)
+	}
 	for _, d := range g.Disks {
 		claim(behind(d.Path), d.Path)
 	}

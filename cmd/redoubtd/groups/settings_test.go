@@ -95,6 +95,8 @@ func TestAPortThatIsTakenAtTheStart(t *testing.T) {
 	if g := b.r.InForce()[0]; g.Unapplied["nbd.listen"].Value != addr {
 		t.Errorf("%+v", g)
 	}
+	_, err = b.r.Create(t.Context(), b.spec("second", "nbd.listen="+addr))
+	b.says(err, "belongs to group g")
 	b.must(other.Close())
 	b.until("the port", func() bool { return b.served("g").Open() == addr })
 }
