@@ -110,6 +110,9 @@ func renewCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := cred.Trust().Lost; err != nil {
+				return err
+			}
 			if len(cred.Trust().Nodes) == 0 {
 				return &redoubt.Error{Op: "renew", Object: a.identity, Err: fmt.Errorf("it was issued by hand: %w", redoubt.ErrState), Hint: "issue another one: docs/CERTIFICATES.md"}
 			}

@@ -141,7 +141,7 @@ func (m *machine) credentials() (*pki.Credentials, error) {
 }
 
 func (m *machine) newcomer() enrol.Newcomer {
-	n := enrol.Newcomer{Dir: m.identity, Name: m.name, Now: time.Now}
+	n := enrol.Newcomer{Dir: m.identity, Name: m.name, Fixed: m.configured, Now: time.Now}
 	if host, _, err := net.SplitHostPort(m.advertise); err == nil {
 		n.Hosts = []string{host}
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
-const daemonLog = "journalctl -u redoubtd says why; when that is mended, run this again"
+const daemonLog = "journalctl -u redoubtd says why; when that is mended, run this again, without --replace"
 
 // setUp writes the configuration, has systemd run the daemon, and reports whether it runs.
 // reload is for a daemon that may run with another key.

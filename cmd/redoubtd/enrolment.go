@@ -34,8 +34,9 @@ func followSite(n *node, tgt *targetRole) (stop func() error) {
 // foundedBefore keeps a node that has founded its site alone from doing so a second time: it
 // has no other founder to ask, but its identity knows of the site.
 func foundedBefore(n *node, dir string) error {
+	told := n.cred.Trust()
 	files, err := os.ReadDir(dir)
-	if gone := errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0; !gone || len(n.cfg.Target.Bootstrap) != 1 || len(n.cred.Trust().Nodes) == 0 {
+	if gone := errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0; !gone || len(n.cfg.Target.Bootstrap) != 1 || len(told.Nodes) == 0 && told.Lost == nil {
 		return nil
 	}
 	return &redoubt.Error{Op: "start cluster node", Object: n.cfg.Name, Err: fmt.Errorf("it has founded a site, and %s has no log: %w", dir, redoubt.ErrNotFound),

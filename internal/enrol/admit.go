@@ -22,6 +22,9 @@ func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err er
 		if h, err = r.recognise(b, a); err != nil {
 			return err
 		}
+		if a.Fixed && a.Name != h.Name {
+			return refuse("join as", a.Name, redoubt.ErrDenied, "is this the right machine? else change name in its configuration", "the token or an operator has named it %s", h.Name)
+		}
 		// The book may be from a backup, and the trust not.
 		if key, revoked := b.site.Revoked[h.ID().String()]; revoked && key != h.Key && h.State == Approved {
 			h.State = Revoked
@@ -56,7 +59,7 @@ func (r *Registrar) recognise(b *book, a application) (Host, error) {
 	key := pki.KeyOf(a.shown)
 	for _, h := range r.view().hosts { // no older than the book
 		if h.Key == key && (a.Secret == "" || h.Role == a.Role) {
-			return h, nil
+			return b.reconsider(h, a)
 		}
 	}
 	if a.Secret != "" {
@@ -69,11 +72,30 @@ func (r *Registrar) recognise(b *book, a application) (Host, error) {
 	id, _ := pki.CertificateIdentity(a.shown)
 	ca := b.site.IssuerOf(a.shown)
 	byHand := ca != nil && !pki.OfSite(ca) && b.now.Before(a.shown.NotAfter) && runsDaemon(id.Role)
-	if founder := a.shown.Equal(r.cred.Certificate().Leaf); !byHand && !founder {
+	pinned := ca != nil && pki.OfSite(ca) && b.site.Revoked[id.String()] == key // and the book is from a backup
+	if founder := a.shown.Equal(r.cred.Certificate().Leaf); !byHand && !pinned && !founder {
 		return Host{}, refuse("certify", id.String(), redoubt.ErrDenied, joinAgain, "the site does not know its key")
 	}
 	h, _ := get[Host](b, kindHost, id.String())
 	h.Role, h.Name, h.Key, h.State, h.Hosts = id.Role, id.Name, key, Approved, hostsOf(a.shown)
+	return h, nil
+}
+
+// reconsider approves a key that never had a certificate, if it comes with another token that says so.
+func (b *book) reconsider(h Host, a application) (Host, error) {
+	if a.Secret == "" || h.State == Approved || h.Issuer != "" || h.Token == (Grant{Hash: hashSecret(a.Secret)}).ID() {
+		return h, nil
+	}
+	g, err := b.redeem(a.Secret, a.Role)
+	if err != nil {
+		return h, err
+	}
+	if g.Name != "" && g.Name != h.Name {
+		return h, refuse("join as", g.Name, redoubt.ErrExists, "at a node: redoubt host remove "+h.Name, "this key has asked for the name %s", h.Name)
+	}
+	if h.Token = g.ID(); g.Name != "" || g.Approved && h.State == Pending {
+		b.approve(&h)
+	}
 	return h, nil
 }
 

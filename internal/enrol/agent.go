@@ -38,6 +38,9 @@ func Nodes(cred *pki.Credentials, configured []string) []string {
 func (a *Agent) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	if err := a.Credentials.Trust().Lost; err != nil {
+		a.Logger.Error("what the site has revoked is not known; until it is, only nodes may connect", "err", err, "hint", redoubt.Hint(err))
+	}
 	wg.Go(func() { a.keepRenewed(ctx) })
 	for ctx.Err() == nil {
 		a.listen(ctx)
@@ -98,8 +101,8 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 	var next time.Time // when to look again without news, by the certificates' clock
 	said := ""
 	for pause := pace; sleep(ctx, pause); {
-		serial := cred.Trust().Serial
-		if left := next.Sub(cred.Now().Round(0)); serial == 0 || serial == done && left > 0 && left <= time.Hour {
+		t := cred.Trust()
+		if left := next.Sub(cred.Now().Round(0)); t.Serial == 0 && t.Lost == nil || t.Serial == done && left > 0 && left <= time.Hour {
 			continue
 		}
 		before := cred.Certificate().Leaf
@@ -108,7 +111,7 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 			a.Logger.Info("certificate renewed", "expires", now.NotAfter)
 		}
 		if err == nil {
-			done, next, pause, said = serial, cred.Now().Add(time.Hour), pace, ""
+			done, next, pause, said = t.Serial, cred.Now().Add(time.Hour), pace, ""
 			continue
 		}
 		// Not at once: at a start the cluster is not there yet.
@@ -123,7 +126,7 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 func (a *Agent) refresh(ctx context.Context) error {
 	cred, r := a.Credentials, a.Registrar
 	t := cred.Trust()
-	if err := cred.Install(t, nil); err != nil || len(t.Authorities) == 0 {
+	if err := cred.Install(t, nil); err != nil || len(t.Authorities) == 0 && t.Lost == nil {
 		return err
 	}
 	if r != nil {

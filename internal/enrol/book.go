@@ -22,8 +22,7 @@ const (
 // site is what the catalog has of the site as a whole.
 type site struct {
 	pki.Trust
-	Rotating bool     `json:"rotating,omitempty"`
-	Without  []string `json:"without,omitempty"` // ROLE/NAME of those that the rotation does not wait for
+	Without []string `json:"without,omitempty"` // ROLE/NAME of those that the rotation does not wait for
 }
 
 // book is one reading of the site's documents, and the changes that follow from it.

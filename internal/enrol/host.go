@@ -36,6 +36,8 @@ type Host struct {
 	Token  string            `json:"token,omitempty"`
 	Labels map[string]string `json:"labels,omitempty"` // of the token, until it is approved
 
+	RevokedAt time.Time `json:"revoked_at,omitzero"`
+
 	// What it had when it asked last.
 	Issuer pki.Fingerprint `json:"issuer,omitempty"`
 	Ends   time.Time       `json:"ends,omitzero"`

@@ -14,6 +14,7 @@ import (
 type Newcomer struct {
 	Dir   string   // of the identity
 	Name  string   // that it asks for; the token or an operator may give another one
+	Fixed bool     // no other name will do: a configuration has it
 	Hosts []string // its names and addresses
 	Now   func() time.Time
 }
@@ -75,7 +76,7 @@ func (n Newcomer) apply(ctx context.Context, t Token, key *pki.Applicant) (v ver
 		return nil
 	})
 	err = firstOf(t.Nodes, func(addr string) (err error) {
-		v, err = remote(addr, cfg)(ctx, application{Secret: t.Secret, Role: t.Role, Name: n.Name, Hosts: n.Hosts})
+		v, err = remote(addr, cfg)(ctx, application{Secret: t.Secret, Role: t.Role, Name: n.Name, Fixed: n.Fixed, Hosts: n.Hosts})
 		return err
 	})
 	return v, err

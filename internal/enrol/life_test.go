@@ -28,7 +28,7 @@ func TestRenewalUnderLoad(t *testing.T) {
 	for _, d := range all {
 		w.until("its certificate is renewed", func() bool { return d.cred.Valid(w.now().Add(Life-day)) == nil })
 	}
-	w.until("the connection that the next hour brings", func() bool { return w.reaches(host.cred, w.nodes[1]) })
+	w.until("the connection that the next hour brings", w.stream(host.cred, w.nodes[1]))
 	w.pass(Life / 2)
 	w.patrol(all...)
 	if !flows() || unrenewed() {
@@ -102,6 +102,7 @@ func TestRotation(t *testing.T) {
 	all := append([]*daemon{host}, w.nodes...)
 	old, flows, stale := off.Trust().Signer, w.stream(host.cred, w.nodes[1]), w.stream(off, w.nodes[1])
 
+	token := w.token(Grant{Role: pki.RoleTarget, Approved: true})
 	w.ok(w.site().Rotate(t.Context(), nil))
 	w.rotationWaits(1, "operator/alice", "source/off")
 	w.must(w.renew(alice, ""))
@@ -115,6 +116,9 @@ func TestRotation(t *testing.T) {
 			t.Error("the old key is kept")
 		}
 	}
+	token.Authority = host.cred.Trust().Signer
+	w.refused(w.use(w.newcomer("t4"), token), "since it was made")
+	w.until("the node has seen the new certificate", w.stream(host.cred, w.nodes[1]))
 	if w.patrol(all...); !flows() || stale() {
 		t.Fatalf("the stream of a host that took part flows %v, the other %v", flows(), stale())
 	}
@@ -143,11 +147,23 @@ func TestOfflineRootBoundsTheSite(t *testing.T) {
 	_, _, err = w.site().CreateToken(t.Context(), Grant{Role: pki.RoleOperator, Uses: 1}, day)
 	w.refused(err, "only the offline root")
 
+	// Of a name that is revoked, only a certificate from afterwards is let in.
+	w.pass(time.Minute)
+	w.ok(w.site().Revoke(t.Context(), "operator/alice"))
+	_, err = w.site().Approve(t.Context(), "alice", w.load(root+"/alice").Certificate().Leaf)
+	w.refused(err, "after that was revoked")
+	w.pass(-time.Minute)
+	w.ok(w.site().Revoke(t.Context(), "alice"))
+	w.must(pki.Issue(root, root+"/again", alice, nil, day))
+	again := w.load(root + "/again")
+	w.ok(w.site().Approve(t.Context(), "alice", again.Certificate().Leaf))
+	w.until("the new key alone is let in", func() bool { return !w.reaches(w.load(root+"/alice"), host) && w.reaches(again, host) })
+
 	// Hosts hold to the bound also if a node does not.
 	s.Certificate.PermittedURIDomains = nil
 	key, err := pki.NewApplicant(root + "/forged")
 	w.must(err)
-	cert, err := s.Issue(key.Proof.Leaf, alice, nil, w.now(), day)
+	cert, err := s.Issue(key.Proof.Leaf, pki.Identity{Role: pki.RoleOperator, Name: "bob"}, nil, w.now(), day)
 	w.must(err)
 	if w.must(key.Settle(cert, host.cred.Trust())); w.reaches(w.load(root+"/forged"), host) {
 		t.Fatal("the site's key has made an operator")

@@ -53,11 +53,11 @@ func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certifi
 		const op = "approve"
 		if cert != nil {
 			id, _ := pki.CertificateIdentity(cert)
-			if _, revoked := b.site.Revoked[id.String()]; id != h.ID() || !revoked || h.Key == pki.KeyOf(cert) {
-				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate is of %s; it must be of this host, which was revoked, and of a new key", id)
+			if _, revoked := b.site.Revoked[id.String()]; id != h.ID() || !revoked || !r.cred.IssuedSince(cert, h.RevokedAt) {
+				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate is of %s; it must be of this host, and issued by hand after that was revoked", id)
 			}
 			// The key is not entered as the host's: it gets in by that certificate, or not at all.
-			*h = Host{Role: h.Role, Name: h.Name, Alias: h.Alias, State: Approved}
+			*h = Host{Role: h.Role, Name: h.Name, Alias: h.Alias, State: Approved, RevokedAt: h.RevokedAt}
 			b.revoke(id, pki.KeyOf(cert))
 			b.putHost(*h)
 			return nil
@@ -116,7 +116,7 @@ func (r *Registrar) Revoke(ctx context.Context, name string) (h Host, err error)
 		if err != nil {
 			return err
 		}
-		h.State = Revoked
+		h.State, h.RevokedAt = Revoked, b.now
 		b.revoke(h.ID(), "")
 		b.putHost(h)
 		return r.canSpare(b, h)

@@ -34,6 +34,7 @@ type application struct {
 	Secret string   `json:"secret,omitempty"`
 	Role   pki.Role `json:"role,omitempty"`
 	Name   string   `json:"name,omitempty"`
+	Fixed  bool     `json:"fixed,omitempty"` // no other name will do
 	Hosts  []string `json:"hosts,omitempty"` // names and addresses for the certificate
 
 	Ready pki.Fingerprint `json:"ready,omitempty"` // the next authority, if it is stored, at a node with its key

@@ -58,7 +58,9 @@ func renewAt(ctx context.Context, cred *pki.Credentials, d desk) error {
 // ready returns the next authority if the holder is prepared for it.
 func ready(cred *pki.Credentials) pki.Fingerprint {
 	next := cred.Trust().Next
-	if lacksKey(cred, next) || !slices.ContainsFunc(cred.Authorities(), func(ca *x509.Certificate) bool { return pki.KeyOf(ca) == next }) {
+	if lacksKey(cred, next) || !slices.ContainsFunc(cred.Authorities(), func(ca *x509.Certificate) bool {
+		return pki.KeyOf(ca) == next && cred.Now().After(ca.NotBefore)
+	}) {
 		return ""
 	}
 	return next

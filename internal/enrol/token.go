@@ -42,7 +42,8 @@ func ParseToken(s string) (Token, error) {
 
 // Grant is what the site remembers of a token: all but its secret.
 type Grant struct {
-	Hash     string            `json:"hash"` // SHA-256 of the secret, in hex
+	Hash     string            `json:"hash"`   // SHA-256 of the secret, in hex
+	Signer   pki.Fingerprint   `json:"signer"` // it ends with this authority
 	Role     pki.Role          `json:"role"`
 	Name     string            `json:"name,omitempty"` // the one name that it gives, also if another key has it
 	Approved bool              `json:"approved,omitempty"`
@@ -67,7 +68,7 @@ const (
 	keepEnded = 30 * 24 * time.Hour
 )
 
-// CreateToken makes a token that grants g for so long. Hash, Used and Ends are set here.
+// CreateToken makes a token that grants g for so long. Hash, Signer, Used and Ends are set here.
 func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration) (Token, Grant, error) {
 	const op = "create token"
 	if g.Name != "" {
@@ -94,6 +95,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 				b.delete(kindToken, old.ID())
 			}
 		}
+		g.Signer = b.site.Signer
 		b.put(kindToken, g.ID(), g)
 		return s.MayIssue(g.Role, b.now)
 	})
@@ -130,6 +132,8 @@ func (b *book) redeem(secret string, role pki.Role) (Grant, error) {
 	switch {
 	case !ok || subtle.ConstantTimeCompare([]byte(g.Hash), []byte(shown.Hash)) != 1:
 		return no("this site does not know it: it was deleted, or mistyped")
+	case g.Signer != b.site.Signer:
+		return no("the site has replaced its authority since it was made")
 	case g.Role != role:
 		return no("it is for the role %s, not %s", g.Role, role)
 	case b.now.After(g.Ends):

@@ -54,7 +54,8 @@ func NewApplicant(dir string) (*Applicant, error) {
 	return &Applicant{tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, dir, key}, nil
 }
 
-// Settle makes the folder an identity, in place of any that it was.
+// Settle makes the folder an identity, in place of any that it was. At every step Load takes
+// it as the old one or as the new one.
 func (a *Applicant) Settle(cert *x509.Certificate, t Trust, signers ...*Signer) error {
 	if t.IssuerOf(cert) == nil || KeyOf(cert) != KeyOf(a.Proof.Leaf) {
 		return &redoubt.Error{Op: "take certificate", Object: a.dir, Err: fmt.Errorf("it is of another key or authority: %w", redoubt.ErrInvalid)}
@@ -69,8 +70,17 @@ func (a *Applicant) Settle(cert *x509.Certificate, t Trust, signers ...*Signer) 
 			return err
 		}
 	}
-	for name, b := range map[string][]byte{TrustFile: t.encode(), CACertFile: authorities(t.Certificates()).encode(), NodeCertFile: authorities{cert}.encode()} {
-		if err := replaceFile(filepath.Join(a.dir, name), b, 0o644); err != nil {
+	old, _ := readAuthorities(filepath.Join(a.dir, CACertFile)) // there may be none
+	for _, f := range []struct {
+		name string
+		text []byte
+	}{
+		{CACertFile, old.with(t.Certificates()...).encode()},
+		{TrustFile, t.encode()},
+		{NodeCertFile, authorities{cert}.encode()},
+		{CACertFile, authorities(t.Certificates()).encode()},
+	} {
+		if err := replaceFile(filepath.Join(a.dir, f.name), f.text, 0o644); err != nil {
 			return err
 		}
 	}

@@ -45,10 +45,7 @@ func Load(dir string) (*Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := readTrust(dir)
-	if err != nil {
-		return nil, err
-	}
+	t := readTrust(dir, m)
 	c := &Credentials{Now: time.Now, id: id, dir: dir}
 	c.trust.Store(&t)
 	c.now.Store(m)
@@ -58,6 +55,9 @@ func Load(dir string) (*Credentials, error) {
 func read(dir string) (Identity, *material, error) {
 	fail := func(err error) (Identity, *material, error) { return Identity{}, nil, err }
 	cert, key, err := readPair(filepath.Join(dir, NodeCertFile), filepath.Join(dir, NodeKeyFile))
+	if err != nil && Applying(dir) { // Settle was cut short before its last step
+		cert, key, err = readPair(filepath.Join(dir, NodeCertFile), filepath.Join(dir, applicantFile))
+	}
 	if err != nil {
 		return fail(err)
 	}

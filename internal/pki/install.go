@@ -36,13 +36,23 @@ func (c *Credentials) store(cert *x509.Certificate) (changed bool, err error) {
 		return false, err
 	}
 	defer unlock()
-	t := c.Trust()
-	stored, _ := readTrust(c.dir) // what cannot be read is replaced
+	_, m, err := read(c.dir)
+	if err != nil {
+		return false, err
+	}
+	if KeyOf(m.cert.Leaf) != KeyOf(c.Certificate().Leaf) {
+		return false, &redoubt.Error{Op: "update", Object: c.dir, Err: fmt.Errorf("it has another key by now: %w", redoubt.ErrState)}
+	}
+	t, stored := c.Trust(), readTrust(c.dir, m)
 	if stored.Serial > t.Serial {
 		t = stored
 	}
 	if changed = cert != nil || len(t.Authorities) > 0 && !authorities(stored.Certificates()).equal(t.Certificates()); changed {
-		if err := c.storeCertificates(t.Certificates(), cert); err != nil {
+		// A root that an administrator has added stays: a rotation will come to it.
+		added := slices.DeleteFunc(slices.Clone(m.cas), func(ca *x509.Certificate) bool {
+			return OfSite(ca) || ca == m.issuer || authorities(stored.Certificates()).has(ca)
+		})
+		if err := c.storeCertificates(m, added.with(t.Certificates()...), cert); err != nil {
 			return false, err
 		}
 	}
@@ -52,11 +62,7 @@ func (c *Credentials) store(cert *x509.Certificate) (changed bool, err error) {
 	return changed, replaceFile(filepath.Join(c.dir, TrustFile), t.encode(), 0o644)
 }
 
-func (c *Credentials) storeCertificates(want authorities, cert *x509.Certificate) error {
-	_, m, err := read(c.dir)
-	if err != nil {
-		return err
-	}
+func (c *Credentials) storeCertificates(m *material, want authorities, cert *x509.Certificate) error {
 	if err := m.cas.vouchFor(want); err != nil {
 		return err
 	}
@@ -109,14 +115,11 @@ func (c *Credentials) retire(gone authorities) error {
 		return nil
 	}
 	path := filepath.Join(c.dir, retiredFile)
-	before, err := readAuthorities(path)
-	if err != nil && !errors.Is(err, redoubt.ErrNotFound) {
-		return err
-	}
+	before, _ := os.ReadFile(path) // whatever it holds: that must not keep an authority trusted
 	for _, ca := range gone {
 		if err := os.Remove(signerFile(c.dir, KeyOf(ca))); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
-	return replaceFile(path, before.with(gone...).encode(), 0o644)
+	return replaceFile(path, append(before, gone.encode()...), 0o644)
 }

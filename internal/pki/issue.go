@@ -28,6 +28,12 @@ const (
 // are behind.
 const skew = time.Hour
 
+// IssuedSince reports whether cert was issued by hand, by a trusted authority, at t or later.
+func (c *Credentials) IssuedSince(cert *x509.Certificate, t time.Time) bool {
+	ca, _ := c.now.Load().cas.issuer(cert)
+	return ca != nil && cert.NotBefore.Add(skew).Unix() >= t.Unix()
+}
+
 // InitCA makes a new authority in dir: ca.crt and ca.key (mode 0600). It never
 // overwrites one (redoubt.ErrExists).
 func InitCA(dir, name string, validity time.Duration) error {

@@ -21,10 +21,8 @@ func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if t, err := readTrust(c.dir); err == nil { // else Install replaces it
-		c.believe(t)
-	}
-	old := c.now.Load()
+	old, stored := c.now.Load(), readTrust(c.dir, m)
+	c.believe(stored)
 	if bytes.Equal(m.cert.Leaf.Raw, old.cert.Leaf.Raw) && m.cas.equal(old.cas) {
 		if m.open != old.open {
 			c.now.Store(m)
@@ -37,6 +35,9 @@ func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 	}
 	if err := m.valid(c.dir, now); err != nil {
 		return false, err
+	}
+	if KeyOf(m.cert.Leaf) != KeyOf(old.cert.Leaf) && stored.Serial > 0 { // it may have joined another site
+		c.trust.Store(&stored)
 	}
 	c.now.Store(m)
 	return true, nil

@@ -40,6 +40,7 @@ func newSigner(now, end time.Time, root *x509.Certificate, rootKey *ecdsa.Privat
 	}
 	tmpl := authorityTemplate("site-"+now.UTC().Format("20060102T150405Z"), now, end)
 	tmpl.Subject.OrganizationalUnit = []string{siteUnit}
+	tmpl.NotBefore = now.AddDate(-1, 0, 0) // a clock that is wrong, here or at a host, shuts no host out
 	parent, parentKey := tmpl, key
 	if root != nil {
 		parent, parentKey = root, rootKey

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
@@ -14,6 +15,8 @@ import (
 
 // TrustFile lies in an identity's folder once the site has told its holder anything.
 const TrustFile = "site.json"
+
+const lostHint = "a daemon fetches it from the site; else copy " + TrustFile + " from another host, or run redoubt join again"
 
 // Fingerprint names a public key: the first 128 bits of its SHA-256, in hex.
 type Fingerprint string
@@ -35,11 +38,19 @@ type Trust struct {
 	Signer      Fingerprint            `json:"signer,omitempty"`      // the one that issues
 	Next        Fingerprint            `json:"next,omitempty"`        // will issue when all trust it
 	Nodes       []string               `json:"nodes,omitempty"`       // HOST:PORT
+	Rotating    bool                   `json:"rotating,omitempty"`    // some of Authorities are to go
+
+	// Lost says why what the site has told is not known any more. Until it has told it again,
+	// only nodes are let in.
+	Lost error `json:"-"`
 }
 
 // Check returns redoubt.ErrDenied for a certificate that is revoked, or has no identity.
 func (t Trust) Check(cert *x509.Certificate) error {
 	id, err := CertificateIdentity(cert)
+	if t.Lost != nil && id.Role != RoleTarget {
+		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("it may be revoked (%v): %w", t.Lost, redoubt.ErrDenied), Hint: lostHint}
+	}
 	if key, revoked := t.Revoked[id.String()]; revoked && key != KeyOf(cert) {
 		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("it is revoked: %w", redoubt.ErrDenied),
 			Hint: "its holder needs a new key: docs/CERTIFICATES.md"}
@@ -98,17 +109,19 @@ func decodeTrust(b []byte) (t Trust, err error) {
 	return t, nil
 }
 
-func readTrust(dir string) (Trust, error) {
+// readTrust returns what is stored beside these certificates. A daemon serves its disks
+// whatever has become of that, so there is no error but Trust.Lost.
+func readTrust(dir string, m *material) (t Trust) {
 	path := filepath.Join(dir, TrustFile)
-	b, err := readFile(path)
-	if errors.Is(err, redoubt.ErrNotFound) {
-		return Trust{}, nil
-	} else if err != nil {
-		return Trust{}, err
+	b, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) && !OfSite(m.issuer) {
+		return t
 	}
-	t, err := decodeTrust(b)
+	if err == nil {
+		t, err = decodeTrust(b)
+	}
 	if err != nil {
-		return t, &redoubt.Error{Op: "read", Object: path, Err: err, Hint: "copy it from another host of the site, or delete it: the site sends it again"}
+		t.Lost = &redoubt.Error{Op: "read", Object: path, Err: err, Hint: lostHint}
 	}
-	return t, nil
+	return t
 }
