@@ -7,10 +7,11 @@ remove | 0)
 	[ ! -d /run/systemd/system ] || systemctl daemon-reload
 	;;
 purge)
-	for f in redoubtd.yaml identity/node.key identity/node.crt identity/ca.crt; do
-		[ -e "/etc/redoubt/$f" ] || continue
-		echo "redoubt: deleting /etc/redoubt/$f"
-		rm "/etc/redoubt/$f"
+	id=/etc/redoubt/identity
+	for f in /etc/redoubt/redoubtd.yaml $id/node.key $id/node.crt $id/ca.crt $id/retired.crt $id/site.json $id/joining.key $id/authority-*.key; do
+		[ -e "$f" ] || continue
+		echo "redoubt: deleting $f"
+		rm "$f"
 	done
 	rmdir /etc/redoubt/identity /etc/redoubt 2>/dev/null || true # scripts of the administrator stay
 	;;
