@@ -17,7 +17,7 @@ import (
 
 func hostCommand(a *app) *cobra.Command {
 	return parent("host", "the hosts and people that the secondary site lets in",
-		hostList(a), hostApprove(a), hostRename(a), hostLabelCommand(a),
+		hostList(a), hostInstallCommand(a), hostApprove(a), hostRename(a), hostLabelCommand(a),
 		hostVerb(a, "deny", "refuse a host that waits for approval", "denied", (*admin.Client).DenyHost),
 		hostVerb(a, "revoke", "refuse its certificates everywhere, and end its connections", "revoked", (*admin.Client).RevokeHost),
 		hostVerb(a, "remove", "revoke a host that has no groups, and forget it", "removed", (*admin.Client).RemoveHost),

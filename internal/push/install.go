@@ -23,7 +23,7 @@ var takenOverScript string
 type Installation struct {
 	Packages  *Packages
 	Upgrade   bool          // replace an older version
-	Protect   []string      // absolute paths of disks
+	Protect   []string      // disks, as [NAME=]/PATH
 	SSHConfig string        // a file; empty: the user's own configuration
 	Timeout   time.Duration // of the survey, and of each redoubt command at a host; 0: none
 

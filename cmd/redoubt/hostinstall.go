@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/push"
+)
+
+// installTokenLife need only last from a token's creation until its host has asked.
+const installTokenLife = 10 * time.Minute
+
+// hostInstall is the command line of "host install".
+type hostInstall struct {
+	push.Installation
+	folder, role string
+	labels       map[string]string
+	parallel     int
+}
+
+func hostInstallCommand(a *app) *cobra.Command {
+	var h hostInstall
+	c := &cobra.Command{
+		Use: "install [USER@]HOST...", Short: "install, join and protect hosts through ssh",
+		Long: `Copies the package that fits each host, installs it, lets the host join the site,
+and protects the disks that are named. Run it on a node of the secondary site; for
+the role source, --server and an operator's certificate will do.
+
+ssh must log in without a question: as root, or as a user who may run sudo without
+a password. A host that fails is named with the reason, and the others go on. A
+second run does what is still missing.`,
+		Args: h.check,
+		RunE: a.runE(func(c *cobra.Command, hosts []string) error {
+			if err := h.prepare(c.Context(), a); err != nil {
+				return err
+			}
+			return h.run(c.Context(), a, hosts)
+		}),
+	}
+	f := c.Flags()
+	f.StringVar(&h.folder, "packages", ".", "folder with the .deb and .rpm files and their SHA256SUMS")
+	f.StringVar(&h.role, "role", "source", "source: a protected host; target: a node of the secondary site")
+	f.StringArrayVar(&h.Protect, "protect", nil, "a disk to protect on each host, as `[NAME=]/PATH`; may be repeated")
+	f.StringToStringVar(&h.labels, "label", nil, "KEY=VALUE, a label for the hosts that join; may be repeated")
+	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older version")
+	f.IntVar(&h.parallel, "parallel", 10, "how many hosts at once")
+	f.StringVar(&h.SSHConfig, "ssh-config", "", "configuration file for ssh; default: your own")
+	return c
+}
+
+func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
+	switch {
+	case len(hosts) == 0:
+		return usage(c, "usage: "+c.UseLine(), "HOST is missing")
+	case h.role != "source" && h.role != "target":
+		return usage(c, "--role is source or target", "unknown role %q", h.role)
+	case h.role == "target" && len(h.Protect)+len(h.labels) > 0:
+		return usage(c, "install nodes and protected hosts with a command each", "--protect and --label are for the role source")
+	case h.parallel < 1:
+		return usage(c, "1 installs one host after the other", "--parallel is %d", h.parallel)
+	}
+	for _, p := range h.Protect {
+		if _, named, _ := strings.Cut(p, "="); !path.IsAbs(p) && !path.IsAbs(named) {
+			return usage(c, "name the disk as the hosts know it, from /", "--protect %q is not an absolute path", p)
+		}
+	}
+	for i, host := range hosts {
+		if path.IsAbs(host) {
+			return usage(c, "each disk has a --protect of its own", "%s is no host", host)
+		}
+		if slices.Contains(hosts[:i], host) {
+			return usage(c, "name each host once", "%s is named twice", host)
+		}
+	}
+	return nil
+}
+
+// prepare finds what would fail at every host, before any is touched.
+func (h *hostInstall) prepare(ctx context.Context, a *app) (err error) {
+	if h.Packages, err = push.OpenPackages(h.folder); err != nil {
+		return err
+	}
+	if _, err := exec.LookPath("ssh"); err != nil {
+		return &redoubt.Error{Op: "find", Object: "ssh", Err: redoubt.ErrNotFound, Hint: "install OpenSSH's client"}
+	}
+	if h.SSHConfig != "" {
+		if _, err := os.Stat(h.SSHConfig); err != nil {
+			return err
+		}
+	}
+	h.Timeout = a.timeout
+	h.WithToken = func(ctx context.Context, join func(string) error) error { return h.withToken(ctx, *a, join) }
+	return h.WithToken(ctx, func(string) error { return nil })
+}
+
+// withToken lends join a token for one host. Each call has its own copy of the app.
+func (h *hostInstall) withToken(ctx context.Context, a app, join func(token string) error) error {
+	a.json = true // no "working" between the lines of progress
+	r, err := ask(ctx, &a, (*admin.Client).CreateToken, &adminv1.CreateTokenRequest{
+		Role: h.role, Uses: 1, Ttl: durationpb.New(installTokenLife), Approved: true, Labels: h.labels,
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { // also after an interrupt; if it fails, the token still expires
+		a.timeout = 30 * time.Second
+		_, _ = ask(context.WithoutCancel(ctx), &a, (*admin.Client).DeleteToken, &adminv1.DeleteTokenRequest{Id: r.GetId()})
+	}()
+	return join(r.GetToken())
+}
+
+func (h *hostInstall) run(ctx context.Context, a *app, hosts []string) error {
+	progress := newInstallProgress(a, hosts, len(h.Protect) > 0)
+	results := make([]push.Result, len(hosts))
+	var g errgroup.Group
+	g.SetLimit(h.parallel)
+	for i, host := range hosts {
+		g.Go(func() error {
+			results[i] = h.Run(ctx, host, func(s push.Step) { progress.begin(host, s) })
+			progress.end(results[i])
+			return nil
+		})
+	}
+	_ = g.Wait()
+	if a.json {
+		if err := a.printJSON(map[string]any{"hosts": results}); err != nil {
+			return err
+		}
+	}
+	var left []string
+	for _, r := range results {
+		if r.Failure != nil {
+			left = append(left, fmt.Sprintf("%s (%s)", r.Host, r.Failure.Reason))
+		}
+	}
+	if len(left) == 0 {
+		return nil
+	}
+	return &redoubt.Error{
+		Op: "install", Err: fmt.Errorf("%d of %d hosts not finished: %s", len(left), len(hosts), strings.Join(left, ", ")),
+		Hint: "the same command again does what is still missing",
+	}
+}
