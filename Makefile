@@ -81,6 +81,10 @@ groups: deps ## a thousand small groups on three targets: lag, memory and descri
 policies: deps ## one command changes the policy of GROUPS=1000 groups, a tenth on a host that is off (3 minutes)
 	$(call JUDGE,-timeout 60m -run '^TestPolicyReachesAllGroups$$',-judge.rounds=$(or $(GROUPS),1000))
 
+.PHONY: pushtest
+pushtest: deps ## one command installs HOSTS=20 booted machines through ssh, three of them faulty (root)
+	$(call JUDGE,-timeout 60m -run '^TestPushInstallation$$',-judge.rounds=$(or $(HOSTS),20))
+
 .PHONY: guest
 guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and loses its power
 	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown' ./systest
