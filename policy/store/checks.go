@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -11,15 +12,23 @@ import (
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
-// retryCheck is after how long a check that could not be carried out is tried again, at most.
-const retryCheck = 10 * time.Minute
+// A check that could not be carried out is tried again after pauses that grow between these.
+const (
+	firstRetry = 5 * time.Second
+	lastRetry  = time.Hour
+)
 
 // schedule runs the checks of this node's groups, one at a time: an operator's own finds room.
 type schedule struct {
 	*Store
 	// rest is until when a check is not run again. The catalog has only a group's newest
 	// checks, and none that could not be carried out.
-	rest map[groupCheck]time.Time
+	rest map[groupCheck]rest
+}
+
+type rest struct {
+	until time.Time
+	retry time.Duration // the pause, after a failure
 }
 
 type groupCheck struct {
@@ -33,13 +42,13 @@ func (s *schedule) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(s.rest, func(_ groupCheck, until time.Time) bool { return !s.o.Now().Before(until) })
+	maps.DeleteFunc(s.rest, func(_ groupCheck, r rest) bool { return s.o.Now().Sub(r.until) > lastRetry })
 	for _, g := range s.owned(d) {
 		if d, err = s.read(); err != nil { // a round may take hours
 			return err
 		}
 		for _, c := range d.decide(&g).Checks() {
-			_, rests := s.rest[groupCheck{g.UUID, c}]
+			rests := s.o.Now().Before(s.rest[groupCheck{g.UUID, c}].until)
 			if !rests && checkable(&g) && !s.checkedWithin(&g, c.Script, c.Every) && ctx.Err() == nil {
 				s.run(ctx, &g, c)
 			}
@@ -49,12 +58,12 @@ func (s *schedule) round(ctx context.Context) error {
 }
 
 func (s *schedule) run(ctx context.Context, g *catalog.Group, c policy.Check) {
-	pause := c.Every
+	key, retry := groupCheck{g.UUID, c}, time.Duration(0)
 	if err := s.o.Check(ctx, g.ID, c); err != nil && ctx.Err() == nil {
-		pause = min(pause, retryCheck)
+		retry = min(max(4*s.rest[key].retry, firstRetry), lastRetry, c.Every)
 		s.o.Logger.Error("a scheduled recovery check could not be carried out", "group", string(g.ID), "script", c.Script, "err", err, "hint", redoubt.Hint(err))
 	}
-	s.rest[groupCheck{g.UUID, c}] = s.o.Now().Add(pause)
+	s.rest[key] = rest{s.o.Now().Add(cmp.Or(retry, c.Every)), retry}
 }
 
 func checkable(g *catalog.Group) bool { return g.Baseline != 0 && g.State != catalog.StateUnprotected }

@@ -55,7 +55,7 @@ const tick = 2 * time.Second
 func (s *Store) Run(ctx context.Context) {
 	var both sync.WaitGroup
 	both.Go(func() { s.repeat(ctx, "retention", s.settle) })
-	both.Go(func() { s.repeat(ctx, "checks", (&schedule{s, map[groupCheck]time.Time{}}).round) })
+	both.Go(func() { s.repeat(ctx, "checks", (&schedule{s, map[groupCheck]rest{}}).round) })
 	both.Wait()
 }
 

@@ -207,7 +207,7 @@ func TestChecksComeWhenDue(t *testing.T) {
 	b.must(b.put("{name: p, checks: [{script: fsck, every: 1h}]}", Order{}))
 	runs, outcome := 0, redoubt.ErrUnavailable
 	b.s.o.Check = func(context.Context, redoubt.GroupID, policy.Check) error { runs++; return outcome }
-	s := &schedule{b.s, map[groupCheck]time.Time{}}
+	s := &schedule{b.s, map[groupCheck]rest{}}
 	after := func(d time.Duration, want int) {
 		t.Helper()
 		b.now = b.now.Add(d)
@@ -219,13 +219,14 @@ func TestChecksComeWhenDue(t *testing.T) {
 	b.propose(catalog.CommitSegments{Batches: []catalog.SegmentBatch{{Group: "g", OwnerTerm: 1, Epoch: 1, Segments: []catalog.Segment{
 		{Epoch: 1, First: 1, Last: 1, FirstTime: 1, LastTime: 1, Size: 64, HeadLen: 32, ShardSize: 64, K: 1, Nodes: []redoubt.NodeID{"n1"}, Stored: 1, Baseline: 1}}}}})
 	after(0, 1)
-	after(time.Minute, 1)
+	after(firstRetry, 2)
+	after(firstRetry, 2)
 	outcome = nil
-	after(retryCheck, 2)
-	after(59*time.Minute, 2)
 	after(time.Minute, 3)
+	after(59*time.Minute, 3)
+	after(time.Minute, 4)
 	b.propose(catalog.PutCheck{Group: "g", Check: catalog.Check{ID: "c", Position: redoubt.Position{Epoch: 1, LSN: 1}, Time: b.now.UnixNano(), Script: "fsck", Node: "n1", Receipt: []byte("r")}})
 	clear(s.rest) // another owner
-	after(time.Minute, 3)
-	after(time.Hour, 4)
+	after(time.Minute, 4)
+	after(time.Hour, 5)
 }
