@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -240,6 +241,7 @@ func (x *session) send(p parcel) error {
 	s.mu.Lock()
 	s.inflight = append(s.inflight, shipped{d.Last, d.FirstTime, d.LastTime})
 	s.st.Deltas++
+	s.st.Baseline = cmp.Or(s.st.Baseline, d.Baseline)
 	s.st.BytesWire += uint64(d.Size())
 	s.st.BytesRaw += uint64(d.RawLen())
 	s.mu.Unlock()

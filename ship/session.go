@@ -141,6 +141,7 @@ func (x *session) stream(w Welcome, addr string) error {
 	s.inflight = nil
 	s.st.Connected, s.st.LastError = true, nil
 	s.st.Connects++
+	s.st.Baseline = w.Baseline
 	s.st.Acked = redoubt.Position{Epoch: x.hello.Epoch, LSN: start - 1}
 	s.mu.Unlock()
 	if err := x.write(frameBegin, encodeNumbers(uint64(start))); err != nil {

@@ -14,6 +14,7 @@ type SenderStatus struct {
 	Peer      string           // address of the receiver, or the one tried last
 	Acked     redoubt.Position // everything up to here is safe at the receiver
 	Whole     redoubt.LSN      // everything up to here is fully redundant there; Acked's if it is not asked
+	Baseline  redoubt.LSN      // the receiver has no point before it; 0: not known yet
 	Kept      int64            // bytes of the journal kept for what is acked and not whole
 	GaveUp    redoubt.LSN      // up to here they were let go for want of room; 0 if none were
 	Head      redoubt.Position // the journal's

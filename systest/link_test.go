@@ -1,9 +1,11 @@
 package systest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -154,12 +156,34 @@ func TestLimitOfASite(t *testing.T) {
 func TestLowLimitAndPlannedFailover(t *testing.T) {
 	b := newBedWith(t, site.Options{}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: 12 << 20})
 	n := b.site.Targets[0]
-	b.link("set", "wan", "16KiB")
+	b.link("set", "others", "1GiB")
+	b.link("set", "wan", "16KiB", "--label", "site=far")
+	b.must(b.site.Call(b.ctx, n, nil, "host", "label", b.site.Source.Name, "site=far"))
 	b.backlog(n, "link wan")
 	r := &adminv1.PlannedFailoverResponse{}
 	b.must(b.site.Call(b.ctx, n, r, "failover", "planned", groupName))
 	b.judgePoint(n, b.head())
 	b.fenced()
+}
+
+// The copy's end is shipped before the writes that were made during it, which the first point needs.
+func TestLowLimitAndTheFirstPoint(t *testing.T) {
+	b := layBed(t, site.Options{}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: 12 << 20})
+	b.must(errors.Join(os.Truncate(b.site.Disks[0].Path, 0), os.Truncate(b.site.Disks[0].Path, 12<<20)))
+	b.groupSays("link: {limit: 16KiB}")
+	b.must(b.site.Source.Start())
+	b.inStateAt(b.site.Source, "InitialSync")
+	b.until(func() bool { return b.sourceGroup().GetHead().GetLsn() > 0 }) // the copy of nothing is announced
+	rng, buf := rand.NewChaCha8(seedKey(b.seed)), make([]byte, 256<<10)
+	for x := b.source("a"); b.lsn() < 40; b.put(x, buf, 0) {
+		rng.Read(buf)
+	}
+	b.startTargets()
+	b.until(func() bool { return b.sourceGroup().GetCopy().GetComplete() })
+	for _, n := range b.site.Nodes() {
+		b.healthSays(n, "copying", "no recovery point")
+	}
+	b.noPoint(b.site.Targets[0], "latest")
 }
 
 // Under a low limit the lease is granted, and the fence falls.
@@ -188,7 +212,11 @@ func (b *bed) backlog(n *site.Node, by string) {
 		rng.Read(buf)
 		b.must(c.Write(buf, rng.Uint64()%32*uint64(len(buf)), false))
 	}
-	b.until(func() bool { write(); return b.sourceGroup().GetDelays().GetLimit() != "" })
+	b.until(func() bool {
+		write()
+		time.Sleep(100 * time.Millisecond)
+		return strings.Contains(b.sourceGroup().GetDelays().GetLimit(), by)
+	})
 	for range 192 {
 		write()
 	}

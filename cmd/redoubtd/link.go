@@ -10,9 +10,8 @@ import (
 )
 
 // newShare returns the host's share of its site's link, and what renews it until ctx is done.
-func newShare(n *node) (_ *link.Share, run func(ctx context.Context)) {
-	targets := n.cfg.Source.Targets
-	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: func() []string { return targets }, Patience: link.Patience}
+func newShare(n *node, targets func() []string) (_ *link.Share, run func(ctx context.Context)) {
+	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: targets, Patience: link.Patience}
 	share := link.NewShare(site.Call)
 	return share, func(ctx context.Context) {
 		share.Run(ctx)

@@ -32,7 +32,7 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.TargetsNow = func() []string { return enrol.Nodes(n.cred, c.Targets) }
 	sc.Credentials, sc.Sockets, sc.Logger = n.cred, n.sockets, n.log
 	sc.Dial, sc.DialCompare = n.dial(netmux.ProtoShip, pki.RoleTarget), n.dial(netmux.ProtoCompare, pki.RoleTarget)
-	share, renew := newShare(n)
+	share, renew := newShare(n, sc.TargetsNow)
 	sc.Link, sc.KeepTrying = share, true
 	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
 	policies := followPolicies(n, site)

@@ -117,7 +117,7 @@ func sourceState(st source.Status) string {
 		return "Refused"
 	case !st.CopyComplete && (st.Comparing || st.CopyAgain):
 		return "Resyncing"
-	case !st.CopyComplete:
+	case !st.CopyComplete, st.Sender != nil && st.Acked < st.Sender.Baseline: // the first point needs what was written during the copy
 		return "InitialSync"
 	case st.GapOn:
 		return "Resyncing"
