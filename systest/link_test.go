@@ -130,7 +130,7 @@ func TestLimitOfASite(t *testing.T) {
 		}
 		b.until(func() bool {
 			time.Sleep(200 * time.Millisecond)
-			return min(b.counted(hosts[0]).Sent, b.counted(hosts[1]).Sent) > 4*linkRate
+			return min(b.counted(hosts[0]).Sent, b.counted(hosts[1]).Sent) > 8*linkRate
 		})
 	}, hosts...)
 	b.heldBack(b.site.Targets[0], "link wan, 512 KiB/s")

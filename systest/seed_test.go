@@ -225,3 +225,24 @@ func TestFirstCopyAtATime(t *testing.T) {
 	}
 	b.firstPointIsTheModel()
 }
+
+// The keys of the link reach a group that runs.
+func TestFirstCopyAndLimitAtRunTime(t *testing.T) {
+	b := newBedWith(t, site.Options{}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: 3 << 20})
+	image, n := filepath.Join(b.dir, "shop.img"), b.site.Targets[0]
+	b.must(site.MakeRaw(image, 24<<20, b.seed))
+	then := func(ok func(*adminv1.Group) bool, command ...string) {
+		b.Helper()
+		b.must(b.site.Call(b.ctx, b.site.Source, nil, command...))
+		b.wait(n, fmt.Sprint("the effect of ", command), func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
+			if !slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Id == "shop" && ok(g) }) {
+				return fmt.Errorf("%v", st.Groups)
+			}
+			return nil
+		})
+	}
+	then(func(g *adminv1.Group) bool { return g.GetDelays().GetFirstCopy() == "for a seed" },
+		"protect", image, "--group", "shop", "--set", "link.first_copy=seed", "--set", "link.limit=mon-fri 16KiB, 20KiB")
+	then(func(g *adminv1.Group) bool { return g.GetDelays().GetLimit() != "" }, "group", "set", "shop", "link.first_copy=now")
+	then(func(g *adminv1.Group) bool { return g.State == "Protected" }, "group", "set", "shop", "link.limit=unlimited")
+}
