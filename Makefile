@@ -35,7 +35,7 @@ powercut: deps ## power cuts of a real file system under redoubtd, about 1 s eac
 
 # Never from Go's cache: it does not know that system tests depend on the programs that they build.
 .PHONY: test
-test: deps ## all tests (about 30 minutes on two cores)
+test: deps ## all tests (about 40 minutes on two cores)
 	$(GO) test -count=1 -timeout 60m ./...
 
 .PHONY: fsstress

@@ -29,6 +29,8 @@ func examples() map[string]string {
 		"plan put":           "redoubt plan put shop.yaml\nredoubt plan dry-run shop\nredoubt plan test shop",
 		"plan run":           "redoubt plan run shop --kind planned",
 		"host install":       "redoubt host install root@t2 root@t3 --role target\nredoubt host install root@host1 alice@host2 --protect /srv/images/data.img",
+		"token create":       "redoubt token create --uses 20 --approved --label env=prod\nredoubt token create --role operator --name alice",
+		"host revoke":        "redoubt host revoke host1\nredoubt host revoke operator/alice",
 		"ca issue":           "redoubt ca issue --ca ca --role target --name t1 --host t1.example.org --out t1\nredoubt ca issue --ca ca --role operator --name alice --out alice",
 	}
 }
