@@ -45,6 +45,14 @@ func (s *Share) Join() {
 	}
 }
 
+// Leave says that the secondary takes a stream under no limit; it may be of a version that
+// answers no claim. If that is old news, the next renewal puts it right.
+func (s *Share) Leave() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.joined = false
+}
+
 // Bucket is what the host's senders take their bytes from.
 func (s *Share) Bucket() *throttle.Bucket { return s.bucket }
 
@@ -127,7 +135,9 @@ func (s *Share) renew(ctx context.Context, wants float64) bool {
 			return g.Link != ""
 		}
 	}
-	return true
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.joined
 }
 
 // keep puts a grant in force. It counts from before the question.

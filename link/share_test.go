@@ -142,3 +142,17 @@ func TestTheHourChangesTheRate(t *testing.T) {
 		}
 	})
 }
+
+func TestASecondaryWithoutLimitsFreesTheHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "1MiB", 2)
+		free, mistaken := s.hosts[0], s.hosts[1]
+		s.pass(time.Minute)
+		free.deaf.Store(true)
+		free.Leave() // while it holds a loan
+		mistaken.Leave()
+		if s.pass(time.Minute); free.Rate() != 0 || mistaken.Rate() == 0 {
+			t.Errorf("rates of %d and %d", free.Rate(), mistaken.Rate())
+		}
+	})
+}

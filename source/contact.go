@@ -170,8 +170,12 @@ func (c *contact) setSender(s *ship.Sender) {
 }
 
 func (c *contact) keepWelcome(w ship.Welcome) {
-	if w.SharedLink && c.host.Link != nil {
+	switch {
+	case c.host.Link == nil:
+	case w.SharedLink:
 		c.host.Link.Join()
+	case w.Accepted:
+		c.host.Link.Leave()
 	}
 	c.mu.Lock()
 	c.last.welcome, c.last.at, c.last.lost = &w, c.host.Now(), w.Lost

@@ -21,6 +21,8 @@ type LinkConfig struct {
 type SharedLink interface {
 	// Join says that the secondary has such a limit for this host. It does not wait.
 	Join()
+	// Leave says that it has none. It does not wait.
+	Leave()
 	// Rate returns the bytes a second that all groups may ship now; 0: no limit.
 	Rate() int64
 	// Bucket is what they take these bytes from.
