@@ -1,9 +1,14 @@
 package source
 
 import (
+	"bytes"
 	"errors"
+	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
 // What all groups together may have under way is bounded, down to one delta each.
@@ -52,4 +57,29 @@ func TestACopyThatBeginsAgainIsNotComplete(t *testing.T) {
 	if g.copy.complete() {
 		t.Error("the second copy counts as complete before it has begun")
 	}
+}
+
+// logged is a log that tells whether anything was written to it.
+type logged struct{ atomic.Bool }
+
+func (l *logged) Write(b []byte) (int, error) {
+	l.Store(true)
+	return len(b), nil
+}
+
+func TestTheCopyOutlastsAFullJournal(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	cfg.Groups[0].FullWait = time.Millisecond
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	var failed logged
+	g.log = slog.New(slog.NewTextHandler(&failed, nil))
+	for g.disks.Volumes()[0].Write(bytes.Repeat([]byte{7}, 64<<10), 0, false) == nil {
+	}
+	for g.disks.AppendControl([]redoubt.Write{{Disk: 1, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Len: 512}}}) == nil {
+	}
+	defer g.writer().runCopies(t.Context())()
+	eventually(t, "the first attempt", func() bool { return failed.Load() || g.copy.complete() })
+	g.journal.SetMaxBytes(64 << 20)
+	eventually(t, "the baseline", g.copy.complete)
 }

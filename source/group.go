@@ -61,9 +61,9 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.bookmarks = &bookmarks{core: c, authority: a, exports: g.exports, copy: g.copy}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = &verifier{core: c, authority: a, contact: g.contact, copy: g.copy}
-	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, kick: make(chan struct{}, 1)}
-	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.growth = &growth{core: c, authority: a}
+	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
+	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, obey: g.obey}
 	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: make(chan struct{}, 1)}
 	g.tuner = &tuner{Group: g}

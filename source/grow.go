@@ -18,7 +18,8 @@ const sizesKey = "sizes"
 type growth struct {
 	*core
 	authority *authority
-	declared  sync.Map // DiskID to declaration: the sizes that the stream has told
+	declared  sync.Map   // DiskID to declaration: the sizes that the stream has told
+	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one
 }
 
 // grow does Group.Grow. The order of steps: the identity, so that the image is opened with the new
@@ -65,7 +66,10 @@ func (gr *growth) grow(ctx context.Context, name string, size uint64) (before, a
 	}
 	after.Size = size
 	disks[i] = after
-	if err := gr.authority.changeIdentity(func(id *identity) { id.Disks = disks }); err != nil {
+	gr.sizing.Lock()
+	err = gr.authority.changeIdentity(func(id *identity) { id.Disks = disks })
+	gr.sizing.Unlock()
+	if err != nil {
 		return before, after, err
 	}
 	if err := gr.enlarge(ctx, before.Size, after); err != nil {
@@ -148,7 +152,9 @@ func (gr *growth) note(d redoubt.Disk) {
 // declare tells the sizes of disks that the secondary takes for smaller: the
 // record that said it was in a journal that is gone, or belongs to a history
 // that was left.
-func (gr *growth) declare(w ship.Welcome) {
+func (gr *growth) declare(w ship.Welcome) error {
+	gr.sizing.Lock()
+	defer gr.sizing.Unlock()
 	for _, d := range gr.authority.identity().Disks {
 		i := slices.IndexFunc(w.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })
 		told, _ := gr.declared.Load(d.ID)
@@ -157,9 +163,18 @@ func (gr *growth) declare(w ship.Welcome) {
 		}
 		ws := []redoubt.Write{{Disk: d.ID, Kind: redoubt.KindResize, Extent: redoubt.Extent{Off: d.Size}}}
 		if err := gr.disks.AppendControl(ws); err != nil {
-			gr.log.Warn("the size of a disk is told later", "disk", d.Name, "err", err)
-			return
+			return err
 		}
 		gr.note(d)
 	}
+	return nil
+}
+
+// repeat is declare after the journal has given up records, which may have told sizes.
+func (gr *growth) repeat(w *ship.Welcome) error {
+	gr.declared.Clear()
+	if w == nil {
+		return nil
+	}
+	return gr.declare(*w)
 }

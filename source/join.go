@@ -51,7 +51,7 @@ func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
 		if err := ro.confirm(ctx, ro.journal.Head().LSN); err != nil || !ro.authority.identity().joins(id) {
 			return err
 		}
-		if err := c.begin(id, st.Disk == id); err != nil {
+		if err := c.begin(id, ro.journal.Epoch() > 1); err != nil {
 			return err
 		}
 		crashpoint.Here("source.join.begun")
@@ -59,8 +59,8 @@ func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
 	return ro.copyJoining(ctx)
 }
 
-// begin forgets what was copied. Beneath what was copied in an epoch before, holes
-// must be shipped as zeros.
+// begin forgets what was copied. Holes must be shipped as zeros if an epoch before may
+// have shipped anything of the disk, by a copy or as a write: no comparison covers it.
 func (c *copier) begin(id redoubt.DiskID, zeros bool) error {
 	c.mu.Lock()
 	c.state = copyState{Disk: id}

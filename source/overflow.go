@@ -19,6 +19,7 @@ type overflow struct {
 	authority *authority
 	contact   *contact
 	copy      *copier
+	growth    *growth
 	kick      chan struct{} // asks track for a round
 
 	ahead   []announced // not acknowledged yet, in order
@@ -166,6 +167,9 @@ func (c *overflow) step() (busy bool, err error) {
 	}
 	switch {
 	case stream != c.stream: // the sender has folded what was not shipped
+		if err := c.growth.repeat(c.contact.heard().welcome); err != nil {
+			return false, err
+		}
 		c.stream, c.serial, c.ahead, c.pending = stream, gap.Serial, nil, 0
 		c.log.Info("catching up", "after", gap.From, "up_to", gap.UpTo, "bytes", gap.Dirty)
 	case gap.Serial != c.serial:
@@ -210,6 +214,9 @@ func (c *overflow) fold(cur *journal.Cursor) error {
 		return err
 	}
 	if gap, ok := c.journal.Gap(); ok {
+		if err := c.growth.repeat(c.contact.heard().welcome); err != nil {
+			return err
+		}
 		c.serial, c.ahead, c.pending = gap.Serial, nil, 0
 		c.log.Info("the journal overflowed again while catching up", "up_to", gap.UpTo, "bytes", gap.Dirty)
 	}

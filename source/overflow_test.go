@@ -1,11 +1,13 @@
 package source
 
 import (
+	"os"
 	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 func TestGiveUpTo(t *testing.T) {
@@ -71,5 +73,31 @@ func TestProbesTellOfTheGap(t *testing.T) {
 	}
 	if got := g.contact.hello(); got.GivenUp != w.LSN {
 		t.Errorf("given up to %d, want %d", got.GivenUp, w.LSN)
+	}
+}
+
+func TestASizeThatWasGivenUpIsToldAgain(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	g.contact.keepWelcome(ship.Welcome{Epoch: 1, Disks: g.Disks()})
+	if err := os.Truncate(cfg.Groups[0].Disks[0].Path, 2<<20); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := g.Grow(t.Context(), "d1", 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := g.overflow.fold(g.secondary()); err != nil {
+		t.Fatal(err)
+	}
+	var told uint64
+	err := g.journal.Replay(g.journal.GivenUp()+1, func(w *redoubt.Write) error {
+		if w.Kind == redoubt.KindResize {
+			told = w.Extent.Off
+		}
+		return nil
+	})
+	if err != nil || told != 2<<20 {
+		t.Fatalf("the stream says %d bytes: %v", told, err)
 	}
 }

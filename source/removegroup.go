@@ -119,7 +119,7 @@ func (g *Group) awaitReplication(ctx context.Context) error {
 	defer cancel()
 	for {
 		st := g.Status()
-		if st.CopyComplete && !st.GapOn && len(st.Joining) == 0 && st.Acked >= st.Head.LSN {
+		if st.CopyComplete && !st.GapOn && st.Lost == "" && len(st.Joining) == 0 && st.Acked >= st.Head.LSN {
 			return nil
 		}
 		if ctx.Err() != nil || st.Sender == nil || !st.Sender.Connected {

@@ -59,3 +59,33 @@ func TestALateAnswerBeginsNoResync(t *testing.T) {
 		t.Errorf("epoch %d, then %d, journal %d: %v", now.Epoch, g.Role().Epoch, g.journal.Epoch(), err)
 	}
 }
+
+func TestForgottenWritesAreNotReplicated(t *testing.T) {
+	h, g := openOne(t, nbdConfig(t, ""))
+	defer h.Close()
+	g.contact.keepWelcome(ship.Welcome{Lost: "another journal"})
+	if err := errors.Join(g.disks.Volumes()[0].Write(make([]byte, 512), 0, true), g.copy.finish(1), g.writer().forgetRecords()); err != nil {
+		t.Fatal(err)
+	}
+	if err := g.awaitReplication(t.Context()); !errors.Is(err, redoubt.ErrState) {
+		t.Fatalf("the group may be deleted: %v", err)
+	}
+}
+
+// A resynchronisation compares no disk that is being added, and may have dropped its trims.
+func TestAJoinAfterAResyncCopiesHoles(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	asTarget(t, &cfg, func(h ship.Hello) ship.Welcome { return ship.Welcome{Epoch: h.Epoch} })
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	hole := DiskConfig{Name: "more", Path: nbdConfig(t, "").Groups[0].Disks[0].Path}
+	w := ship.Welcome{Epoch: 2, Lineage: redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 1}}, Compare: redoubt.Position{Epoch: 1, LSN: 1}}
+	if err := errors.Join(g.AddDisks([]DiskConfig{hole}, func() error { return nil }), g.writer().resynchronise(t.Context(), w), g.copy.finish(1)); err != nil {
+		t.Fatal(err)
+	}
+	defer g.writer().runCopies(t.Context())()
+	eventually(t, "the join", func() bool { return g.journal.Head().LSN > 1 })
+	if _, total, _ := g.roster.adds.Progress(); total != 1<<20 {
+		t.Errorf("%d bytes are copied", total)
+	}
+}

@@ -90,12 +90,15 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		err := m.copy.run(ctx)
-		if err != nil && ctx.Err() == nil {
-			m.log.Error("the copy of the disks stopped", "err", err)
-		}
-		if err == nil {
-			m.verify.mended(m.authority.Role().Epoch)
+		for ; ctx.Err() == nil; pause(ctx, retryAfter) {
+			err := m.copy.run(ctx)
+			if err == nil {
+				m.verify.mended(m.authority.Role().Epoch)
+				return
+			}
+			if ctx.Err() == nil {
+				m.complain("the copy of the disks stopped; it is tried again", "err", err, "hint", redoubt.Hint(err))
+			}
 		}
 	})
 	wg.Go(func() { m.overflow.run(ctx) })
@@ -118,7 +121,9 @@ func (m writer) onWelcome(w ship.Welcome) {
 	}
 	if w.Epoch == m.authority.Role().Epoch {
 		m.roster.learn(w)
-		m.growth.declare(w)
+		if err := m.growth.declare(w); err != nil {
+			m.log.Warn("the size of a disk is told later", "err", err)
+		}
 	}
 	if w.Job != nil {
 		m.stopper.noteNews()
