@@ -38,6 +38,9 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 			err = errors.Join(err, d.image.Close())
 		}
 	}()
+	if err := g.vetImages(disks); err != nil {
+		return err
+	}
 	id := g.authority.identity()
 	for _, dc := range disks {
 		if err := g.mayAdd(&id, dc.Name); err != nil {

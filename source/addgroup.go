@@ -7,27 +7,53 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
+	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // Vet returns what speaks against one more group, here or at a secondary that answers.
-// It changes nothing. fresh says that the host has nothing of such a group; else Add goes
-// on with what it has.
-func (h *Host) Vet(ctx context.Context, cfg GroupConfig) (fresh bool, err error) {
-	if err := h.cfg.Check(cfg); err != nil {
+// It changes nothing but cfg, in which it notes for Add that the group has failed over. fresh
+// says that the host has nothing of such a group; else Add goes on with what it has.
+func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error) {
+	if err := h.cfg.Check(*cfg); err != nil {
 		return false, err
 	}
-	g := newGroup(&h.cfg, cfg)
+	g := newGroup(&h.cfg, *cfg)
 	defer g.end()
+	if err := g.vetImages(cfg.Disks); err != nil {
+		return false, err
+	}
 	if !vacant(g.folder()) {
 		return false, nil
 	}
 	if !vacant(g.journalDir()) {
 		return false, &redoubt.Error{Op: "make a journal in", Object: g.journalDir(), Err: redoubt.ErrExists, Hint: "journal.dir of a new group is an empty folder, or is not there yet"}
 	}
-	return true, g.contact.vetName(ctx)
+	cfg.fence, err = g.contact.vetName(ctx)
+	return true, err
+}
+
+// vetImages refuses an image for which another group has left a journal. That may have
+// writes which the image lacks, and would be replayed over newer ones.
+func (c *core) vetImages(disks []DiskConfig) error {
+	folders, _ := os.ReadDir(c.host.storeDir()) // none: no group was made yet
+	for _, f := range folders {
+		other := redoubt.GroupID(f.Name())
+		id, known, _ := readIdentity(c.host.groupDir(other)) // what cannot be read is not replayed
+		if !known || other == c.cfg.Name {
+			continue
+		}
+		for _, d := range disks {
+			if m, ok, _ := markImage(d.Path); ok && id.markedAs(m) != "" {
+				return &redoubt.Error{Op: "protect", Object: d.Path, Err: obstacle("the journal of group %s is still there, and may have writes for it", other),
+					Hint: fmt.Sprintf("if no group has used the image since, create group %s again with its disks, and delete it; to give these writes up, remove %s", other, c.host.groupDir(other))}
+			}
+		}
+	}
+	return nil
 }
 
 // vacant reports whether nothing lies at dir, or in it.
@@ -37,24 +63,43 @@ func vacant(dir string) bool {
 }
 
 // vetName refuses a name under which the secondary would take nothing. A group of this host
-// that is protected there is no obstacle: so a host that was lost gets it back.
-func (c *contact) vetName(ctx context.Context) error {
+// that is protected there is no obstacle: so a host that was lost gets it back, with the same
+// disks. fence is not nil if another host writes it.
+func (c *contact) vetName(ctx context.Context) (fence *ship.Welcome, err error) {
 	name := string(c.cfg.Name)
-	err := c.anyTarget(ctx, ship.Hello{Group: c.cfg.Name, Source: c.host.Name}, func(_ string, w ship.Welcome) error {
-		if w.State != stateUnprotected {
-			return redoubt.ErrState
-		}
+	var answer atomic.Pointer[ship.Welcome]
+	err = c.anyTarget(ctx, ship.Hello{Group: c.cfg.Name, Source: c.host.Name}, func(_ string, w ship.Welcome) error {
+		answer.Store(&w)
 		return nil
 	})
-	switch {
-	case err == nil:
-		return &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary keeps an earlier group of that name: %w", redoubt.ErrExists),
+	switch w := answer.Load(); {
+	case err == nil && w.State == stateUnprotected:
+		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary keeps an earlier group of that name: %w", redoubt.ErrExists),
 			Hint: "choose another name (redoubt protect --group NAME); or give up its recovery points, at the secondary: redoubt group unprotect " + name + " --delete-points, then redoubt group forget " + name}
 	case errors.Is(err, redoubt.ErrExists):
-		return &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("another host has a group of that name: %w", redoubt.ErrExists),
+		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("another host has a group of that name: %w", redoubt.ErrExists),
 			Hint: "names are unique at the secondary site: choose another one (redoubt protect --group NAME)"}
+	case err == nil && !sameDisks(c.cfg.Disks, w.Disks):
+		var disks []string
+		for _, d := range w.Disks {
+			disks = append(disks, fmt.Sprintf("%d: %s of %d bytes", d.ID, d.Name, d.Size))
+		}
+		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary has a group of that name with other disks: %w", redoubt.ErrExists),
+			Hint: "choose another name (redoubt protect --group NAME), or name its disks in their order: " + strings.Join(disks, ", ")}
+	case err == nil && w.Writer != "source/"+c.host.Name:
+		return w, nil
 	}
-	return nil
+	return nil, nil
+}
+
+// sameDisks reports whether a new group would have the disks that the secondary knows.
+func sameDisks(disks []DiskConfig, there []redoubt.Disk) bool {
+	var id redoubt.DiskID
+	return slices.EqualFunc(disks, there, func(d DiskConfig, k redoubt.Disk) bool {
+		id++
+		size, err := sizeOf(d, false)
+		return err == nil && k.ID == id && k.Name == d.Name && k.Size == size
+	})
 }
 
 // Add opens one more group, and runs it if accept, which sees it before the secondary does,

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/handover"
 	"github.com/redoubt-dr/redoubt/internal/hook"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // Config describes a source host.
@@ -88,6 +89,10 @@ type GroupConfig struct {
 	Lenient bool
 	// Begun says that the group was opened before: if its folder is gone, it is missed.
 	Begun bool
+	// Plain says that Clients is empty on purpose. Without it, a port that has TLS keeps its clients.
+	Plain bool
+
+	fence *ship.Welcome // Host.Vet has heard that another host writes the group
 }
 
 // Hooks says what brings a group's applications to rest for a bookmark. The

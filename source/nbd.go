@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -33,15 +34,20 @@ type port struct {
 	tls bool
 }
 
-// serve begins to export the disks on the group's unix socket, and over TCP if
-// that is wanted: with TLS to the group's clients, or plain on the loopback.
-func (x *exports) serve() error {
+// prepare makes the server, which no client reaches yet.
+func (x *exports) prepare() error {
 	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: x.host.guestsFile(x.cfg.Name)})
 	for _, v := range x.disks.Volumes() {
 		if err := x.server.Add(x.export(v)); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// serve begins to export the disks on the group's unix socket, and over TCP if
+// that is wanted: with TLS to the group's clients, or plain on the loopback.
+func (x *exports) serve() error {
 	x.socket = filepath.Join(x.host.RunDir, string(x.cfg.Name)+".sock")
 	l, err := x.host.Sockets.Listen("unix:"+x.socket, func() (net.Listener, error) { return blockdev.ListenUnix(x.socket) })
 	if err != nil {
@@ -62,7 +68,9 @@ func (c *Config) guestsFile(g redoubt.GroupID) string {
 
 // serveTCP listens as cfg says, and no longer as before. Connections stay.
 func (x *exports) serveTCP(cfg *GroupConfig) error {
-	switch {
+	switch err := x.checkTCP(cfg); {
+	case err != nil:
+		return err
 	case len(cfg.Clients) > 0:
 		return x.serveTLS(cfg.Listen)
 	case cfg.Listen != "":
@@ -72,14 +80,47 @@ func (x *exports) serveTCP(cfg *GroupConfig) error {
 	return nil
 }
 
+// checkTCP refuses what is never served: NBD without TLS must not leave this host.
+func (x *exports) checkTCP(cfg *GroupConfig) error {
+	host, _, _ := net.SplitHostPort(cfg.Listen)
+	switch secure := len(cfg.Clients) > 0; {
+	case secure && (x.host.Credentials == nil || cfg.Listen == ""):
+		return &redoubt.Error{Op: "serve NBD with TLS", Object: string(x.cfg.Name), Err: redoubt.ErrInvalid, Hint: "clients need an address to listen on and the host's certificate"}
+	case !secure && cfg.Listen != "" && !net.ParseIP(host).IsLoopback():
+		return &redoubt.Error{Op: "serve NBD on", Object: cfg.Listen, Err: redoubt.ErrInvalid,
+			Hint: "plain NBD over TCP is served on loopback addresses only, such as 127.0.0.1:10809; list clients to serve others with TLS"}
+	}
+	return nil
+}
+
+// tryTCP returns what speaks against moveTCP, and serves nobody.
+func (x *exports) tryTCP(from, to *GroupConfig) error {
+	if err := x.checkTCP(to); err != nil || to.Listen == "" {
+		return err
+	}
+	l, err := netmux.Bind(to.Listen)
+	switch {
+	case err == nil:
+		return l.Close()
+	case inOwnWay(from, to, err):
+		return nil
+	}
+	return errListen(to.Listen, err)
+}
+
+// inOwnWay reports whether err may come of the port that the group has now.
+func inOwnWay(from, to *GroupConfig, err error) bool {
+	_, was, _ := net.SplitHostPort(from.Listen)
+	return errors.Is(err, syscall.EADDRINUSE) && strings.HasSuffix(to.Listen, ":"+was)
+}
+
 // moveTCP is serveTCP for a group that is served as from says, and is so after an error.
 func (x *exports) moveTCP(from, to *GroupConfig) error {
 	err := x.serveTCP(to)
-	_, was, _ := net.SplitHostPort(from.Listen)
-	if !errors.Is(err, syscall.EADDRINUSE) || !strings.HasSuffix(to.Listen, ":"+was) {
+	if !inOwnWay(from, to, err) {
 		return err
 	}
-	x.setPort(nil) // it is in its own way
+	x.setPort(nil)
 	if err = x.serveTCP(to); err != nil {
 		return errors.Join(err, x.serveTCP(from))
 	}
@@ -110,15 +151,8 @@ func (x *exports) accept(l net.Listener, serve func(net.Listener) error) {
 	}
 }
 
-// servePlain serves TCP on an address of this host alone: NBD without TLS must
-// not leave it.
+// servePlain serves TCP to every user of this host.
 func (x *exports) servePlain(addr string) error {
-	host, _, err := net.SplitHostPort(addr)
-	ip := net.ParseIP(host)
-	if err != nil || ip == nil || !ip.IsLoopback() {
-		return &redoubt.Error{Op: "serve NBD on", Object: addr, Err: redoubt.ErrInvalid,
-			Hint: "plain NBD over TCP is served on loopback addresses only, such as 127.0.0.1:10809; list clients to serve others with TLS"}
-	}
 	l, err := x.listenTCP(addr, false)
 	if err != nil {
 		return err
@@ -137,24 +171,46 @@ func (x *exports) open() string {
 
 // serveTLS serves TCP to the group's clients alone.
 func (x *exports) serveTLS(addr string) error {
-	if x.host.Credentials == nil || addr == "" {
-		return &redoubt.Error{Op: "serve NBD with TLS", Object: string(x.cfg.Name), Err: redoubt.ErrInvalid, Hint: "clients need an address to listen on and the host's certificate"}
-	}
 	l, err := x.listenTCP(addr, true)
 	if err != nil {
 		return err
 	}
-	sec := blockdev.Security{Config: x.host.Credentials.ServerTLS(), Guard: x.host.Credentials.Guard, Authorise: func(s tls.ConnectionState, export string) error {
+	sec := blockdev.Security{Config: x.host.Credentials.ServerTLS(), Guard: x.guard, Authorise: func(s tls.ConnectionState, export string) error {
 		return mayUse(s, x.settings().Clients, export)
 	}}
 	go x.accept(l, func(l net.Listener) error { return x.server.ServeTLS(l, sec) })
 	return nil
 }
 
+// guard ends a connection whose certificate is revoked, or whose client is taken off the list.
+func (x *exports) guard(peer tls.ConnectionState, end func(why error)) (release func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func(s *settings) {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-s.replaced:
+			}
+			s = x.settings()
+			if err := mayUse(peer, s.Clients, string(s.Name)); err != nil {
+				end(err)
+				return
+			}
+		}
+	}(x.settings())
+	unguard := x.host.Credentials.Guard(peer, end)
+	return func() { cancel(); unguard() }
+}
+
+func errListen(addr string, err error) error {
+	return &redoubt.Error{Op: "serve NBD on", Object: addr, Err: err, Hint: "is another program, or another group, using the port?"}
+}
+
 func (x *exports) listenTCP(addr string, secure bool) (net.Listener, error) {
 	l, err := x.host.Sockets.Listen("tcp:"+addr, func() (net.Listener, error) { return netmux.Bind(addr) })
 	if err != nil {
-		return nil, &redoubt.Error{Op: "serve NBD on", Object: addr, Err: err, Hint: "is another program, or another group, using the port?"}
+		return nil, errListen(addr, err)
 	}
 	x.setPort(&port{l, secure})
 	if netmux.Absent(l.Addr()) {

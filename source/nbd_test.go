@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -67,6 +68,31 @@ func TestNBDClients(t *testing.T) {
 	}
 	if out, err := exec.Command("nbdinfo", "--size", "nbd+unix:///d1?socket="+filepath.Join(cfg.RunDir, "g.sock")).CombinedOutput(); err != nil {
 		t.Errorf("over the unix socket: %v %s", err, out)
+	}
+
+	// A client that is taken off the list loses its connection; the other one keeps its own.
+	g := h.Groups()[0]
+	clients := func(n int) func() bool { return func() bool { return g.exports.server.Clients("d1") == n } }
+	eventually(t, "no client", clients(0))
+	finish := map[string]func() error{}
+	for _, name := range cfg.Groups[0].Clients {
+		cmd := exec.CommandContext(t.Context(), "nbdcopy", "--connections=1", "-", "nbds://"+addr+"/d1?tls-certificates="+identityFor(t, ca, pki.RoleClient, name))
+		in, err := cmd.StdinPipe()
+		if err := errors.Join(err, cmd.Start()); err != nil {
+			t.Fatal(err)
+		}
+		finish[name] = func() error {
+			_, err := in.Write(make([]byte, 4096))
+			return errors.Join(err, in.Close(), cmd.Wait())
+		}
+	}
+	eventually(t, "two clients", clients(2))
+	fewer := cfg.Groups[0]
+	fewer.Clients = []string{"vm3"}
+	g.Reconfigure(fewer)
+	eventually(t, "one client", clients(1))
+	if off, on := finish["vm1"](), finish["vm3"](); off == nil || on != nil {
+		t.Errorf("off the list: %v; on it: %v", off, on)
 	}
 }
 

@@ -101,6 +101,14 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.verify.load(); err != nil {
 		return err
 	}
+	if err := g.exports.prepare(); err != nil {
+		return err
+	}
+	if w := g.cfg.fence; w != nil && !o.known {
+		if err := g.fenced().enter(*w); err != nil {
+			return err
+		}
+	}
 	return g.exports.serve()
 }
 

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,7 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
-// tuner changes the settings of a group that runs. It closes nothing and begins no mode
+// tuner changes the settings of a group that runs. It closes no disk and begins no mode
 // again, so clients, failovers and freezes do not notice it. What would cost the clients
 // their disks is put off, also across a restart, and tried again.
 type tuner struct {
@@ -44,6 +45,7 @@ type kept struct {
 	M          int           `json:"m,omitempty"`
 	OldLease   bool          `json:"old_lease,omitempty"` // Lease is said, also if it is 0
 	Lease      time.Duration `json:"lease,omitempty"`
+	Clients    string        `json:"clients,omitempty"` // with commas between them
 }
 
 const keptKey = "kept"
@@ -56,6 +58,15 @@ func (g *Group) Reconfigure(cfg GroupConfig) {
 	defer t.mu.Unlock()
 	t.wanted = cfg
 	t.tune()
+}
+
+// Try returns what Reconfigure would put off at present. It changes nothing.
+func (g *Group) Try(cfg GroupConfig) []Unapplied {
+	g.tuner.mu.Lock()
+	defer g.tuner.mu.Unlock()
+	c := g.tuner.plan(cfg)
+	c.setPort(g.exports.tryTCP)
+	return c.unapplied
 }
 
 // Unapplied returns the settings that are not as they were asked for. Do not change them.
@@ -86,6 +97,9 @@ func (t *tuner) begin() error {
 	if k.OldLease {
 		cfg.Lease = k.Lease
 	}
+	if k.Clients != "" && cfg.lacksClients() {
+		cfg.Clients = strings.Split(k.Clients, ",")
+	}
 	if cfg.Lenient {
 		cfg.Listen, cfg.Clients = "", nil
 	}
@@ -103,16 +117,26 @@ func (t *tuner) retry(ctx context.Context) {
 	}
 }
 
-// tune does Reconfigure. The caller holds t.mu.
-func (t *tuner) tune() {
-	c := change{Group: t.Group, now: t.settings().GroupConfig, next: t.wanted}
+// plan finds out how much of cfg the group can take. The caller holds t.mu.
+func (t *tuner) plan(cfg GroupConfig) *change {
+	c := &change{Group: t.Group, now: t.settings().GroupConfig, next: cfg}
 	c.next.Name, c.next.Disks = c.now.Name, c.now.Disks
 	c.checkLayout()
 	c.checkRoom()
 	c.checkRedundancy()
 	c.checkLease()
+	c.checkScripts()
+	c.checkClients(t.kept.Clients)
+	return c
+}
+
+// tune does Reconfigure. The caller holds t.mu.
+func (t *tuner) tune() {
+	c := t.plan(t.wanted)
 	c.setHooks()
-	c.setPort()
+	if err := c.setPort(t.exports.moveTCP); err != nil {
+		t.complain("the disks are not served where nbd.listen says", "err", err, "hint", redoubt.Hint(err))
+	}
 	t.journal.SetMaxBytes(c.next.JournalMax)
 	t.disks.SetLimits(c.next.MemoryLimit, c.next.fullWait())
 	t.exports.server.SetReadMemory(c.next.ReadMemory)
@@ -243,32 +267,46 @@ func (g *Group) inContact() bool {
 	return g.reverse.Load() != nil || g.host.Now().Sub(g.contact.heard().at) < probeTimeout
 }
 
-func (c *change) setHooks() {
+func (c *change) checkScripts() {
 	now, next := c.now.Hooks, &c.next.Hooks
 	// After a crash the scripts that have frozen are looked for in the configured folder.
 	if _, frozen := c.bookmarks.freezer.Frozen(); frozen && next.Scripts != now.Scripts {
 		next.Scripts = now.Scripts
 		c.putOff("hooks.scripts", now.Scripts, obstacle("a freeze is under way"))
 	}
+}
+
+func (c *change) setHooks() {
 	if err := c.bookmarks.freezer.SetOptions(c.bookmarks.hooks(&c.next)); err != nil {
-		*next = now
-		c.putOff("hooks.time", now.Time, err)
+		c.next.Hooks = c.now.Hooks
+		c.putOff("hooks.time", c.now.Hooks.Time, err)
 	}
 }
 
-func (c *change) setPort() {
+func (c *GroupConfig) lacksClients() bool { return c.Listen != "" && len(c.Clients) == 0 && !c.Plain }
+
+// checkClients keeps the clients of a port when nobody names any now, as after the end of a
+// policy: they would lose their disks, or on the loopback every user would get them.
+func (c *change) checkClients(kept string) {
+	if had := cmp.Or(strings.Join(c.now.Clients, ","), kept); had != "" && c.next.lacksClients() {
+		c.next.Clients, c.kept.Clients = strings.Split(had, ","), had
+		c.putOff("nbd.clients", had, obstacle("the port would be without TLS; set nbd.listen to nothing to close it, or nbd.clients to open it"))
+	}
+}
+
+func (c *change) setPort(move func(from, to *GroupConfig) error) error {
 	moves, secures := c.next.Listen != c.now.Listen, (len(c.next.Clients) > 0) != (len(c.now.Clients) > 0)
 	if !moves && !secures {
-		return
+		return nil
 	}
-	err := c.exports.moveTCP(&c.now, &c.next)
+	err := move(&c.now, &c.next)
 	if err != nil && moves {
 		c.next.Listen = c.now.Listen
 		c.putOff("nbd.listen", c.now.Listen, err)
-		c.complain("the disks are not served where nbd.listen says", "err", err, "hint", redoubt.Hint(err))
 	}
 	if err != nil && secures {
 		c.next.Clients = c.now.Clients
 		c.putOff("nbd.clients", strings.Join(c.now.Clients, ","), err)
 	}
+	return err
 }

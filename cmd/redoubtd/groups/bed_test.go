@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/handover"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -27,6 +28,8 @@ type bed struct {
 	file   string // the groups of its configuration
 	policy Policy
 	stop   func()
+
+	credentials *pki.Credentials
 }
 
 func newBed(t *testing.T) *bed {
@@ -41,7 +44,7 @@ func newBed(t *testing.T) *bed {
 func (b *bed) config() (*config.Config, source.Config) {
 	c, err := config.Parse(fmt.Appendf(nil, "name: h\ndata_dir: %s/data\nrun_dir: %[1]s/run\nsource: {targets: ['t1:7700'], groups: [%s]}\n", b.dir, b.file))
 	b.must(err)
-	return c, source.Config{Name: c.Name, DataDir: c.DataDir, RunDir: c.RunDir, DeviceTraces: b.dir + "/spare", Fstab: b.dir + "/fstab", KeepTrying: true, Sockets: handover.NewSockets(nil)}
+	return c, source.Config{Name: c.Name, DataDir: c.DataDir, RunDir: c.RunDir, DeviceTraces: b.dir + "/spare", Fstab: b.dir + "/fstab", KeepTrying: true, Credentials: b.credentials, Sockets: handover.NewSockets(nil)}
 }
 
 func (b *bed) restart() {

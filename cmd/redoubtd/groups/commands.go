@@ -121,7 +121,7 @@ func (r *Registry) create(ctx context.Context, s Spec) (record, error) {
 	}
 	cfg := r.resolve(rec).source()
 	cfg.Begun = false
-	fresh, err := r.host.Vet(ctx, cfg)
+	fresh, err := r.host.Vet(ctx, &cfg)
 	if err == nil && fresh {
 		err = r.put(record{Spec: rec.Spec, Purge: true})
 	}
@@ -129,7 +129,7 @@ func (r *Registry) create(ctx context.Context, s Spec) (record, error) {
 		return rec, err
 	}
 	err = r.host.Add(cfg, func(g *source.Group) error {
-		if err := unapplied(g, s.Settings); err != nil {
+		if err := (Change{Spec: s}).refusal(g.Unapplied()); err != nil {
 			return err
 		}
 		crashpoint.Here("groups.create.opened")
@@ -171,25 +171,21 @@ func (r *Registry) change(c Change) (record, error) {
 	if err := r.check(rec); err != nil {
 		return was, err
 	}
-	if err := r.apply(g, was, rec, c.Settings); err != nil {
-		now, _ := r.find(c.Name)
-		return was, errors.Join(err, r.host.Reconfigure(r.resolve(now).source()))
-	}
-	return rec, nil
+	err = r.commit(g, was, rec, c)
+	now, _ := r.find(c.Name) // rec may be stored also after an error
+	return now, errors.Join(err, r.host.Reconfigure(r.resolve(now).source()))
 }
 
-// apply has a group go from one record to the next, and stores that only when what was
-// said has proved to work. g is nil if the group is not served.
-func (r *Registry) apply(g *source.Group, was, rec record, said map[string]string) error {
+// commit stores a group's next record, with its new disks, if the group can take what c says.
+// No setting is in force before: a lease that was lifted, or a write that was given up,
+// cannot be taken back. g is nil if the group is not served.
+func (r *Registry) commit(g *source.Group, was, rec record, c Change) error {
 	cfg := r.resolve(rec).source()
-	if err := r.host.Reconfigure(cfg); err != nil {
-		return err
-	}
 	commit := func() error { return r.put(rec) }
 	if g == nil {
 		return commit()
 	}
-	if err := unapplied(g, said); err != nil {
+	if err := c.refusal(g.Try(cfg)); err != nil {
 		return err
 	}
 	if added := cfg.Disks[len(was.Disks):]; len(added) > 0 {
@@ -198,11 +194,12 @@ func (r *Registry) apply(g *source.Group, was, rec record, said map[string]strin
 	return commit()
 }
 
-// unapplied refuses what a command has said and the group could not take. The journal's
+// refusal refuses what a command has said and the group cannot take. The journal's
 // folder counts also when it is unsaid: the next start would look in another one.
-func unapplied(g *source.Group, said map[string]string) error {
-	for _, u := range g.Unapplied() {
-		if _, ok := said[u.Key]; ok || u.Key == "journal.dir" {
+// So do clients that are unset and would keep their access.
+func (c Change) refusal(unapplied []source.Unapplied) error {
+	for _, u := range unapplied {
+		if _, said := c.Settings[u.Key]; said || u.Key == "journal.dir" || u.Key == "nbd.clients" && slices.Contains(c.Unset, u.Key) {
 			return &redoubt.Error{Op: "set", Object: u.Key, Err: u.Err}
 		}
 	}

@@ -136,3 +136,19 @@ func TestTheFileAndCommandsKeepApart(t *testing.T) {
 	b.says(err, "configuration file")
 	b.says(b.set("f", "memory=1GiB"), "configuration file")
 }
+
+func TestAJournalThatIsLeftKeepsItsImages(t *testing.T) {
+	b := newBed(t)
+	b.create("other")
+	s, moved := b.create("g"), []Disk{{Name: "g", Path: b.dir + "/moved"}}
+	b.must(os.Rename(s.Disks[0].Path, moved[0].Path))
+	b.restart()
+	_, _, err := b.r.Delete(t.Context(), "g", "me", true)
+	b.must(err)
+	for _, name := range []string{"other", "new"} {
+		_, err := b.r.Protect(t.Context(), Spec{Name: name, Disks: moved})
+		b.says(err, "journal of group g")
+	}
+	b.must(os.RemoveAll(b.dir + "/data/groups/g"))
+	b.ok(b.r.Protect(t.Context(), Spec{Name: "other", Disks: moved}))
+}

@@ -151,5 +151,6 @@ func canonical(key, value string) string {
 func (g Group) source() source.GroupConfig {
 	gc := From(&config.Source{Groups: []config.Group{g.config}})[0]
 	gc.Lenient, gc.Begun = g.lenient, g.From == FromCommand
+	gc.Plain = len(gc.Clients) == 0 && g.Settings["nbd.clients"].From == g.From
 	return gc
 }

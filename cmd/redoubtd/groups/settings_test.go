@@ -7,9 +7,12 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
 var many = flag.Int("groups", 10, "how many groups TestAPolicyReachesRunningGroups has")
@@ -116,5 +119,49 @@ func TestAFreezeOutlastsChanges(t *testing.T) {
 	b.must(thaw().Err)
 	if calls, _ := os.ReadFile(b.dir + "/calls"); string(calls) != "freeze\nthaw\n" {
 		t.Errorf("the script was called for %q", calls)
+	}
+}
+
+func TestARefusedCommandLeavesTheLease(t *testing.T) {
+	b := newBed(t)
+	b.create("g", "lease=15s")
+	b.says(b.set("g", "lease=0s", "journal.segment=2MiB"), "fixed when")
+	_, err := b.r.Protect(t.Context(), Spec{Name: "g", Settings: pairs("lease=0s"), Disks: []Disk{{Path: b.dir + "/typo"}}})
+	b.says(err, "no such file")
+	for range 2 {
+		if b.dial("g", "g").Write(sevens, 0, false) == nil {
+			t.Error("a write without the lease")
+		}
+		b.restart()
+	}
+}
+
+func TestOnlyTheHostTurnsTLSOff(t *testing.T) {
+	b := newBed(t)
+	b.must(pki.InitCA(b.dir+"/ca", "test", time.Hour))
+	b.must(pki.Issue(b.dir+"/ca", b.dir+"/tls", pki.Identity{Role: pki.RoleSource, Name: "h"}, []string{"127.0.0.1"}, time.Hour))
+	var err error
+	b.credentials, err = pki.Load(b.dir + "/tls")
+	b.must(err)
+	b.setPolicy("nbd.clients=vm1")
+	b.file = "{name: f, nbd: {listen: '127.0.0.2:0'}, disks: [{name: f, path: " + b.image("f").Path + "}]}"
+	b.restart()
+	b.create("g", "nbd.listen=127.0.0.1:0")
+	b.setPolicy()
+	for range 3 {
+		for _, g := range b.r.InForce() {
+			if b.served(g.Name).Open() != "" || g.Settings["nbd.listen"].Value == "" || g.Settings["nbd.clients"] != (Setting{"vm1", FromBefore}) {
+				t.Fatalf("group %s is for %v", g.Name, g.Settings["nbd.clients"])
+			}
+		}
+		b.restart()
+	}
+	b.must(b.set("g", "nbd.clients=vm2"))
+	_, err = b.r.Change(Change{Spec: Spec{Name: "g"}, Unset: []string{"nbd.clients"}})
+	b.says(err, "without TLS")
+	b.must(b.set("g", "nbd.clients="))
+	b.file = strings.Replace(b.file, "nbd: {", "nbd: {clients: [], ", 1)
+	if b.restart(); b.served("f").Open() == "" || b.served("g").Open() == "" {
+		t.Errorf("TLS stays: %+v", b.r.InForce())
 	}
 }
