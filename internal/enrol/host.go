@@ -66,7 +66,10 @@ func (b *book) approve(h *Host) {
 		b.revoke(h.ID(), h.Key)
 	}
 	if len(h.Labels) > 0 && h.Role == pki.RoleSource {
-		b.put(kindLabels, h.Name, h.Labels)
+		given, _ := get[map[string]string](b, kindLabels, h.Name) // by an operator, while it waited
+		labels := maps.Clone(h.Labels)
+		maps.Copy(labels, given)
+		b.put(kindLabels, h.Name, labels)
 	}
 	h.State, h.Labels = Approved, nil
 }

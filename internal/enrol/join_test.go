@@ -61,13 +61,14 @@ func TestApproval(t *testing.T) {
 		t.Fatal("it has a certificate without approval")
 	}
 	w.ok(w.site().Rename(t.Context(), "debian", "shop"))
+	w.must(w.site().amend(t.Context(), func(b *book) error { b.put(kindLabels, "shop", map[string]string{"env": "prod"}); return nil }))
 	w.ok(w.site().Deny(t.Context(), "shop"))
 	w.refused(w.use(n, token), "has denied it")
 	w.ok(w.site().Approve(t.Context(), "shop", nil))
 	w.must(w.use(n, token)) // although it is used up
 	cred := w.load(n.Dir)
 	hosts, _, err := w.site().Hosts(t.Context())
-	if err != nil || cred.Identity().Name != "shop" || hosts[0].Labels["tier"] != "gold" || !w.reaches(cred, w.nodes[0]) {
+	if err != nil || cred.Identity().Name != "shop" || hosts[0].Labels["tier"] != "gold" || hosts[0].Labels["env"] != "prod" || !w.reaches(cred, w.nodes[0]) {
 		t.Fatalf("%s; the site has %+v, %v", cred.Identity(), hosts, err)
 	}
 
