@@ -265,16 +265,3 @@ func (n *node) report(what string, serve func() error) {
 		n.log.Error("a server stopped", "server", what, "err", err)
 	}
 }
-
-// cleanup runs what was added, the last first.
-type cleanup struct{ steps []func() error }
-
-func (c *cleanup) add(f func() error) { c.steps = append(c.steps, f) }
-
-func (c *cleanup) run() error {
-	var err error
-	for i := len(c.steps) - 1; i >= 0; i-- {
-		err = errors.Join(err, c.steps[i]())
-	}
-	return err
-}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"sync"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
@@ -14,21 +13,19 @@ import (
 
 // followSite keeps this daemon's certificates as the secondary site wants them.
 func followSite(n *node, tgt *targetRole) (stop func() error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
 	agent := &enrol.Agent{Credentials: n.cred, Logger: n.log}
 	if tgt != nil {
 		agent.Registrar = tgt.registrar
-		wg.Go(func() { tgt.registrar.Run(ctx, n.log) })
 	} else {
 		agent.Targets = n.cfg.Source.Targets
 	}
-	wg.Go(func() { agent.Run(ctx) })
-	return func() error {
-		cancel()
-		wg.Wait()
-		return nil
-	}
+	return inBackground(agent.Run)
+}
+
+// enrolHosts has a master target let hosts in.
+func (t *targetRole) enrolHosts(n *node) {
+	t.registrar = enrol.NewRegistrar(t.node, n.cred, n.mux, t.hosts, n.log)
+	t.undo.add(inBackground(func(ctx context.Context) { t.registrar.Run(ctx, n.log) }))
 }
 
 // foundedBefore keeps a node that has founded its site alone from doing so a second time: it

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -25,16 +24,4 @@ func (t *targetRole) check(ctx context.Context, group redoubt.GroupID, c policy.
 		_, err = t.checker.Run(ctx, check.Request{Group: group, At: at, Script: c.Script, NoHash: !c.Hash})
 	}
 	return err
-}
-
-// inBackground begins run; stop ends it and waits.
-func inBackground(run func(context.Context)) (stop func() error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { run(ctx) })
-	return func() error {
-		cancel()
-		running.Wait()
-		return nil
-	}
 }

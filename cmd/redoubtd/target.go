@@ -25,16 +25,14 @@ import (
 
 // targetRole is a master target: its part of the cluster, its store and what it exports.
 type targetRole struct {
+	node      *cluster.Node
+	store     *target.Store
+	exports   *export.Manager
+	checker   *check.Checker
+	hosts     *rpc.Server // answers what hosts ask of the site
 	registrar *enrol.Registrar
-
-	node    *cluster.Node
-	store   *target.Store
-	exports *export.Manager
-	checker *check.Checker
-	hosts   *rpc.Server // answers what hosts ask of the site
-	undo    cleanup
-
-	policies *store.Store
+	policies  *store.Store
+	undo      cleanup
 }
 
 func (t *targetRole) close() error { return t.undo.run() }
@@ -128,7 +126,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(t.hosts.Close)
 	t.lendShares(n)
 	t.keepPolicies(n, policy)
-	t.registrar = enrol.NewRegistrar(t.node, n.cred, n.mux, t.hosts, n.log)
+	t.enrolHosts(n)
 	return t, nil
 }
 
