@@ -129,3 +129,8 @@ func TestExportToFile(t *testing.T) {
 		t.Fatalf("a failed export left %q", left)
 	}
 }
+
+func TestExportSparesAServedImage(t *testing.T) {
+	b := newBed(t)
+	b.failsWith("locked by another")("", b.site.Call(b.ctx, b.site.Targets[0], nil, "export", "--force", "--to", b.site.Disks[0].Path, groupName+"/a"))
+}

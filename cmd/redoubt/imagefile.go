@@ -15,6 +15,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
@@ -65,6 +66,11 @@ const writeBehind = 64 << 20
 func createImage(path string, sparse, sum, replace bool) (*imageFile, error) {
 	if fi, err := os.Stat(path); err == nil && (!replace || !fi.Mode().IsRegular()) {
 		return nil, &redoubt.Error{Op: "export to", Object: path, Err: redoubt.ErrExists, Hint: "choose another name, or --force to replace a file"}
+	}
+	if old, err := blockdev.OpenImage(path, 0); err == nil {
+		_ = old.Close() // nothing was written
+	} else if errors.Is(err, redoubt.ErrState) { // its users would write on, into a file without a name
+		return nil, &redoubt.Error{Op: "export to", Object: path, Err: err, Hint: "a disk that is in use is not replaced: choose another name"}
 	}
 	f, err := os.OpenFile(path+".partial", os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
