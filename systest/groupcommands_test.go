@@ -267,6 +267,7 @@ func TestWhoMayChangeGroups(t *testing.T) {
 		{"disk add g " + image, nil},
 		{"group set g hooks.scripts=" + b.dir, nil},
 		{"group set g --unset hooks.mounts", nil},
+		{"group set g nbd.clients=", nil},
 		{"group set g memory=32MiB", []string{operator}},
 		{"group delete g --force", []string{operator}},
 	} {

@@ -52,7 +52,8 @@ func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 // ChangeGroup gives a group that runs other settings and labels, or more disks.
 func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupRequest) (*adminv1.ChangeGroupResponse, error) {
 	keys := append(slices.Collect(maps.Keys(r.GetSettings())), r.GetUnset()...)
-	if err := mayConfigure(ctx, len(r.GetDisks()) > 0 || slices.ContainsFunc(keys, config.HostOnly)); err != nil {
+	_, clients := r.GetSettings()["nbd.clients"] // without any, the port is open to all users of the host
+	if err := mayConfigure(ctx, len(r.GetDisks()) > 0 || clients || slices.ContainsFunc(keys, config.HostOnly)); err != nil {
 		return nil, err
 	}
 	spec := registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()}
