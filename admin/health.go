@@ -132,10 +132,15 @@ func (h *health) state() {
 		h.add(false, "unprotected", "redoubt group protect "+id, "nothing is replicated")
 	case "InitialSync":
 		h.firstCopy()
+	case "Protected":
+		if n := h.g.GetDelays().GetAddingDisks(); n > 0 {
+			h.add(false, "adding-disk", "redoubt disk list at the source shows the progress", "%d of its disks are being added: a failover would open without them", n)
+		}
 	case "Resyncing":
 		h.add(false, "copying", "", "a copy is under way: new recovery points exist when it is complete")
 	case "ResyncRequired":
-		h.add(true, "resync-required", "redoubt resync "+id+", at the secondary", "the journal was lost: there are no new recovery points")
+		h.add(true, "resync-required", "at the secondary: redoubt resync "+id+" if the source's disks are right; if they are lost, redoubt failover unplanned "+id,
+			"the journal was lost: there are no new recovery points")
 	case "Paused":
 		h.add(false, "paused", "redoubt group resume "+id, "replication is paused")
 	case "FailingOver":

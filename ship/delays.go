@@ -5,11 +5,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/wire"
 )
 
-// Delays say, in words, why a sender ships less than it could. A Stream that has the
+// Delays say why the receiver has less than it could. A Stream that has the
 // method Delayed(Delays) hears of each change.
 type Delays struct {
 	FirstCopy string `json:"first_copy,omitempty"` // what the first copy waits for, such as "for a seed"
 	Limit     string `json:"limit,omitempty"`      // which limit holds deltas back
+	Adding    uint32 `json:"adding,omitempty"`     // so many disks are copied, and in no point yet
 }
 
 // tellDelays tells the receiver if they have changed.
@@ -32,7 +33,7 @@ func (x *session) tellDelays() error {
 func (in *inbound) takeDelays(body []byte) error {
 	d, err := wire.DecodeJSON[Delays](body)
 	if st, ok := in.stream.(interface{ Delayed(Delays) }); ok && err == nil {
-		st.Delayed(Delays{redoubt.Clip(d.FirstCopy, maxText), redoubt.Clip(d.Limit, maxText)})
+		st.Delayed(Delays{redoubt.Clip(d.FirstCopy, maxText), redoubt.Clip(d.Limit, maxText), d.Adding})
 	}
 	return err
 }

@@ -93,7 +93,7 @@ func (l *limit) holding() string {
 
 // delays says why the group ships less than it could.
 func (g *Group) delays() ship.Delays {
-	return ship.Delays{FirstCopy: g.copy.waitsFor(), Limit: g.contact.limit.holding()}
+	return ship.Delays{FirstCopy: g.copy.waitsFor(), Limit: g.contact.limit.holding(), Adding: uint32(len(g.authority.identity().Joining))}
 }
 
 // lead returns how many bytes a copier may be ahead of the acknowledgements. Writes queue

@@ -245,4 +245,12 @@ func TestFirstCopyAndLimitAtRunTime(t *testing.T) {
 		"protect", image, "--group", "shop", "--set", "link.first_copy=seed", "--set", "link.limit=mon-fri 16KiB, 20KiB")
 	then(func(g *adminv1.Group) bool { return g.GetDelays().GetLimit() != "" }, "group", "set", "shop", "link.first_copy=now")
 	then(func(g *adminv1.Group) bool { return g.State == "Protected" }, "group", "set", "shop", "link.limit=unlimited")
+
+	b.must(site.MakeRaw(image+"2", 24<<20, b.seed))
+	adding := func(g *adminv1.Group) bool {
+		return slices.ContainsFunc(g.GetHealth().GetReasons(), func(r *adminv1.HealthReason) bool { return r.Code == "adding-disk" })
+	}
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "set", "shop", "link.limit=16KiB"))
+	then(adding, "disk", "add", "shop", "logs="+image+"2")
+	then(func(g *adminv1.Group) bool { return !adding(g) }, "group", "set", "shop", "link.limit=unlimited")
 }

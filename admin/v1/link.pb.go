@@ -367,9 +367,10 @@ func (x *ListLinksResponse) GetLinks() []*LinkLimit {
 // Delays say why a group ships less than it could.
 type Delays struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	FirstCopy     string                 `protobuf:"bytes,1,opt,name=first_copy,json=firstCopy,proto3" json:"first_copy,omitempty"` // what it waits for, such as "for a seed"; empty: nothing
-	Seeding       bool                   `protobuf:"varint,2,opt,name=seeding,proto3" json:"seeding,omitempty"`                     // the import of a seed has begun and not ended
-	Limit         string                 `protobuf:"bytes,3,opt,name=limit,proto3" json:"limit,omitempty"`                          // which one holds writes back; empty: none
+	FirstCopy     string                 `protobuf:"bytes,1,opt,name=first_copy,json=firstCopy,proto3" json:"first_copy,omitempty"`        // what it waits for, such as "for a seed"; empty: nothing
+	Seeding       bool                   `protobuf:"varint,2,opt,name=seeding,proto3" json:"seeding,omitempty"`                            // the import of a seed has begun and not ended
+	Limit         string                 `protobuf:"bytes,3,opt,name=limit,proto3" json:"limit,omitempty"`                                 // which one holds writes back; empty: none
+	AddingDisks   uint32                 `protobuf:"varint,4,opt,name=adding_disks,json=addingDisks,proto3" json:"adding_disks,omitempty"` // so many are being copied, and in no recovery point yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -423,6 +424,13 @@ func (x *Delays) GetLimit() string {
 		return x.Limit
 	}
 	return ""
+}
+
+func (x *Delays) GetAddingDisks() uint32 {
+	if x != nil {
+		return x.AddingDisks
+	}
+	return 0
 }
 
 type ExportSeedRequest struct {
@@ -678,12 +686,13 @@ const file_admin_v1_link_proto_rawDesc = "" +
 	"\x12DeleteLinkResponse\"\x12\n" +
 	"\x10ListLinksRequest\"F\n" +
 	"\x11ListLinksResponse\x121\n" +
-	"\x05links\x18\x01 \x03(\v2\x1b.redoubt.admin.v1.LinkLimitR\x05links\"W\n" +
+	"\x05links\x18\x01 \x03(\v2\x1b.redoubt.admin.v1.LinkLimitR\x05links\"z\n" +
 	"\x06Delays\x12\x1d\n" +
 	"\n" +
 	"first_copy\x18\x01 \x01(\tR\tfirstCopy\x12\x18\n" +
 	"\aseeding\x18\x02 \x01(\bR\aseeding\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\tR\x05limit\")\n" +
+	"\x05limit\x18\x03 \x01(\tR\x05limit\x12!\n" +
+	"\fadding_disks\x18\x04 \x01(\rR\vaddingDisks\")\n" +
 	"\x11ExportSeedRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"(\n" +
 	"\x12ExportSeedResponse\x12\x12\n" +

@@ -105,7 +105,7 @@ func delays(d ship.Delays, seeding bool) *adminv1.Delays {
 	case d == ship.Delays{}:
 		return nil
 	}
-	return &adminv1.Delays{FirstCopy: d.FirstCopy, Limit: d.Limit}
+	return &adminv1.Delays{FirstCopy: d.FirstCopy, Limit: d.Limit, AddingDisks: d.Adding}
 }
 
 // noteDelays adds to a group's status why it ships less than it could.
