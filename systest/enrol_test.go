@@ -154,7 +154,10 @@ func TestAuthorityUnderLoad(t *testing.T) {
 	}
 	last := b.safe()
 
-	b.must(b.site.Call(b.ctx, t1, nil, "host", "revoke", host.Name))
+	revoked := &adminv1.HostResponse{}
+	if b.must(b.site.Call(b.ctx, t1, revoked, "host", "revoke", host.Name)); len(revoked.Warnings) != 1 {
+		t.Errorf("it has production, and the warnings are %q", revoked.Warnings)
+	}
 	b.wait(host, "the end of the stream", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if l := g.GetLink(); l.GetConnected() || !strings.Contains(l.String(), "revoked") {
 			return fmt.Errorf("link %v", l)

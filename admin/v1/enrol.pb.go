@@ -751,6 +751,7 @@ func (x *HostRequest) GetName() string {
 type HostResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Host          *Host                  `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -788,6 +789,13 @@ func (*HostResponse) Descriptor() ([]byte, []int) {
 func (x *HostResponse) GetHost() *Host {
 	if x != nil {
 		return x.Host
+	}
+	return nil
+}
+
+func (x *HostResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1055,9 +1063,10 @@ const file_admin_v1_enrol_proto_rawDesc = "" +
 	"\x05hosts\x18\x01 \x03(\v2\x16.redoubt.admin.v1.HostR\x05hosts\x129\n" +
 	"\tauthority\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.AuthorityR\tauthority\"!\n" +
 	"\vHostRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\":\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"V\n" +
 	"\fHostResponse\x12*\n" +
-	"\x04host\x18\x01 \x01(\v2\x16.redoubt.admin.v1.HostR\x04host\"J\n" +
+	"\x04host\x18\x01 \x01(\v2\x16.redoubt.admin.v1.HostR\x04host\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"J\n" +
 	"\x12ApproveHostRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\fR\vcertificate\"7\n" +

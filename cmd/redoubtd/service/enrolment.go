@@ -90,7 +90,14 @@ func (s *enrolment) RenameHost(ctx context.Context, r *adminv1.RenameHostRequest
 
 // RevokeHost shuts a host out.
 func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*adminv1.HostResponse, error) {
-	return hostResponse(s.target.Registrar.Revoke(ctx, r.GetName()))
+	h, err := s.target.Registrar.Revoke(ctx, r.GetName())
+	out := &adminv1.HostResponse{Host: fromHost(h)}
+	for _, g := range s.target.Node.Catalog().Groups() {
+		if g.Writer == h.ID().String() {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("%s has the production of %s: it may go on taking writes, which are not replicated", h.Name, g.ID))
+		}
+	}
+	return out, err
 }
 
 // RemoveHost shuts a host out, and forgets it.
