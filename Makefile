@@ -7,7 +7,7 @@ LDFLAGS := -s -w
 FUZZTIME ?= 10s
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Packages whose tests are about goroutines: they run under the race detector.
-RACE ?= ./internal/... ./journal/... ./blockdev/... ./ship/... ./cluster/... ./target/... ./source/... ./admin/...
+RACE ?= ./internal/... ./journal/... ./blockdev/... ./ship/... ./cluster/... ./target/... ./source/... ./admin/... ./link/... ./policy/... ./cmd/redoubtd/groups
 
 .PHONY: help
 help: ## list the targets
