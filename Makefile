@@ -78,7 +78,7 @@ groups: deps ## a thousand small groups on three targets: lag, memory and descri
 	$(call JUDGE,-timeout 60m -run '^TestManyGroups$$',-judge.rounds=$(or $(GROUPS),1000))
 
 .PHONY: policies
-policies: deps ## one command changes the policy of GROUPS=1000 groups, a tenth on a host that is off (3 minutes)
+policies: deps ## one command changes the policy of GROUPS=1000 groups, a tenth on a host that is off (2 minutes)
 	$(call JUDGE,-timeout 60m -run '^TestPolicyReachesAllGroups$$',-judge.rounds=$(or $(GROUPS),1000))
 
 .PHONY: pushtest
