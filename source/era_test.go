@@ -215,3 +215,24 @@ func TestAWriterThatGoesOnKeepsItsClients(t *testing.T) {
 	}
 	c.mustWrite("protected again")
 }
+
+// TestClientsOfADeletedGroup: anybody may have written before it is made again.
+func TestClientsOfADeletedGroup(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	old, err := g.client(t, "d1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	old.mustWrite("before")
+	if err := g.fenced().enter(fencedBy(g)); err != nil {
+		t.Fatal(err)
+	}
+	gc := cfg.Groups[0]
+	_, err = h.Remove(t.Context(), gc.Name, "root", true)
+	if err := errors.Join(err, h.cfg.Purge(gc), h.Add(gc, func(*Group) error { return nil })); err != nil {
+		t.Fatal(err)
+	}
+	refused(t, h.Groups()[0], "in a new group of that name", "d1")
+}

@@ -36,7 +36,8 @@ type port struct {
 
 // prepare makes the server, which no client reaches yet.
 func (x *exports) prepare() error {
-	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: x.host.guestsFile(x.cfg.Name)})
+	guests := filepath.Join(x.host.RunDir, string(x.cfg.Name)+".clients")
+	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: guests})
 	for _, v := range x.disks.Volumes() {
 		if err := x.server.Add(x.export(v)); err != nil {
 			return err
@@ -60,10 +61,6 @@ func (x *exports) serve() error {
 	x.local = l
 	go x.accept(l, x.server.Serve)
 	return nil
-}
-
-func (c *Config) guestsFile(g redoubt.GroupID) string {
-	return filepath.Join(c.RunDir, string(g)+".clients")
 }
 
 // serveTCP listens as cfg says, and no longer as before. Connections stay.

@@ -153,7 +153,8 @@ func (g *Group) closeForGood() error {
 }
 
 // Purge deletes the journal and the folder of a group that is not open, and takes the marks
-// off its disks, whose content stays. It may be called again after a crash.
+// off its disks, whose content stays. So does the list of its clients, which the next group
+// at that socket must refuse. It may be called again after a crash.
 func (c *Config) Purge(cfg GroupConfig) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -164,7 +165,7 @@ func (c *Config) Purge(cfg GroupConfig) error {
 		return err
 	}
 	crashpoint.Here("source.delete.journal")
-	if err := errors.Join(os.RemoveAll(c.guestsFile(cfg.Name)), os.RemoveAll(g.folder())); err != nil || vacant(c.storeDir()) {
+	if err := os.RemoveAll(g.folder()); err != nil || vacant(c.storeDir()) {
 		return err
 	}
 	return vfs.OS.SyncDir(c.storeDir())
