@@ -149,7 +149,7 @@ func (s *Store) meet(ctx context.Context, g *catalog.Group, h *ship.Hello, w *sh
 	case k == kinSecond:
 		return "", false, s.refuse(ctx, g, h, l, w)
 	case k == kinSame && owns:
-		return "", true, s.foundAgain(ctx, g, l)
+		return "", true, s.foundAgain(ctx, g, h.Life, l)
 	case k == kinSame, k == kinNext && !owns:
 		return "", true, nil
 	case k == kinOld && l.Lost == h.Life.ID:
@@ -166,7 +166,7 @@ func (s *Store) meet(ctx context.Context, g *catalog.Group, h *ship.Hello, w *sh
 	case there:
 		return "", false, s.refuse(ctx, g, h, l, w)
 	case k == kinNext:
-		return "", true, s.foundAgain(ctx, g, l)
+		return "", true, s.foundAgain(ctx, g, h.Life, l)
 	case compares:
 		return "", true, nil // all is compared, and the right one is silent
 	}
@@ -187,24 +187,39 @@ func (s *Store) setLives(ctx context.Context, c catalog.SetLives) error {
 	return err
 }
 
-// foundAgain takes back what another life without what is stored has led to: the
-// right one is there. The other one is a second host then.
-func (s *Store) foundAgain(ctx context.Context, g *catalog.Group, l catalog.Lives) error {
+// foundAgain takes back what a life without what is stored has led to: the right one is
+// there. That life is a second host then, unless it is this host, which has come home since.
+func (s *Store) foundAgain(ctx context.Context, g *catalog.Group, right *ship.Life, l catalog.Lives) error {
 	if l.Lost == "" {
 		return nil
 	}
-	now := s.o.Now().UnixNano()
-	back := l.Note(catalog.OtherLife{Life: l.Lost, Since: now, Seen: now})
+	back, second := l, !wasLost(&l, right)
+	if second {
+		now := s.o.Now().UnixNano()
+		back = l.Note(catalog.OtherLife{Life: l.Lost, Since: now, Seen: now})
+	}
 	back.Lost = ""
 	if err := s.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: back, Found: true}); err != nil {
 		return err
 	}
-	s.o.Logger.Warn("the source is there again: what came in its name was another host, and no resynchronisation is needed", "group", g.ID, "source", g.Source)
+	if second {
+		s.o.Logger.Warn("the source is there again: what came in its name was another host, and no resynchronisation is needed", "group", g.ID, "source", g.Source)
+	}
 	n, err := s.group(g.ID)
 	if err == nil {
 		*g = n
 	}
 	return err
+}
+
+// wasLost reports whether the last that is known of a host is that it came without what is stored.
+func wasLost(l *catalog.Lives, host *ship.Life) bool {
+	for _, life := range slices.Backward(append(slices.Clone(host.Before), ship.PastLife{ID: host.ID})) {
+		if life.ID == l.Lost || life.ID == l.Life {
+			return life.ID == l.Lost
+		}
+	}
+	return false
 }
 
 // noteSender notes whose stream is taken, and the sectors of its disks. While the nodes

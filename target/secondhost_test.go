@@ -240,3 +240,34 @@ func TestAKillBeforeTheResynchronisationBegins(t *testing.T) {
 		t.Errorf("after a second resynchronisation: %d, %s", k, why)
 	}
 }
+
+// A host that came without what is stored, and has got it since, is not its own second host.
+func TestAHostIsNoCopyOfItself(t *testing.T) {
+	s := livingSite(t)
+	src := newSource(t, s, seeded.Rand(t))
+	stop := src.run()
+	src.copyAll()
+	src.shipped()
+	noErr(t, stopped(stop()))
+	store := s.owner(src.group).store
+	for name, known := range map[string]catalog.Lives{
+		"installed again":             {Life: "a", Epoch: 1, Lost: "c"},
+		"and restarted":               {Life: "a", Epoch: 1, Lost: "b"},
+		"put back while it ran":       {Life: "c", Epoch: 1, Lost: "c"},
+		"noted by an earlier version": {Life: "c", Epoch: 1, Others: []catalog.OtherLife{{Life: "c"}}},
+	} {
+		noErr(t, store.setLives(t.Context(), catalog.SetLives{Group: src.group, Was: store.catalog.Lives(src.group).Life, Lives: known}))
+		h := ship.Hello{Group: src.group, Epoch: 3, Life: &ship.Life{ID: "c", Before: []ship.PastLife{{ID: "b"}}}}
+		var ok bool
+		s.eventually("a verdict", func() bool {
+			g, err := store.group(src.group)
+			noErr(t, err)
+			g.Epoch, g.Lineage = 3, redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 1}, {Epoch: 3, Parent: 2, At: 2}} // failed over and back
+			_, ok, err = store.meet(t.Context(), &g, &h, &ship.Welcome{})
+			return err == nil
+		})
+		if l := store.catalog.Lives(src.group); !ok || l.Lost != "" || len(l.Others) > 0 {
+			t.Errorf("%s: taken %v, %+v", name, ok, l)
+		}
+	}
+}

@@ -36,7 +36,13 @@ const MaxOthers = 16
 func (c *Catalog) Lives(id redoubt.GroupID) Lives {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.s.lives[id]
+	l := c.s.lives[id]
+	l.Others = l.without(l.Life) // an earlier version may have noted the right one among them
+	return l
+}
+
+func (l *Lives) without(life string) []OtherLife {
+	return slices.DeleteFunc(slices.Clone(l.Others), func(o OtherLife) bool { return o.Life == life })
 }
 
 // Other returns the other host that was heard of last with one of these lives.
@@ -51,8 +57,7 @@ func (l *Lives) Other(life ...string) (OtherLife, bool) {
 
 // Note returns l with o as the last of Others.
 func (l Lives) Note(o OtherLife) Lives {
-	l.Others = slices.DeleteFunc(slices.Clone(l.Others), func(k OtherLife) bool { return k.Life == o.Life })
-	l.Others = append(l.Others, o)
+	l.Others = append(l.without(o.Life), o)
 	l.Others = l.Others[max(0, len(l.Others)-MaxOthers):]
 	return l
 }
