@@ -15,7 +15,7 @@ import (
 )
 
 // Vet returns what speaks against one more group, here or at a secondary that answers.
-// It changes nothing but cfg, in which it notes for Add that the group has failed over. fresh
+// It changes nothing but cfg, in which it notes for Add what the secondary has. fresh
 // says that the host has nothing of such a group; else Add goes on with what it has.
 func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error) {
 	if err := h.cfg.Check(*cfg); err != nil {
@@ -32,7 +32,7 @@ func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error
 	if !vacant(g.journalDir()) {
 		return false, &redoubt.Error{Op: "make a journal in", Object: g.journalDir(), Err: redoubt.ErrExists, Hint: "journal.dir of a new group is an empty folder, or is not there yet"}
 	}
-	cfg.fence, err = g.contact.vetName(ctx)
+	cfg.earlier, err = g.contact.vetName(ctx)
 	return true, err
 }
 
@@ -64,8 +64,8 @@ func vacant(dir string) bool {
 
 // vetName refuses a name under which the secondary would take nothing. A group of this host
 // that is protected there is no obstacle: so a host that was lost gets it back, with the same
-// disks. fence is not nil if another host writes it.
-func (c *contact) vetName(ctx context.Context) (fence *ship.Welcome, err error) {
+// disks. earlier is what the secondary says of it.
+func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error) {
 	name := string(c.cfg.Name)
 	var answer atomic.Pointer[ship.Welcome]
 	err = c.anyTarget(ctx, ship.Hello{Group: c.cfg.Name, Source: c.host.Name}, func(_ string, w ship.Welcome) error {
@@ -75,30 +75,35 @@ func (c *contact) vetName(ctx context.Context) (fence *ship.Welcome, err error) 
 	switch w := answer.Load(); {
 	case err == nil && w.State == stateUnprotected:
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary keeps an earlier group of that name: %w", redoubt.ErrExists),
-			Hint: "choose another name (redoubt protect --group NAME); or give up its recovery points, at the secondary: redoubt group unprotect " + name + " --delete-points, then redoubt group forget " + name}
+			Hint: fmt.Sprintf("to go on with its disks and recovery points: redoubt group protect %[1]s at the secondary, this command again, then redoubt resync %[1]s there; "+
+				"or choose another name (redoubt protect --group NAME); or give up the points, at the secondary: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s", name)}
 	case errors.Is(err, redoubt.ErrExists):
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("another host has a group of that name: %w", redoubt.ErrExists),
 			Hint: "names are unique at the secondary site: choose another one (redoubt protect --group NAME)"}
 	case err == nil && !sameDisks(c.cfg.Disks, w.Disks):
 		var disks []string
 		for _, d := range w.Disks {
-			disks = append(disks, fmt.Sprintf("%d: %s of %d bytes", d.ID, d.Name, d.Size))
+			disks = append(disks, fmt.Sprintf("%s=PATH of %d bytes", d.Name, d.Size))
 		}
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary has a group of that name with other disks: %w", redoubt.ErrExists),
-			Hint: "choose another name (redoubt protect --group NAME), or name its disks in their order: " + strings.Join(disks, ", ")}
-	case err == nil && w.Writer != "source/"+c.host.Name:
+			Hint: "choose another name (redoubt protect --group NAME), or name all of its disks: " + strings.Join(disks, ", ")}
+	case err == nil:
 		return w, nil
 	}
 	return nil, nil
 }
 
-// sameDisks reports whether a new group would have the disks that the secondary knows.
+// sameDisks reports whether a new group would have the disks that the secondary knows, in any order.
 func sameDisks(disks []DiskConfig, there []redoubt.Disk) bool {
-	var id redoubt.DiskID
-	return slices.EqualFunc(disks, there, func(d DiskConfig, k redoubt.Disk) bool {
-		id++
+	sizes := map[string]uint64{}
+	for _, d := range there {
+		sizes[d.Name] = d.Size
+	}
+	return len(disks) == len(there) && !slices.ContainsFunc(disks, func(d DiskConfig) bool {
+		want, ok := sizes[d.Name]
+		delete(sizes, d.Name)
 		size, err := sizeOf(d, false)
-		return err == nil && k.ID == id && k.Name == d.Name && k.Size == size
+		return !ok || err != nil || size != want
 	})
 }
 

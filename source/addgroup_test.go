@@ -2,6 +2,7 @@ package source
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -36,5 +37,33 @@ func TestAGroupThatIsMadeAgainIsFenced(t *testing.T) {
 	}
 	if g := h.Groups()[0]; g.Role().Mode != ModeFenced || g.disks.ReadOnly() == nil {
 		t.Errorf("it takes writes: %+v", g.Role())
+	}
+}
+
+func TestAGroupThatIsMadeAgainHasItsNumbers(t *testing.T) {
+	there := []redoubt.Disk{{ID: 2, Name: "d2", Size: 1 << 20}, {ID: 5, Name: "d1", Size: 1 << 20}}
+	for writer, mode := range map[string]Mode{"target/t1": ModeFenced, "source/host1": ModeWriter} {
+		cfg := nbdConfig(t, "")
+		gc := cfg.Groups[0]
+		gc.Disks = append(gc.Disks, DiskConfig{Name: "d2", Path: nbdConfig(t, "").Groups[0].Disks[0].Path})
+		cfg.Groups = nil
+		asTarget(t, &cfg, func(ship.Hello) ship.Welcome {
+			return ship.Welcome{Epoch: 2, Lineage: redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 9}}, Writer: writer, UUID: "earlier", Disks: there, NextDisk: 7}
+		})
+		h, err := Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { h.Close() })
+		if _, err := h.Vet(t.Context(), &gc); err != nil {
+			t.Fatal(err)
+		}
+		if err := h.Add(gc, func(*Group) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		g := h.Groups()[0]
+		if id := g.authority.identity(); !slices.Equal(id.members(), there) || id.Next != 7 || g.Role().Mode != mode {
+			t.Errorf("while %s writes: %s, %+v", writer, g.Role().Mode, id)
+		}
 	}
 }

@@ -92,7 +92,7 @@ type GroupConfig struct {
 	// Plain says that Clients is empty on purpose. Without it, a port that has TLS keeps its clients.
 	Plain bool
 
-	fence *ship.Welcome // Host.Vet has heard that another host writes the group
+	earlier *ship.Welcome // what Host.Vet has heard of a group that the secondary has already
 }
 
 // Hooks says what brings a group's applications to rest for a bookmark. The

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // opening is a group that is being opened: what is found is compared with what group.json,
@@ -104,7 +105,7 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.exports.prepare(); err != nil {
 		return err
 	}
-	if w := g.cfg.fence; w != nil && !o.known {
+	if w := g.cfg.earlier; w != nil && !o.known && w.Writer != "source/"+g.host.Name {
 		if err := g.fenced().enter(*w); err != nil {
 			return err
 		}
@@ -156,7 +157,20 @@ func (o *opening) identify() (start uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if w := o.cfg.earlier; w != nil && !o.known {
+		o.numberAs(w)
+	}
 	return start, o.authority.identify(o.id, changed || !noted || !slices.Equal(o.lingered, o.id.Lingers))
+}
+
+// numberAs gives the disks of a group that is made again the numbers that they have at the
+// secondary. Host.Vet has seen that they are the same.
+func (o *opening) numberAs(w *ship.Welcome) {
+	for i, there := range w.Disks {
+		d := &o.disks[slices.IndexFunc(o.disks, func(d redoubt.Disk) bool { return d.Name == there.Name })]
+		d.ID = there.ID
+		o.id.Disks[i], o.id.Next = *d, max(o.id.Next, d.ID+1, w.NextDisk)
+	}
 }
 
 // fitImages has each disk end where it was protected to.

@@ -131,11 +131,15 @@ func (c *caller) find(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if foreign() {
-		return c.fail(fmt.Errorf("the group there belongs to another source or an earlier journal: %w", redoubt.ErrExists),
-			"choose another group name; a journal that was created again counts as another source")
-	}
 	c.g = g
+	if foreign() && c.home() {
+		return c.fail(fmt.Errorf("the group there has other disks, or numbers them otherwise: %w", redoubt.ErrExists),
+			fmt.Sprintf("to get it back, at the host: redoubt group delete %[1]s --force, then redoubt protect --group %[1]s with its disks; in redoubtd.yaml they need their old order; or choose another group name", g.ID))
+	}
+	if foreign() {
+		return c.fail(fmt.Errorf("the group there belongs to another source: %w", redoubt.ErrExists),
+			"choose another group name")
+	}
 	return nil
 }
 
