@@ -89,9 +89,9 @@ func TestDeleteLeavesTheImageWithEveryWrite(t *testing.T) {
 	b.must(err)
 	image, _ := os.ReadFile(s.Disks[0].Path)
 	rest, _ := os.ReadDir(b.dir + "/fast")
-	sockets, _ := os.ReadDir(b.dir + "/run")
-	if !bytes.Equal(image, sevens) || left.Told || left.Unapplied != nil || len(rest) != 1 || len(sockets) != 0 {
-		t.Fatalf("%+v; the journal's folder has %v, run_dir %v", left, rest, sockets)
+	run, _ := os.ReadDir(b.dir + "/run")
+	if !bytes.Equal(image, sevens) || left.Told || left.Unapplied != nil || len(rest) != 1 || len(run) != 1 || run[0].Name() != "g.clients" {
+		t.Fatalf("%+v; the journal's folder has %v, run_dir %v", left, rest, run)
 	}
 	if b.restart(); len(b.r.InForce()) != 0 || b.r.Trouble() != nil {
 		t.Fatal(b.r.InForce(), b.r.Trouble())
