@@ -1,6 +1,8 @@
 package source
 
 import (
+	"slices"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/crashpoint"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -24,7 +26,12 @@ func (m fenced) enter(w ship.Welcome) error {
 		return nil
 	}
 	m.disks.SetReadOnly(redoubt.ErrFenced)
-	if w.UUID != "" && w.UUID != m.authority.uuid() { // the folder of the group was lost
+	nameless := w.UUID != "" && w.UUID != m.authority.uuid() // the folder of the group was lost
+	r.Unrelated = r.Unrelated || nameless || r.Epoch == 1 && m.contact.strangerTo(w)
+	if nameless {
+		if err := m.authority.amend(r); err != nil { // first: afterwards the UUID does not tell
+			return err
+		}
 		if err := m.authority.adoptIdentity(w.UUID); err != nil {
 			return err
 		}
@@ -48,6 +55,15 @@ func (m fenced) enter(w ship.Welcome) error {
 	m.receipts.ensure()
 	m.log.Warn("fenced: a later epoch has taken over; the disks are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
 	return nil
+}
+
+// strangerTo reports whether the secondary has its history from another journal, and
+// has taken nothing of this one.
+func (c *contact) strangerTo(w ship.Welcome) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return w.Life != "" && c.life.Taken == "" && w.Life != c.life.ID &&
+		!slices.ContainsFunc(c.life.Before, func(p ship.PastLife) bool { return p.ID == w.Life })
 }
 
 // repeat notes that the lineage has gone on since the fence fell: another

@@ -37,6 +37,8 @@ type Receipt struct {
 	Extents map[redoubt.DiskID][]redoubt.Extent `json:"extents"`
 	// Bound: this side was a replica. The master target that wrote may have had more.
 	Bound bool `json:"bound,omitempty"`
+	// Gone: the journal that had the writes is lost. Nothing else is set but Bound.
+	Gone bool `json:"gone,omitempty"`
 }
 
 // LostWrite is one write of the orphan tail.
@@ -124,6 +126,10 @@ func (rs *receipts) overtaken(l redoubt.Lineage) {
 }
 
 func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
+	if role.Unrelated {
+		rs.noteGone()
+		return
+	}
 	fork, _ := l.PartsFrom(role.Epoch)
 	head := rs.journal.Head()
 	if old := rs.last.Load(); old != nil && old.Head == head && old.Fork == (redoubt.Position{Epoch: role.Epoch, LSN: min(fork, head.LSN)}) {
@@ -138,6 +144,17 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 		return
 	}
 	rs.log.Warn("loss receipt", "fork", r.Fork.String(), "head", r.Head.String(), "records", r.Records, "bytes", r.Bytes)
+}
+
+// noteGone says that no receipt can be made, unless the old journal has left its own.
+func (rs *receipts) noteGone() {
+	if rs.last.Load() != nil {
+		return
+	}
+	rs.log.Warn("no loss receipt: the journal of before the failover is gone")
+	if err := rs.keep(&Receipt{Bound: true, Gone: true}); err != nil {
+		rs.log.Error("the loss receipt could not be made", "err", err)
+	}
 }
 
 // keep makes r durable, in a file of its own: it outlives the journal's

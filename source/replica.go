@@ -119,6 +119,8 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	v.mixture = v.unknown && r.Mode == ModeReplica
 	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch // its writer is lost: equal LSNs prove nothing
 	switch {
+	case r.Unrelated:
+		return reverseStart{resync: true, unknown: true, mixture: r.Mode == ModeReplica, dirtyAfter: s.head.LSN}
 	case r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch && !r.Replaced:
 	case v.mixture, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN

@@ -40,6 +40,7 @@ func (a *authority) openRole() (err error) {
 	if a.role, err = a.role.after(evFenced, cause{lineage: why.By, reason: why.Reason}); err != nil {
 		return err
 	}
+	a.role.Unrelated = true
 	a.log.Warn("the group had to take no writes when its journal was lost, and takes none now", "why", why.Reason, "epoch", why.By.Current())
 	return a.role.save(a.journal)
 }
@@ -95,10 +96,10 @@ func (a *authority) noteWhole(e redoubt.Epoch, at redoubt.LSN) (ok bool, err err
 // journal has begun again, as that of a copy. The caller holds step.
 func (a *authority) trustDisks() error {
 	r := a.Role()
-	if !r.Replaced {
+	if !r.Replaced && !r.Unrelated {
 		return nil
 	}
-	r.Replaced = false
+	r.Replaced, r.Unrelated = false, false
 	return a.amend(r)
 }
 

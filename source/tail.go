@@ -22,6 +22,15 @@ const noBranchFile = "without-branch"
 func (r *reverse) keepTail(role Role) (string, error) {
 	g := r.group
 	id, word := branchName(role.Epoch, r.start.fork), filepath.Join(g.folder(), noBranchFile)
+	save := func() error { return r.saveTail(g.running, id, role) }
+	if role.Unrelated { // its records fit on no point: the branch has all that differs from the failover's
+		if written, err := g.everWritten(); err != nil || !written {
+			return "", err
+		}
+		f, _ := r.lineage.Find(r.epoch)
+		id = branchName(f.Parent, f.At)
+		save = func() error { return r.saveDiffering(g.running, id, redoubt.Position{Epoch: f.Parent, LSN: f.At}) }
+	}
 	dir := g.branches.dir(id)
 	if _, err := os.Stat(dir); err == nil { // of an earlier attempt
 		return dir, nil
@@ -30,11 +39,23 @@ func (r *reverse) keepTail(role Role) (string, error) {
 		g.log.Warn("the writes that the failover has lost are overwritten without a branch", "because", word)
 		return "", nil
 	}
-	if err := r.saveTail(g.running, id, role); err != nil {
+	if err := save(); err != nil {
 		return "", &redoubt.Error{Op: "keep the lost writes as branch", Object: dir, Err: err,
 			Hint: "nothing is overwritten, and it is tried again. To go on without these writes, on " + g.host.Name + ": " + touch(word)}
 	}
 	return dir, nil
+}
+
+// everWritten reports whether a client may have written since the journal was made.
+func (c *core) everWritten() (written bool, err error) {
+	if c.journal.Tail() > 1 {
+		return true, nil
+	}
+	err = c.journal.Replay(1, func(w *redoubt.Write) error {
+		written = written || w.Kind == redoubt.KindWrite || w.Kind.Zeroes()
+		return nil
+	})
+	return written, err
 }
 
 // saveTail lays the branch on a point of the secondary. The journal's records do if

@@ -60,7 +60,7 @@ func (r Role) after(e event, c cause) (Role, error) {
 		next = r
 		next.Mode, next.FencedBy, next.Reason = mode, c.lineage, c.reason
 	case evCopied:
-		next.Replaced = r.Replaced // until the copy has begun
+		next.Replaced, next.Unrelated = r.Replaced, r.Unrelated // until the copy has begun
 	case evFollows:
 		next.WholeAt = max(c.head, 1)
 	case evTakesOver:
@@ -85,6 +85,9 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 	switch {
 	case l.Current() <= r.Epoch:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("epoch %d is not later than %d", l.Current(), r.Epoch)}
+	case r.Unrelated:
+		return &redoubt.Error{Op: "take over", Err: redoubt.ErrState,
+			Hint: "the journal here is a new one, and what the disks hold is not known. If they are right: redoubt resync; else fail over again, commit, and come back by redoubt reverse"}
 	case !ok:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced,
 			Hint: fmt.Sprintf("epoch %d of this side is on no path to epoch %d; reverse replicate first", r.Epoch, l.Current())}

@@ -1,9 +1,11 @@
 package systest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -68,4 +70,42 @@ func exported(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		return errors.New("not exported")
 	}
 	return nil
+}
+
+// A host is installed again while the secondary is away, and its new journal comes to the
+// very position of the failover. Its disks are compared all the same.
+func TestWayBackToAJournalThatLooksEqual(t *testing.T) {
+	b := newBed(t)
+	fork, prod := b.settled(), b.site.Targets[0]
+	want := b.hashOf(b.socket(), "a")
+	b.site.Source.Kill()
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "unplanned", groupName))
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	for _, n := range b.site.Targets {
+		n.Kill()
+	}
+	b.must(os.RemoveAll(b.groupDir()))
+	b.spoilBlocks(100)
+	b.must(b.site.Source.Start())
+	a := disk(t, b.wait(b.site.Source, "the disks to be served", exported).Disks, "a")
+	for head := uint64(0); head < uint64(fork.LSN); head = b.sourceGroup().GetHead().GetLsn() {
+		for range (uint64(fork.LSN) - head + 3) / 4 {
+			b.put(a, []byte("written on the new host"), 0)
+		}
+	}
+	for _, n := range b.site.Targets {
+		b.must(n.Start())
+	}
+	b.fenced()
+	b.wait(prod, "the export to be open", exported)
+	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
+	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName))
+	b.resynced()
+	if !bytes.Equal(b.hashOf(b.socket(), "a"), want) {
+		t.Error("the host does not serve what was failed over")
+	}
+	if _, err := os.Stat(filepath.Join(b.groupDir(), "branches", fmt.Sprintf("1-after-%d", fork.LSN))); err != nil {
+		t.Errorf("what was written on the new host is not kept: %v", err)
+	}
+	b.refusal(b.site.Source, "is gone", "failover", "receipt", groupName)
 }

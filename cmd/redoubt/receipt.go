@@ -41,7 +41,7 @@ func lost(r *adminv1.LossReceipt) string {
 func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 	complete := "yes: the old source's journal was read"
 	if !r.GetComplete() {
-		complete = "NO: a bound only, until the old source returns; for good if a master target was the writer"
+		complete = "NO: a bound only, until the old source returns; for good if its journal is gone or a master target was the writer"
 	}
 	fields(w,
 		"group", r.GetGroup(),

@@ -213,10 +213,11 @@ func (r *reverse) run(ctx context.Context) {
 
 func (r *reverse) onWelcome(w ship.Welcome) {
 	if !w.Resync && !w.Fenced && w.Redirect == "" {
-		r.once.Do(func() { close(r.begun) })
-		if w.Unknown {
-			r.compareOn()
+		if w.State == "fenced" && !r.proved(&w) { // equal positions of two journals prove nothing
+			r.doubt(&w)
 		}
+		r.once.Do(func() { close(r.begun) })
+		r.compareOn()
 	}
 }
 
@@ -257,7 +258,8 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if parted.Orphans > 0 {
 		r.keepBranch(ctx, &parted, w.DirtyAfter)
 	}
-	if w.State == "replica" { // of a node that is lost, and may have been an older copy that used LSNs twice
+	// A replica is of a node that is lost, and may have been an older copy that used LSNs twice.
+	if w.State == "replica" || !r.proved(&w) {
 		return byHashes(parted)
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)

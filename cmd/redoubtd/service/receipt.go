@@ -52,6 +52,10 @@ func sourceReceipt(g *source.Group, limit int) (*adminv1.GetLossReceiptResponse,
 	if !ok {
 		return nil, &redoubt.Error{Op: "loss receipt", Object: string(st.ID), Err: redoubt.ErrNotFound, Hint: "this source was not fenced: nothing was lost"}
 	}
+	if r.Gone {
+		return nil, &redoubt.Error{Op: "loss receipt", Object: string(st.ID), Err: redoubt.ErrNotFound,
+			Hint: "the journal of before the failover is gone, so this host cannot say what was lost; `redoubt failover receipt` at the secondary says what is known"}
+	}
 	out := &adminv1.LossReceipt{
 		Group: string(st.ID), Complete: !r.Bound, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
 		Records: r.Records, Bytes: r.Bytes, Branch: st.Role.Branch, Truncated: r.Truncated || len(r.Writes) > limit,
