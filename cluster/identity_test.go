@@ -111,6 +111,7 @@ func TestCopyOfANode(t *testing.T) {
 		t.Errorf("%s is looked for at %s", f, n.Addr)
 	}
 
+	movesARaftPeer(t)
 	f.kill()
 	twin.start() // while it is away this is a node that has moved
 	s.eventually(func() bool {
