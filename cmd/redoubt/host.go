@@ -39,7 +39,7 @@ func hostList(a *app) *cobra.Command {
 					if h.Expires != nil {
 						expires = h.Expires.AsTime().Format(time.DateOnly)
 					}
-					t.row(shownName(h), h.Role, h.State, number(uint64(len(h.Groups))), expires, strings.Join(h.Addresses, ","), labelList(h.Labels), cmp.Or(h.Key, "by hand"))
+					t.row(shownName(h), h.Role, h.State, number(uint64(len(h.Groups))), expires, strings.Join(h.Addresses, ","), labelsOr(h.Labels, ""), cmp.Or(h.Key, "by hand"))
 				}
 				t.flush()
 				if r.GetAuthority().GetRotationStep() > 0 {

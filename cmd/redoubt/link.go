@@ -1,11 +1,8 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -72,11 +69,7 @@ func printLinks(w io.Writer, links []*adminv1.LinkLimit) {
 		if l.BytesPerSecond > 0 {
 			now = iec(l.BytesPerSecond) + "/s"
 		}
-		var labels []string
-		for _, k := range slices.Sorted(maps.Keys(l.Labels)) {
-			labels = append(labels, k+"="+l.Labels[k])
-		}
-		t.row(l.Name, now, l.Limit, cmp.Or(strings.Join(labels, ","), "any host"), strings.Join(l.Hosts, ","))
+		t.row(l.Name, now, l.Limit, labelsOr(l.Labels, "any host"), strings.Join(l.Hosts, ","))
 	}
 	t.flush()
 }

@@ -3,9 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"maps"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -59,7 +56,7 @@ func tokenList(a *app) *cobra.Command {
 			return a.show(r, func(w io.Writer) {
 				t := newTable(w, "ID", "ROLE", "USED", "EXPIRES", "APPROVED", "NAME", "LABELS", "BY")
 				for _, k := range r.GetTokens() {
-					t.row(k.Id, k.Role, fmt.Sprintf("%d of %d", k.Used, k.Uses), k.Expires.AsTime().Format("2006-01-02T15:04Z"), yes(k.Approved), k.Name, labelList(k.Labels), k.By)
+					t.row(k.Id, k.Role, fmt.Sprintf("%d of %d", k.Used, k.Uses), k.Expires.AsTime().Format("2006-01-02T15:04Z"), yes(k.Approved), k.Name, labelsOr(k.Labels, ""), k.By)
 				}
 				t.flush()
 			})
@@ -78,12 +75,4 @@ func tokenDelete(a *app) *cobra.Command {
 			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "token %s is deleted\n", args[0]) })
 		}),
 	}
-}
-
-func labelList(labels map[string]string) string {
-	var out []string
-	for _, k := range slices.Sorted(maps.Keys(labels)) {
-		out = append(out, k+"="+labels[k])
-	}
-	return strings.Join(out, ",")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
 )
 
 // Life is for how long the site's certificates are valid. They are renewed after two thirds of it.
@@ -140,9 +141,5 @@ func (r *Registrar) awaitTrust(ctx context.Context, _ pki.Identity, serial uint6
 
 // sleep reports whether ctx has lasted.
 func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
+	return uptime.Sleep(ctx, d) == nil && ctx.Err() == nil
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -51,7 +50,7 @@ func encode(e policy.Edition) []byte {
 }
 
 func seal(line []byte) []byte {
-	return fmt.Appendf(nil, "%s%s\n%08x\n", magic, line, crc32.Checksum(line, crc32.MakeTable(crc32.Castagnoli)))
+	return fmt.Appendf(nil, "%s%s\n%08x\n", magic, line, redoubt.Checksum(line))
 }
 
 func decode(b []byte) (e policy.Edition, _ error) {
