@@ -1,0 +1,7 @@
+package main
+
+import "github.com/spf13/cobra"
+
+func vmCommand(a *app) *cobra.Command {
+	return parent("vm", "virtual machines of libvirt")
+}
