@@ -72,3 +72,5 @@ require (
 	golang.org/x/exp v0.0.0-20220827204233-334a2380cb91 // indirect
 	golang.org/x/tools v0.51.0 // indirect
 )
+
+ignore ./console/web/node_modules

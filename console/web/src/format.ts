@@ -1,0 +1,39 @@
+// Numbers and times as people read them.
+import type { Duration } from "@bufbuild/protobuf/wkt";
+
+export const count = (n: number | bigint) => n.toLocaleString("en");
+export const plural = (n: number | bigint, noun: string) => `${count(n)} ${noun}${Number(n) === 1 ? "" : "s"}`;
+export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+export const position = (p?: { epoch: bigint; lsn: bigint }) => (p ? `${p.epoch}:${p.lsn}` : "–");
+export const seconds = (d?: Duration) => (d ? Number(d.seconds) + d.nanos / 1e9 : 0);
+
+export function bytes(size: number | bigint): string {
+  let n = Number(size);
+  let unit = 0;
+  for (; n >= 1024; n /= 1024) unit++;
+  return unit ? `${n.toFixed(n < 100 ? 1 : 0)} ${"KMGTPE".charAt(unit - 1)}iB` : `${Math.round(n)} B`;
+}
+
+/** A span of s seconds, in one unit. */
+export function duration(s: number): string {
+  if (s <= 0) return "0 s";
+  if (s < 1) return `${Math.ceil(s * 1000)} ms`;
+  if (s < 120) return `${Number(s.toFixed(s < 10 ? 1 : 0))} s`;
+  if (s < 7200) return `${Math.round(s / 60)} min`;
+  if (s < 172800) return `${Math.round(s / 3600)} h`;
+  return `${count(Math.round(s / 86400))} days`;
+}
+
+/** "2026-03-01 14:03:07" in the browser's time zone; exact adds the milliseconds. */
+export function dateTime(ms: number, exact = false): string {
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return local
+    .toISOString()
+    .slice(0, exact ? 23 : 19)
+    .replace("T", " ");
+}
+
+const zones = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" });
+
+/** The name of the browser's time zone at that time. */
+export const zone = (ms: number) => zones.formatToParts(ms).find((part) => part.type === "timeZoneName")?.value ?? "";

@@ -1,0 +1,49 @@
+// Who is signed in.
+import { signal } from "@preact/signals";
+
+export interface Person {
+  name: string;
+  role: string;
+}
+
+/** Undefined until the node has said whether there is a session. */
+export const session = signal<{ person?: Person; oidc?: boolean; problem?: string }>();
+
+const unreachable = "The node does not answer. Try again, or open the console of another node.";
+
+export async function readSession(problem?: string): Promise<void> {
+  const before = session.value;
+  try {
+    const response = await fetch("/session");
+    if (response.ok) {
+      session.value = { person: (await response.json()) as Person };
+      return;
+    }
+    const { oidc } = (await response.json()) as { oidc: boolean };
+    session.value = { oidc, problem: problem ?? (before?.person ? "Your session has ended." : before?.problem) };
+  } catch {
+    session.value ??= { problem: unreachable };
+  }
+}
+
+/** Redeems the token of an invitation. */
+export async function signIn(token: string): Promise<void> {
+  const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ token }) };
+  const response = await fetch("/session", request).catch(() => undefined);
+  await readSession(response?.ok ? undefined : response ? "This link was used already, or has expired." : unreachable);
+}
+
+export async function signOut(): Promise<void> {
+  const response = await fetch("/session", { method: "DELETE" }).catch(() => undefined);
+  if (!response?.ok && response?.status !== 401) throw new Error(`You are still signed in. ${unreachable}`);
+  session.value = {};
+  await readSession();
+}
+
+export type Right = "operate" | "hold";
+
+/** Whether to offer an action. It is the node that decides. */
+export function may(right: Right): boolean {
+  const role = session.value?.person?.role;
+  return role === "keeper" ? right === "hold" : role !== "viewer";
+}
