@@ -45,7 +45,7 @@ func TestPlanStartsMachine(t *testing.T) {
 	b := preparePlanBed(t, scripts)
 	ctx, cancel := guest.WithPatience(b.ctx)
 	defer cancel()
-	kernel, err := guest.Image(ctx, filepath.Join(b.dir, "initrd"), []byte(vmInit), "virtio_pci", "virtio_blk", "ext4")
+	kernel, err := guest.Image(ctx, filepath.Join(b.dir, "initrd"), guest.Contents{Init: []byte(vmInit), Modules: []string{"virtio_pci", "virtio_blk", "ext4"}})
 	if errors.Is(err, guest.ErrNoPackages) {
 		t.Skipf("no virtual machine: %v", err)
 	}

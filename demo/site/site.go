@@ -277,6 +277,8 @@ func (s *Site) config(n *Node) error {
 		fmt.Fprintf(&b, "target:\n  join: [%q]\n", n.join)
 	case n != s.Source:
 		fmt.Fprintf(&b, "target:\n  bootstrap: [%s]\n", strings.Join(boot, ", "))
+	case len(s.Disks) == 0: // commands make its groups
+		fmt.Fprintf(&b, "source:\n  targets: [%s]\n", strings.Join(addrs, ", "))
 	default:
 		fmt.Fprintf(&b, "source:\n  targets: [%s]\n  groups:\n    - name: %s\n", strings.Join(addrs, ", "), s.Group)
 		fmt.Fprintf(&b, "      redundancy: {data: %d, parity: %d}\n", s.Data, s.Parity)

@@ -14,53 +14,41 @@ import (
 //go:embed init.sh
 var initScript []byte
 
-// image is what QEMU boots.
-type image struct{ kernel, initramfs string }
-
-// build makes the initramfs at path from the unpacked packages and redoubt, a
-// static program.
-func build(path, root, redoubt string) (image, error) {
-	kernel, mods, err := modules(root, "virtio_pci", "virtio_net", "virtio_console", "nbd", "ext4")
-	if err != nil {
-		return image{}, err
-	}
-	files := map[string]string{"bin/redoubt": redoubt} // in the guest: on this host
-	for _, m := range mods {
-		files[m] = filepath.Join(root, m)
-	}
-	for _, p := range [][]string{{"bin/busybox", "usr/bin/busybox"}, {"sbin/mke2fs", "usr/sbin/mke2fs"}, {"sbin/nbd-client", "usr/sbin/nbd-client"}} {
-		if err := program(files, root, p); err != nil {
-			return image{}, err
-		}
-	}
-	return image{kernel, path}, write(path, files, initScript, strings.Join(mods, "\n")+"\n")
+// Contents is what an initramfs has beside busybox.
+type Contents struct {
+	Init     []byte            // the first process
+	Modules  []string          // the file /modules lists them, behind those that they need
+	Programs []string          // of the packages, such as sbin/mke2fs
+	Files    map[string]string // path in the guest: path on this host
 }
 
-// Image makes an initramfs at path with busybox, these kernel modules and what they
-// need (in the order of the file /modules), and init as its first process. It
-// returns the kernel's path. The error wraps ErrNoPackages as that of Boot.
-func Image(ctx context.Context, path string, init []byte, names ...string) (kernel string, err error) {
+// Image makes an initramfs at path and returns the kernel's path. The error wraps
+// ErrNoPackages as that of Boot.
+func Image(ctx context.Context, path string, c Contents) (kernel string, err error) {
 	root, err := fetch(ctx)
 	if err != nil {
 		return "", err
 	}
-	kernel, mods, err := modules(root, names...)
+	kernel, mods, err := modules(root, c.Modules...)
 	if err != nil {
 		return "", err
 	}
 	files := map[string]string{}
+	maps.Copy(files, c.Files)
 	for _, m := range mods {
 		files[m] = filepath.Join(root, m)
 	}
-	if err := program(files, root, []string{"bin/busybox", "usr/bin/busybox"}); err != nil {
-		return "", err
+	for _, p := range append([]string{"bin/busybox"}, c.Programs...) {
+		if err := program(files, root, p); err != nil {
+			return "", err
+		}
 	}
-	return kernel, write(path, files, init, strings.Join(mods, "\n")+"\n")
+	return kernel, write(path, files, c.Init, strings.Join(mods, "\n")+"\n")
 }
 
 // program adds a program with its libraries; the loader's path is fixed in it.
-func program(files map[string]string, root string, names []string) error {
-	p, err := firstOf(root, names...)
+func program(files map[string]string, root, name string) error {
+	p, err := firstOf(root, name, "usr/"+name)
 	if err != nil {
 		return err
 	}
@@ -71,7 +59,7 @@ func program(files map[string]string, root string, names []string) error {
 	for _, f := range all {
 		to := filepath.Join("lib/x86_64-linux-gnu", filepath.Base(f))
 		if f == p {
-			to = names[0]
+			to = name
 		} else if strings.HasPrefix(filepath.Base(f), "ld-linux") {
 			to = filepath.Join("lib64", filepath.Base(f))
 		}

@@ -36,11 +36,13 @@ func Boot(ctx context.Context, dir, redoubt string) (*Machine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w (qemu-system-x86)", ErrNoPackages, err)
 	}
-	root, err := fetch(ctx)
-	if err != nil {
-		return nil, err
-	}
-	img, err := build(filepath.Join(dir, "initramfs"), root, redoubt)
+	initramfs := filepath.Join(dir, "initramfs")
+	kernel, err := Image(ctx, initramfs, Contents{
+		Init:     initScript,
+		Modules:  []string{"virtio_pci", "virtio_net", "virtio_console", "nbd", "ext4"},
+		Programs: []string{"sbin/mke2fs", "sbin/nbd-client"},
+		Files:    map[string]string{"bin/redoubt": redoubt},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +54,7 @@ func Boot(ctx context.Context, dir, redoubt string) (*Machine, error) {
 	defer l.Close()
 	m := &Machine{done: make(chan struct{}), console: filepath.Join(dir, "console")}
 	m.cmd = exec.Command(qemu, "-accel", "tcg", "-M", "pc", "-cpu", "max", "-m", "512", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
-		"-kernel", img.kernel, "-initrd", img.initramfs, "-append", "console=ttyS0 panic=-1 quiet loglevel=6",
+		"-kernel", kernel, "-initrd", initramfs, "-append", "console=ttyS0 panic=-1 quiet loglevel=6",
 		"-serial", "file:"+m.console,
 		"-netdev", "user,id=n", "-device", "virtio-net-pci,netdev=n,romfile=",
 		"-device", "virtio-serial-pci", "-chardev", "socket,id=c,path="+port, "-device", "virtserialport,chardev=c")

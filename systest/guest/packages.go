@@ -20,6 +20,9 @@ func Cache() (string, error) {
 // ErrNoPackages means that the packages cannot be had on this host.
 var ErrNoPackages = errors.New("the guest's Debian packages cannot be had")
 
+// packages hold the programs of all guests.
+var packages = []string{"busybox-static", "e2fsprogs", "nbd-client", "qemu-guest-agent", "lvm2"}
+
 // fetch downloads and unpacks what a guest is made of, once, and returns the
 // root of the unpacked tree. Remove the cache for newer packages.
 func fetch(ctx context.Context) (root string, err error) {
@@ -27,7 +30,7 @@ func fetch(ctx context.Context) (root string, err error) {
 	if err != nil {
 		return "", err
 	}
-	root = filepath.Join(cache, "root")
+	root = filepath.Join(cache, strings.Join(packages, "+"))
 	if _, err := os.Stat(root); err == nil {
 		return root, nil
 	}
@@ -36,7 +39,8 @@ func fetch(ctx context.Context) (root string, err error) {
 			return "", fmt.Errorf("%w: %w", ErrNoPackages, err)
 		}
 	}
-	debs := filepath.Join(cache, "debs")
+	debs := filepath.Join(cache, fmt.Sprint("debs-", os.Getpid())) // tests of other packages fetch at the same time
+	defer os.RemoveAll(debs)
 	if err := os.MkdirAll(filepath.Join(debs, "partial"), 0o755); err != nil {
 		return "", err
 	}
@@ -59,9 +63,9 @@ func download(ctx context.Context, debs string) error {
 	if err := os.WriteFile(status, nil, 0o644); err != nil {
 		return err
 	}
-	if _, err := run(ctx, debs, "apt-get", "install", "-y", "--download-only", "--no-install-recommends",
-		"-o", "Dir::State::status="+status, "-o", "Dir::Cache::archives="+debs, "-o", "Debug::NoLocking=1", "-o", "APT::Sandbox::User=",
-		"busybox-static", "e2fsprogs", "nbd-client"); err != nil {
+	install := []string{"apt-get", "install", "-y", "--download-only", "--no-install-recommends",
+		"-o", "Dir::State::status=" + status, "-o", "Dir::Cache::archives=" + debs, "-o", "Debug::NoLocking=1", "-o", "APT::Sandbox::User="}
+	if _, err := run(ctx, debs, append(install, packages...)...); err != nil {
 		return err
 	}
 	out, err := run(ctx, debs, "apt-cache", "depends", "linux-image-cloud-amd64")

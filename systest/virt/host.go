@@ -1,0 +1,149 @@
+package virt
+
+import (
+	"bufio"
+	"context"
+	_ "embed"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+//go:embed host.sh
+var furnish string
+
+// Patience bounds what emulation takes on a busy machine.
+const Patience = 5 * time.Minute
+
+// Host is a hypervisor host. Outside of libvirt's folders and /run it sees the test's files.
+type Host struct {
+	Dir    string // a short path that QEMU's user can reach, for images
+	Socket string // of libvirtd, for a program that does not run In the host
+
+	t        testing.TB
+	holder   string // the process that has the namespaces
+	libvirtd *exec.Cmd
+}
+
+// NewHost starts a host that ends with the test. Where there can be none the test is
+// skipped, with the reason; in CI it fails.
+func NewHost(t testing.TB) *Host {
+	t.Helper()
+	if _, err := exec.LookPath("libvirtd"); err != nil || os.Geteuid() != 0 {
+		leaveOut(t, "they need root, and the libvirt that `make deps` installs")
+	}
+	h := &Host{t: t}
+	var err error
+	h.Dir, err = os.MkdirTemp("", "hv")
+	h.must(err)
+	t.Cleanup(func() { os.RemoveAll(h.Dir) })
+	h.must(os.Chmod(h.Dir, 0o755))
+	h.Socket = filepath.Join(h.Dir, "libvirt-sock")
+	h.hold()
+	h.StartLibvirtd()
+	t.Cleanup(h.KillLibvirtd)
+	return h
+}
+
+func leaveOut(t testing.TB, why any) {
+	t.Helper()
+	if os.Getenv("CI") != "" {
+		t.Fatal("virtual machines cannot be tested:", why)
+	}
+	t.Skip("virtual machines are not tested:", why)
+}
+
+func (h *Host) hold() {
+	cmd := exec.Command("sh", "-c", furnish, "host", h.Dir)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Setpgid: true}
+	in, err := cmd.StdinPipe()
+	h.must(err)
+	out, err := cmd.StdoutPipe()
+	h.must(err)
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		leaveOut(h.t, err)
+	}
+	h.t.Cleanup(func() { in.Close(); cmd.Wait() })
+	if line, _ := bufio.NewReader(out).ReadString('\n'); line != "ready\n" {
+		h.t.Fatal("the host does not come up:", line)
+	}
+	h.holder = strconv.Itoa(cmd.Process.Pid)
+}
+
+// In begins a command line that runs a program with the host's folders, where it finds
+// libvirt as on any host, and with the test's network.
+func (h *Host) In() []string { return []string{"nsenter", "--target", h.holder, "--mount"} }
+
+// Command runs a program with the host's folders and network.
+func (h *Host) Command(ctx context.Context, argv ...string) *exec.Cmd {
+	argv = append(append(h.In(), "--net"), argv...)
+	return exec.CommandContext(ctx, argv[0], argv[1:]...)
+}
+
+// Path returns where the test sees a file of the host.
+func (h *Host) Path(path string) string { return filepath.Join("/proc", h.holder, "root", path) }
+
+// StartLibvirtd returns when libvirtd answers.
+func (h *Host) StartLibvirtd() {
+	h.t.Helper()
+	h.libvirtd = h.Command(context.Background(), "sh", "-c", "exec libvirtd 2>>/var/log/libvirt/libvirtd.log")
+	h.must(h.libvirtd.Start())
+	h.Until("libvirtd", func() error {
+		_, err := h.Try("list")
+		return err
+	})
+}
+
+// KillLibvirtd is kill -9. Guests run on.
+func (h *Host) KillLibvirtd() {
+	h.libvirtd.Process.Kill()
+	h.libvirtd.Wait()
+}
+
+// Try runs virsh and returns what it prints.
+func (h *Host) Try(args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	defer cancel()
+	out, err := h.Command(ctx, append([]string{"env", "LC_ALL=C", "virsh", "--quiet", "--connect", "qemu:///system"}, args...)...).CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("virsh %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// Virsh is Try for what must succeed.
+func (h *Host) Virsh(args ...string) string {
+	h.t.Helper()
+	out, err := h.Try(args...)
+	h.must(err)
+	return out
+}
+
+// Until waits for ok to return nil.
+func (h *Host) Until(what string, ok func() error) {
+	h.t.Helper()
+	for end := time.Now().Add(Patience); ; time.Sleep(300 * time.Millisecond) {
+		err := ok()
+		if err == nil {
+			return
+		}
+		if time.Now().After(end) {
+			log, _ := os.ReadFile(h.Path("/var/log/libvirt/libvirtd.log"))
+			h.t.Fatalf("waiting for %s: %v\n%s", what, err, log[max(0, len(log)-2000):])
+		}
+	}
+}
+
+func (h *Host) must(err error) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
