@@ -42,6 +42,7 @@ var importTable = []importRule{
 	{"internal/netmux", libraries},
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/oracle", []string{"."}},
+	{"internal/vm", libraries},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},
 	{"ship", with(libraries, "journal")},
@@ -81,6 +82,7 @@ var importTable = []importRule{
 	{"demo", []string{".", "internal/oracle", "admin/v1"}},
 	{"bench", []string{".", "internal/oracle", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site"}},
+	{"internal/vm", libraries},
 	{"bench/coldcache", nil},
 	{"bench/stats", nil},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
@@ -102,6 +104,7 @@ var importers = map[string][]string{
 	"github.com/goccy/go-yaml":          {"internal/config", "cmd"},
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/oracle"},
 	"github.com/mdlayher":               {"blockdev"},
+	"github.com/digitalocean":           {"internal/vm/libvirt", "systest"},
 	"github.com/anishathalye/porcupine": nil, // tests only
 }
 

@@ -868,6 +868,7 @@ type Group struct {
 	Gap               *Gap                   `protobuf:"bytes,76,opt,name=gap,proto3" json:"gap,omitempty"`                              // set at a target while the newest of the history is no point
 	Bookmarks         *BookmarkFigures       `protobuf:"bytes,80,opt,name=bookmarks,proto3" json:"bookmarks,omitempty"`                  // unset at a target
 	LastCheck         *Check                 `protobuf:"bytes,81,opt,name=last_check,json=lastCheck,proto3" json:"last_check,omitempty"` // without its receipt; unset at a source, and if there was none
+	Machine           *Machine               `protobuf:"bytes,120,opt,name=machine,proto3" json:"machine,omitempty"`                     // unset if the group is no virtual machine
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1206,6 +1207,13 @@ func (x *Group) GetBookmarks() *BookmarkFigures {
 func (x *Group) GetLastCheck() *Check {
 	if x != nil {
 		return x.LastCheck
+	}
+	return nil
+}
+
+func (x *Group) GetMachine() *Machine {
+	if x != nil {
+		return x.Machine
 	}
 	return nil
 }
@@ -7559,7 +7567,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -7622,7 +7630,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xda\x0e\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x8f\x0f\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -7674,7 +7682,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x03gap\x18L \x01(\v2\x15.redoubt.admin.v1.GapR\x03gap\x12?\n" +
 	"\tbookmarks\x18P \x01(\v2!.redoubt.admin.v1.BookmarkFiguresR\tbookmarks\x126\n" +
 	"\n" +
-	"last_check\x18Q \x01(\v2\x17.redoubt.admin.v1.CheckR\tlastCheckB\x0e\n" +
+	"last_check\x18Q \x01(\v2\x17.redoubt.admin.v1.CheckR\tlastCheck\x123\n" +
+	"\amachine\x18x \x01(\v2\x19.redoubt.admin.v1.MachineR\amachineB\x0e\n" +
 	"\f_lag_seconds\"\xc6\x01\n" +
 	"\x0fRetentionStatus\x12\x14\n" +
 	"\x05plans\x18\x01 \x01(\x04R\x05plans\x12#\n" +
@@ -8232,7 +8241,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xb2@\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\x8bA\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8291,7 +8300,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"ListChecks\x12#.redoubt.admin.v1.ListChecksRequest\x1a$.redoubt.admin.v1.ListChecksResponse\"\x03\x90\x02\x01\x12Q\n" +
 	"\bGrowDisk\x12!.redoubt.admin.v1.GrowDiskRequest\x1a\".redoubt.admin.v1.GrowDiskResponse\x12W\n" +
 	"\n" +
-	"RemoveDisk\x12#.redoubt.admin.v1.RemoveDiskRequest\x1a$.redoubt.admin.v1.RemoveDiskResponse\x12Z\n" +
+	"RemoveDisk\x12#.redoubt.admin.v1.RemoveDiskRequest\x1a$.redoubt.admin.v1.RemoveDiskResponse\x12W\n" +
+	"\n" +
+	"SetMachine\x12#.redoubt.admin.v1.SetMachineRequest\x1a$.redoubt.admin.v1.SetMachineResponse\x12Z\n" +
 	"\vCreateGroup\x12$.redoubt.admin.v1.CreateGroupRequest\x1a%.redoubt.admin.v1.CreateGroupResponse\x12Z\n" +
 	"\vChangeGroup\x12$.redoubt.admin.v1.ChangeGroupRequest\x1a%.redoubt.admin.v1.ChangeGroupResponse\x12Z\n" +
 	"\vDeleteGroup\x12$.redoubt.admin.v1.DeleteGroupRequest\x1a%.redoubt.admin.v1.DeleteGroupResponse\x12Y\n" +
@@ -8460,130 +8471,133 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*Gap)(nil),                         // 103: redoubt.admin.v1.Gap
 	(*BookmarkFigures)(nil),             // 104: redoubt.admin.v1.BookmarkFigures
 	(*Check)(nil),                       // 105: redoubt.admin.v1.Check
-	(*PointDisk)(nil),                   // 106: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 107: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 108: google.protobuf.Duration
-	(*HookStep)(nil),                    // 109: redoubt.admin.v1.HookStep
-	(*AddBookmarkSetRequest)(nil),       // 110: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 111: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 112: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 113: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 114: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 115: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 116: redoubt.admin.v1.ListLinksRequest
-	(*ExportSeedRequest)(nil),           // 117: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 118: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 119: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 120: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 121: redoubt.admin.v1.PlannedFailoverRequest
-	(*ListJobsRequest)(nil),             // 122: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 123: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 124: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 125: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 126: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 127: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 128: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 129: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 130: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 131: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 132: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 133: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 134: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 135: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 136: redoubt.admin.v1.RemoveDiskRequest
-	(*CreateGroupRequest)(nil),          // 137: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 138: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 139: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 140: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 141: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 142: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 143: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 144: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 145: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 146: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 147: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 148: redoubt.admin.v1.RotateAuthorityRequest
-	(*PutPolicyRequest)(nil),            // 149: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 150: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 151: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 152: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 153: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 154: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 155: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 156: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 157: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 158: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 159: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 160: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 161: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 162: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 163: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 164: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 165: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 166: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 167: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 168: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 169: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 170: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*AddBookmarkSetResponse)(nil),      // 171: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 172: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 173: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 174: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 175: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 176: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 177: redoubt.admin.v1.ListLinksResponse
-	(*ExportSeedResponse)(nil),          // 178: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 179: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 180: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 181: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 182: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 183: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 184: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 185: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 186: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 187: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 188: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 189: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 190: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 191: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 192: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 193: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 194: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 195: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 196: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 197: redoubt.admin.v1.RemoveDiskResponse
-	(*CreateGroupResponse)(nil),         // 198: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 199: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 200: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 201: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 202: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 203: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 204: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 205: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 206: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 207: redoubt.admin.v1.RotateAuthorityResponse
-	(*PutPolicyResponse)(nil),           // 208: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 209: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 210: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 211: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 212: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 213: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 214: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 215: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 216: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 217: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 218: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 219: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 220: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 221: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 222: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 223: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 224: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 225: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 226: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 227: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 228: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 229: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Machine)(nil),                     // 106: redoubt.admin.v1.Machine
+	(*PointDisk)(nil),                   // 107: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 108: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 109: google.protobuf.Duration
+	(*HookStep)(nil),                    // 110: redoubt.admin.v1.HookStep
+	(*AddBookmarkSetRequest)(nil),       // 111: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 112: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 113: redoubt.admin.v1.ListBookmarksRequest
+	(*ResynchroniseRequest)(nil),        // 114: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 115: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 116: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 117: redoubt.admin.v1.ListLinksRequest
+	(*ExportSeedRequest)(nil),           // 118: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 119: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 120: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 121: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 122: redoubt.admin.v1.PlannedFailoverRequest
+	(*ListJobsRequest)(nil),             // 123: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 124: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 125: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 126: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 127: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 128: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 129: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 130: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 131: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 132: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 133: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 134: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 135: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 136: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 137: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 138: redoubt.admin.v1.SetMachineRequest
+	(*CreateGroupRequest)(nil),          // 139: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 140: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 141: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 142: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 143: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 144: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 145: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 146: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 147: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 148: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 149: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 150: redoubt.admin.v1.RotateAuthorityRequest
+	(*PutPolicyRequest)(nil),            // 151: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 152: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 153: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 154: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 155: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 156: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 157: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 158: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 159: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 160: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 161: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 162: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 163: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 164: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 165: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 166: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 167: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 168: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 169: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 170: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 171: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 172: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*AddBookmarkSetResponse)(nil),      // 173: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 174: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 175: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 176: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 177: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 178: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 179: redoubt.admin.v1.ListLinksResponse
+	(*ExportSeedResponse)(nil),          // 180: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 181: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 182: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 183: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 184: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 185: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 186: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 187: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 188: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 189: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 190: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 191: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 192: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 193: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 194: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 195: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 196: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 197: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 198: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 199: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 200: redoubt.admin.v1.SetMachineResponse
+	(*CreateGroupResponse)(nil),         // 201: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 202: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 203: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 204: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 205: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 206: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 207: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 208: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 209: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 210: redoubt.admin.v1.RotateAuthorityResponse
+	(*PutPolicyResponse)(nil),           // 211: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 212: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 213: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 214: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 215: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 216: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 217: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 218: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 219: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 220: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 221: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 222: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 223: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 224: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 225: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 226: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 227: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 228: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 229: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 230: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 231: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 232: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	94,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8623,297 +8637,300 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	103, // 34: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
 	104, // 35: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
 	105, // 36: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	29,  // 37: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	94,  // 38: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	31,  // 39: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	16,  // 40: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	17,  // 41: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	94,  // 42: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	94,  // 43: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	94,  // 44: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	18,  // 45: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	18,  // 46: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	17,  // 47: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	16,  // 48: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 49: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	94,  // 50: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	94,  // 51: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	94,  // 52: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	94,  // 53: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 54: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	31,  // 55: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	94,  // 56: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	25,  // 57: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	24,  // 58: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 59: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 60: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	27,  // 61: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	24,  // 62: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 63: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	24,  // 64: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	30,  // 65: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	32,  // 66: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	94,  // 67: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	35,  // 68: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	35,  // 69: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	35,  // 70: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	38,  // 71: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	103, // 72: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	0,   // 73: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	94,  // 74: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	94,  // 75: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	106, // 76: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	107, // 77: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 78: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	94,  // 79: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	108, // 80: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	109, // 81: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	94,  // 82: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	94,  // 83: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 84: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	94,  // 85: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	94,  // 86: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	94,  // 87: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	39,  // 88: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	38,  // 89: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	94,  // 90: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	94,  // 91: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	94,  // 92: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	43,  // 93: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	43,  // 94: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	38,  // 95: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	94,  // 96: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 97: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	94,  // 98: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	39,  // 99: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 100: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	94,  // 101: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	39,  // 102: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	94,  // 103: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	57,  // 104: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 105: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	94,  // 106: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 107: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	94,  // 108: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	58,  // 109: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	3,   // 110: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 111: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	62,  // 112: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	63,  // 113: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 114: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	94,  // 115: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 116: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	57,  // 117: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 118: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	21,  // 119: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	57,  // 120: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 121: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	21,  // 122: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	57,  // 123: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 124: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 125: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	92,  // 126: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 127: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	23,  // 128: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 129: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 130: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 131: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	90,  // 132: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 133: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	94,  // 134: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 135: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	94,  // 136: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	94,  // 137: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	94,  // 138: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	94,  // 139: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	91,  // 140: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	92,  // 141: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	94,  // 142: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 143: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 144: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 145: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	33,  // 146: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	55,  // 147: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	88,  // 148: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	36,  // 149: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	110, // 150: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	111, // 151: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	112, // 152: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	40,  // 153: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	42,  // 154: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	45,  // 155: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	47,  // 156: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	49,  // 157: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	51,  // 158: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	53,  // 159: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	64,  // 160: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	66,  // 161: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	68,  // 162: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	70,  // 163: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	72,  // 164: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	74,  // 165: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	76,  // 166: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	19,  // 167: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	59,  // 168: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	113, // 169: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	114, // 170: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	115, // 171: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	116, // 172: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	117, // 173: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	118, // 174: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	119, // 175: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	120, // 176: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	78,  // 177: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	121, // 178: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	122, // 179: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	123, // 180: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	124, // 181: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	125, // 182: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	126, // 183: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	127, // 184: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	128, // 185: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	129, // 186: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	130, // 187: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	131, // 188: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	132, // 189: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	133, // 190: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	134, // 191: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	135, // 192: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	136, // 193: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	137, // 194: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	138, // 195: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	139, // 196: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	140, // 197: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	141, // 198: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	142, // 199: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	143, // 200: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	144, // 201: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	145, // 202: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	146, // 203: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	147, // 204: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	146, // 205: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	146, // 206: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	148, // 207: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	80,  // 208: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	82,  // 209: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	84,  // 210: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	86,  // 211: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	149, // 212: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	150, // 213: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	151, // 214: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	152, // 215: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	153, // 216: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	154, // 217: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	155, // 218: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	156, // 219: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	157, // 220: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	158, // 221: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	159, // 222: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	160, // 223: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	161, // 224: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	162, // 225: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	163, // 226: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	164, // 227: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	165, // 228: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	166, // 229: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	167, // 230: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	168, // 231: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	169, // 232: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	170, // 233: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 234: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	34,  // 235: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	56,  // 236: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	89,  // 237: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	37,  // 238: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	171, // 239: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	172, // 240: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	173, // 241: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	41,  // 242: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	44,  // 243: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	46,  // 244: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	48,  // 245: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	50,  // 246: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	52,  // 247: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	54,  // 248: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	65,  // 249: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	67,  // 250: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	69,  // 251: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	71,  // 252: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	73,  // 253: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	75,  // 254: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	77,  // 255: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	20,  // 256: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	60,  // 257: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	174, // 258: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	175, // 259: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	176, // 260: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	177, // 261: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	178, // 262: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	179, // 263: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	180, // 264: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	181, // 265: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	79,  // 266: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	182, // 267: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	183, // 268: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	184, // 269: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	185, // 270: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	186, // 271: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	187, // 272: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	188, // 273: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	189, // 274: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	190, // 275: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	191, // 276: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	192, // 277: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	193, // 278: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	194, // 279: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	195, // 280: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	196, // 281: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	197, // 282: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	198, // 283: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	199, // 284: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	200, // 285: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	201, // 286: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	202, // 287: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	203, // 288: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	204, // 289: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	205, // 290: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	206, // 291: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	206, // 292: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	206, // 293: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	206, // 294: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	206, // 295: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	207, // 296: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	81,  // 297: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	83,  // 298: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	85,  // 299: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	87,  // 300: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	208, // 301: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	209, // 302: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	210, // 303: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	211, // 304: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	212, // 305: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	213, // 306: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	214, // 307: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	215, // 308: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	216, // 309: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	217, // 310: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	218, // 311: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	219, // 312: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	220, // 313: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	221, // 314: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	222, // 315: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	223, // 316: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	224, // 317: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	225, // 318: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	226, // 319: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	227, // 320: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	228, // 321: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	229, // 322: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	234, // [234:323] is the sub-list for method output_type
-	145, // [145:234] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	106, // 37: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	29,  // 38: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	94,  // 39: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	31,  // 40: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	16,  // 41: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	17,  // 42: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	94,  // 43: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	94,  // 44: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	94,  // 45: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	18,  // 46: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	18,  // 47: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	17,  // 48: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	16,  // 49: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 50: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	94,  // 51: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	94,  // 52: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	94,  // 53: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	94,  // 54: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 55: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	31,  // 56: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	94,  // 57: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	25,  // 58: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	24,  // 59: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	24,  // 60: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	24,  // 61: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	27,  // 62: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	24,  // 63: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	24,  // 64: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	24,  // 65: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	30,  // 66: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	32,  // 67: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	94,  // 68: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	35,  // 69: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	35,  // 70: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	35,  // 71: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	38,  // 72: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	103, // 73: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	0,   // 74: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	94,  // 75: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	94,  // 76: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	107, // 77: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	108, // 78: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 79: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	94,  // 80: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	109, // 81: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	110, // 82: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	94,  // 83: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	94,  // 84: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 85: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	94,  // 86: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	94,  // 87: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	94,  // 88: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	39,  // 89: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	38,  // 90: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	94,  // 91: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	94,  // 92: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	94,  // 93: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	43,  // 94: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	43,  // 95: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	38,  // 96: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	94,  // 97: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 98: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	94,  // 99: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	39,  // 100: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 101: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	94,  // 102: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	39,  // 103: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	94,  // 104: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	57,  // 105: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 106: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	94,  // 107: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 108: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	94,  // 109: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	58,  // 110: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	3,   // 111: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	61,  // 112: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	62,  // 113: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	63,  // 114: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 115: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	94,  // 116: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 117: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	57,  // 118: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 119: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	21,  // 120: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	57,  // 121: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 122: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	21,  // 123: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	57,  // 124: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 125: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 126: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	92,  // 127: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 128: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	23,  // 129: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	23,  // 130: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	23,  // 131: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	23,  // 132: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	90,  // 133: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 134: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	94,  // 135: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 136: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	94,  // 137: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	94,  // 138: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	94,  // 139: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	94,  // 140: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	91,  // 141: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	92,  // 142: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	94,  // 143: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 144: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 145: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 146: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	33,  // 147: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	55,  // 148: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	88,  // 149: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	36,  // 150: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	111, // 151: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	112, // 152: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	113, // 153: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	40,  // 154: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	42,  // 155: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	45,  // 156: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	47,  // 157: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	49,  // 158: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	51,  // 159: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	53,  // 160: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	64,  // 161: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	66,  // 162: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	68,  // 163: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	70,  // 164: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	72,  // 165: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	74,  // 166: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	76,  // 167: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	19,  // 168: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	59,  // 169: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	114, // 170: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	115, // 171: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	116, // 172: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	117, // 173: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	118, // 174: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	119, // 175: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	120, // 176: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	121, // 177: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	78,  // 178: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	122, // 179: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	123, // 180: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	124, // 181: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	125, // 182: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	126, // 183: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	127, // 184: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	128, // 185: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	129, // 186: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	130, // 187: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	131, // 188: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	132, // 189: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	133, // 190: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	134, // 191: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	135, // 192: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	136, // 193: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	137, // 194: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	138, // 195: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	139, // 196: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	140, // 197: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	141, // 198: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	142, // 199: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	143, // 200: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	144, // 201: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	145, // 202: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	146, // 203: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	147, // 204: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	148, // 205: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	149, // 206: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	148, // 207: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	148, // 208: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	150, // 209: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	80,  // 210: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	82,  // 211: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	84,  // 212: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	86,  // 213: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	151, // 214: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	152, // 215: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	153, // 216: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	154, // 217: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	155, // 218: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	156, // 219: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	157, // 220: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	158, // 221: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	159, // 222: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	160, // 223: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	161, // 224: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	162, // 225: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	163, // 226: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	164, // 227: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	165, // 228: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	166, // 229: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	167, // 230: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	168, // 231: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	169, // 232: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	170, // 233: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	171, // 234: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	172, // 235: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 236: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	34,  // 237: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	56,  // 238: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	89,  // 239: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	37,  // 240: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	173, // 241: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	174, // 242: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	175, // 243: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	41,  // 244: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	44,  // 245: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	46,  // 246: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	48,  // 247: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	50,  // 248: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	52,  // 249: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	54,  // 250: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	65,  // 251: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	67,  // 252: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	69,  // 253: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	71,  // 254: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	73,  // 255: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	75,  // 256: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	77,  // 257: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	20,  // 258: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	60,  // 259: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	176, // 260: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	177, // 261: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	178, // 262: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	179, // 263: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	180, // 264: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	181, // 265: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	182, // 266: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	183, // 267: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	79,  // 268: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	184, // 269: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	185, // 270: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	186, // 271: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	187, // 272: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	188, // 273: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	189, // 274: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	190, // 275: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	191, // 276: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	192, // 277: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	193, // 278: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	194, // 279: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	195, // 280: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	196, // 281: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	197, // 282: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	198, // 283: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	199, // 284: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	200, // 285: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	201, // 286: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	202, // 287: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	203, // 288: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	204, // 289: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	205, // 290: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	206, // 291: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	207, // 292: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	208, // 293: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	209, // 294: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	209, // 295: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	209, // 296: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	209, // 297: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	209, // 298: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	210, // 299: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	81,  // 300: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	83,  // 301: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	85,  // 302: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	87,  // 303: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	211, // 304: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	212, // 305: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	213, // 306: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	214, // 307: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	215, // 308: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	216, // 309: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	217, // 310: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	218, // 311: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	219, // 312: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	220, // 313: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	221, // 314: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	222, // 315: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	223, // 316: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	224, // 317: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	225, // 318: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	226, // 319: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	227, // 320: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	228, // 321: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	229, // 322: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	230, // 323: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	231, // 324: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	232, // 325: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	236, // [236:326] is the sub-list for method output_type
+	146, // [146:236] is the sub-list for method input_type
+	146, // [146:146] is the sub-list for extension type_name
+	146, // [146:146] is the sub-list for extension extendee
+	0,   // [0:146] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -8923,6 +8940,7 @@ func file_admin_v1_admin_proto_init() {
 	}
 	file_admin_v1_disks_proto_init()
 	file_admin_v1_groups_proto_init()
+	file_admin_v1_machine_proto_init()
 	file_admin_v1_resync_proto_init()
 	file_admin_v1_enrol_proto_init()
 	file_admin_v1_link_proto_init()

@@ -32,6 +32,7 @@ func Check(c *Config) Faults {
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
 	k.metrics(c.Metrics.Listen)
+	k.libvirt(c.Libvirt)
 	if c.Scripts != "" {
 		k.path("scripts", c.Scripts)
 	}

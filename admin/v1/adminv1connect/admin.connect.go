@@ -168,6 +168,8 @@ const (
 	AdminServiceGrowDiskProcedure = "/redoubt.admin.v1.AdminService/GrowDisk"
 	// AdminServiceRemoveDiskProcedure is the fully-qualified name of the AdminService's RemoveDisk RPC.
 	AdminServiceRemoveDiskProcedure = "/redoubt.admin.v1.AdminService/RemoveDisk"
+	// AdminServiceSetMachineProcedure is the fully-qualified name of the AdminService's SetMachine RPC.
+	AdminServiceSetMachineProcedure = "/redoubt.admin.v1.AdminService/SetMachine"
 	// AdminServiceCreateGroupProcedure is the fully-qualified name of the AdminService's CreateGroup
 	// RPC.
 	AdminServiceCreateGroupProcedure = "/redoubt.admin.v1.AdminService/CreateGroup"
@@ -377,6 +379,9 @@ type AdminServiceClient interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
+	// definition is written or withdrawn. It can be repeated (source, local socket only).
+	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
 	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
 	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
 	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
@@ -778,6 +783,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 			connect.WithClientOptions(opts...),
 		),
+		setMachine: connect.NewClient[v1.SetMachineRequest, v1.SetMachineResponse](
+			httpClient,
+			baseURL+AdminServiceSetMachineProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SetMachine")),
+			connect.WithClientOptions(opts...),
+		),
 		createGroup: connect.NewClient[v1.CreateGroupRequest, v1.CreateGroupResponse](
 			httpClient,
 			baseURL+AdminServiceCreateGroupProcedure,
@@ -1085,6 +1096,7 @@ type adminServiceClient struct {
 	listChecks          *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
 	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
+	setMachine          *connect.Client[v1.SetMachineRequest, v1.SetMachineResponse]
 	createGroup         *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
 	changeGroup         *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
 	deleteGroup         *connect.Client[v1.DeleteGroupRequest, v1.DeleteGroupResponse]
@@ -1550,6 +1562,15 @@ func (c *adminServiceClient) GrowDisk(ctx context.Context, req *v1.GrowDiskReque
 // RemoveDisk calls redoubt.admin.v1.AdminService.RemoveDisk.
 func (c *adminServiceClient) RemoveDisk(ctx context.Context, req *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error) {
 	response, err := c.removeDisk.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetMachine calls redoubt.admin.v1.AdminService.SetMachine.
+func (c *adminServiceClient) SetMachine(ctx context.Context, req *v1.SetMachineRequest) (*v1.SetMachineResponse, error) {
+	response, err := c.setMachine.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2022,6 +2043,9 @@ type AdminServiceHandler interface {
 	GrowDisk(context.Context, *v1.GrowDiskRequest) (*v1.GrowDiskResponse, error)
 	// RemoveDisk takes a disk out of its group, online; points of before keep it (source).
 	RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error)
+	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
+	// definition is written or withdrawn. It can be repeated (source, local socket only).
+	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
 	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
 	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
 	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
@@ -2419,6 +2443,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RemoveDisk")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceSetMachineHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSetMachineProcedure,
+		svc.SetMachine,
+		connect.WithSchema(adminServiceMethods.ByName("SetMachine")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceCreateGroupHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCreateGroupProcedure,
 		svc.CreateGroup,
@@ -2772,6 +2802,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGrowDiskHandler.ServeHTTP(w, r)
 		case AdminServiceRemoveDiskProcedure:
 			adminServiceRemoveDiskHandler.ServeHTTP(w, r)
+		case AdminServiceSetMachineProcedure:
+			adminServiceSetMachineHandler.ServeHTTP(w, r)
 		case AdminServiceCreateGroupProcedure:
 			adminServiceCreateGroupHandler.ServeHTTP(w, r)
 		case AdminServiceChangeGroupProcedure:
@@ -3055,6 +3087,10 @@ func (UnimplementedAdminServiceHandler) GrowDisk(context.Context, *v1.GrowDiskRe
 
 func (UnimplementedAdminServiceHandler) RemoveDisk(context.Context, *v1.RemoveDiskRequest) (*v1.RemoveDiskResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveDisk is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetMachine is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {

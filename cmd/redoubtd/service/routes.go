@@ -117,6 +117,7 @@ var routes = map[string]route{
 	"CreateGroup": {sourceHost, "create group", nil},
 	"ChangeGroup": {sourceHost, "change group", nil},
 	"DeleteGroup": {sourceHost, "delete group", nil},
+	"SetMachine":  {sourceHost, "set machine of group", nil},
 	"GetConfig":   {by: everyNode},
 
 	"AddBookmark":    {sourceHost, "add bookmark", nil},

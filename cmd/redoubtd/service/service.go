@@ -37,6 +37,7 @@ type Node struct {
 
 	Config *config.Config
 	Groups *registry.Registry // nil without the role source
+	Home   Home               // the same
 }
 
 // Source is what a Service asks of the role source.
@@ -66,6 +67,7 @@ type Service struct {
 	*health
 	*groups
 	*configuration
+	*hypervisor
 	*bookmarks
 	*points
 	*retention
@@ -102,6 +104,7 @@ func New(n Node, src Source, t *Target) *Service {
 		status:      &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h},
 		health:      h,
 		groups:      &groups{node: n, source: src, target: t},
+		hypervisor:  &hypervisor{n.Home},
 		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
 		points:      &points{target: t, tests: ts},
 		retention:   &retention{target: t},

@@ -1,0 +1,112 @@
+// Package vm is what makes a group of disks a virtual machine: its definition, which lies on
+// one more disk of the group. So each recovery point has the definition of its time, and
+// history, retention and failback carry it as they carry any disk.
+package vm
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+)
+
+const (
+	// DefinitionDisk names the disk with the definition. A group that has it is a machine.
+	DefinitionDisk = "redoubt-machine"
+	// DefinitionSize is the size of that disk in bytes. Nearly all of it stays a hole.
+	DefinitionSize = 2 * slotSize
+)
+
+// Definition is all but the disks that a machine needs to start. It may come from a host
+// that an intruder has: only its form has been checked.
+type Definition struct {
+	Name  string `json:"name"`  // of the domain at home
+	XML   string `json:"xml"`   // the persistent domain XML at home, without passwords
+	Disks []Disk `json:"disks"` // those that are protected
+
+	// Of a direct boot; empty otherwise.
+	Kernel, Initrd, DTB []byte `json:"-"`
+
+	State `json:"-"`
+}
+
+// Disk says which disk of the group is which disk of the machine.
+type Disk struct {
+	Name   string `json:"name"`   // in the group
+	Target string `json:"target"` // in the domain, such as vda
+}
+
+// State is what a running machine changes beside its disks.
+type State struct {
+	NVRAM []byte            // UEFI firmware variables; empty: none, or those of the template
+	TPM   map[string][]byte // files of swtpm, by their path in the domain's folder
+}
+
+// Equal reports whether both have the same content.
+func (s State) Equal(o State) bool {
+	return bytes.Equal(s.NVRAM, o.NVRAM) && maps.EqualFunc(s.TPM, o.TPM, bytes.Equal)
+}
+
+// file is a part of a definition that is stored as it is.
+type file struct {
+	Name string `json:"name"`
+	Size int    `json:"size"`
+	data []byte
+}
+
+// files returns those that are not empty. What seldom changes comes first, and keeps its place.
+func (d *Definition) files() (out []file) {
+	add := func(name string, data []byte) {
+		if len(data) > 0 {
+			out = append(out, file{name, len(data), data})
+		}
+	}
+	add("kernel", d.Kernel)
+	add("initrd", d.Initrd)
+	add("dtb", d.DTB)
+	add("nvram", d.NVRAM)
+	for _, name := range slices.Sorted(maps.Keys(d.TPM)) {
+		add(name, d.TPM[name])
+	}
+	return out
+}
+
+// setFile is the reverse of files. It reports whether a definition can have such a file.
+func (d *Definition) setFile(name string, data []byte) bool {
+	switch name {
+	case "kernel":
+		d.Kernel = data
+	case "initrd":
+		d.Initrd = data
+	case "dtb":
+		d.DTB = data
+	case "nvram":
+		d.NVRAM = data
+	case tpm2File, tpm12File:
+		if d.TPM == nil {
+			d.TPM = map[string][]byte{}
+		}
+		d.TPM[name] = data
+	default:
+		return false
+	}
+	return true
+}
+
+// Dump verifies the definition on disk as Read does, and writes it as text.
+func Dump(w io.Writer, disk io.ReaderAt) error {
+	d, err := Read(disk)
+	if err != nil {
+		return err
+	}
+	text := fmt.Appendf(nil, "machine %q\n", d.Name)
+	for _, disk := range d.Disks {
+		text = fmt.Appendf(text, "disk %q is %q\n", disk.Name, disk.Target)
+	}
+	for _, f := range d.files() {
+		text = fmt.Appendf(text, "%s: %d bytes\n", f.Name, f.Size)
+	}
+	_, err = w.Write(append(text, d.XML...))
+	return err
+}

@@ -1,0 +1,187 @@
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// State is what a domain does.
+type State string
+
+// All but Off have a QEMU process.
+const (
+	Off     State = "off"
+	Running State = "running"
+	Paused  State = "paused"  // by its administrator, its guest or libvirt
+	Stalled State = "stalled" // paused by an I/O error, which the guest has not seen
+)
+
+// Domain is a domain at one moment.
+type Domain struct {
+	Name       string
+	State      State
+	Run        int32 // libvirt's ID, another at each start; -1 while it is off
+	Persistent bool
+	Autostart  bool
+	Saved      bool // its next start goes on from a managed save
+
+	XML    string             // of its next start, without passwords
+	Config *libvirtxml.Domain // the same, parsed
+	Live   *libvirtxml.Domain // as it runs; Config while it is off
+}
+
+// Inspect returns a domain.
+func (c *Conn) Inspect(ctx context.Context, name string) (out *Domain, err error) {
+	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		out, err = inspect(l, d)
+		return err
+	})
+	return out, err
+}
+
+func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
+	out := &Domain{Name: d.Name, Run: d.ID}
+	if out.State, err = stateOf(l, d); err != nil {
+		return nil, err
+	}
+	persistent, err := l.DomainIsPersistent(d)
+	if err != nil {
+		return nil, err
+	}
+	autostart, err := l.DomainGetAutostart(d)
+	if err != nil {
+		return nil, err
+	}
+	saved, err := l.DomainHasManagedSaveImage(d, 0)
+	if err != nil {
+		return nil, err
+	}
+	out.Persistent, out.Autostart, out.Saved = persistent != 0, autostart != 0, saved != 0
+	if out.XML, out.Config, err = describe(l, d, golibvirt.DomainXMLInactive); err != nil {
+		return nil, err
+	}
+	if out.Live = out.Config; out.State != Off {
+		_, out.Live, err = describe(l, d, 0)
+	}
+	return out, err
+}
+
+func describe(l *golibvirt.Libvirt, d golibvirt.Domain, flags golibvirt.DomainXMLFlags) (string, *libvirtxml.Domain, error) {
+	text, err := l.DomainGetXMLDesc(d, flags)
+	if err != nil {
+		return "", nil, err
+	}
+	parsed := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}, OS: &libvirtxml.DomainOS{}}
+	return text, parsed, parsed.Unmarshal(text)
+}
+
+// State returns what a domain does.
+func (c *Conn) State(ctx context.Context, name string) (s State, err error) {
+	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		s, err = stateOf(l, d)
+		return err
+	})
+	return s, err
+}
+
+func stateOf(l *golibvirt.Libvirt, d golibvirt.Domain) (State, error) {
+	state, reason, err := l.DomainGetState(d, 0)
+	switch s := golibvirt.DomainState(state); {
+	case err != nil:
+		return "", err
+	case s == golibvirt.DomainShutoff:
+		return Off, nil
+	case s == golibvirt.DomainPaused && golibvirt.DomainPausedReason(reason) == golibvirt.DomainPausedIoerror:
+		return Stalled, nil
+	case s == golibvirt.DomainPaused, s == golibvirt.DomainPmsuspended, s == golibvirt.DomainCrashed:
+		return Paused, nil
+	}
+	return Running, nil
+}
+
+// Define makes a persistent domain, or replaces its definition.
+func (c *Conn) Define(ctx context.Context, xml string) error {
+	return c.call(ctx, "define machine", "", func(l *golibvirt.Libvirt) error {
+		_, err := l.DomainDefineXML(xml)
+		return err
+	})
+}
+
+// Start starts a domain unless it has been started.
+func (c *Conn) Start(ctx context.Context, name string) error {
+	return c.onDomain(ctx, "start machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		if s, err := stateOf(l, d); s != Off {
+			return err
+		}
+		return l.DomainCreate(d)
+	})
+}
+
+// Resume lets a paused or stalled domain go on.
+func (c *Conn) Resume(ctx context.Context, name string) error {
+	return c.onDomain(ctx, "resume machine", name, (*golibvirt.Libvirt).DomainResume)
+}
+
+// Destroy pulls a domain's plug. One that is off or gone is no error.
+func (c *Conn) Destroy(ctx context.Context, name string) error {
+	err := c.onDomain(ctx, "stop machine", name, (*golibvirt.Libvirt).DomainDestroy)
+	if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrState) {
+		return nil
+	}
+	return err
+}
+
+// AskShutdown asks the guest to shut down, through its agent or else by the power button.
+func (c *Conn) AskShutdown(ctx context.Context, name string) error {
+	return c.onDomain(ctx, "shut down machine", name, (*golibvirt.Libvirt).DomainShutdown)
+}
+
+// Shutdown asks the guest to shut down, and waits until the domain is off or gone, or ctx ends.
+// It asks again every few seconds: a guest that boots does not listen yet.
+func (c *Conn) Shutdown(ctx context.Context, name string) error {
+	tick := time.NewTicker(200 * time.Millisecond)
+	defer tick.Stop()
+	why := errors.New("the guest has not shut down")
+	for n := 0; ; n++ {
+		s, err := c.State(ctx, name)
+		if s == Off || errors.Is(err, redoubt.ErrNotFound) {
+			return nil
+		}
+		if err == nil && n%25 == 0 {
+			err = c.AskShutdown(ctx, name)
+		}
+		if err != nil && ctx.Err() == nil {
+			why = err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return &redoubt.Error{Op: "wait for machine", Object: name, Err: fmt.Errorf("%w: %w", why, ctx.Err()),
+				Hint: "install qemu-guest-agent or acpid in the guest, or shut it down yourself; libvirt.shutdown_timeout gives it more time"}
+		}
+	}
+}
+
+// SetAutostart says whether libvirt starts a domain when the host boots.
+func (c *Conn) SetAutostart(ctx context.Context, name string, on bool) error {
+	return c.onDomain(ctx, "set autostart of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		if on {
+			return l.DomainSetAutostart(d, 1)
+		}
+		return l.DomainSetAutostart(d, 0)
+	})
+}
+
+// DropSave deletes a domain's managed save, so that its next start is a boot.
+func (c *Conn) DropSave(ctx context.Context, name string) error {
+	return c.onDomain(ctx, "delete the saved memory of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		return l.DomainManagedSaveRemove(d, 0)
+	})
+}

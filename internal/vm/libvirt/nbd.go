@@ -1,0 +1,124 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
+)
+
+// reconnectSeconds is how long QEMU holds a guest's requests while a disk's server is away.
+// After that the disk's error policy decides.
+const reconnectSeconds = 600
+
+// ownNode begins the names of the block nodes that KeepConnected adds.
+const ownNode = "redoubt-"
+
+// NBDDisk returns a disk without a target that is an export on a unix socket. Its guest
+// waits for a server that is away, and is paused rather than shown an error.
+func NBDDisk(socket, export string) libvirtxml.DomainDisk {
+	return libvirtxml.DomainDisk{
+		Device: "disk",
+		Driver: &libvirtxml.DomainDiskDriver{Name: "qemu", Type: "raw", ErrorPolicy: "stop", RErrorPolicy: "stop"},
+		Source: &libvirtxml.DomainDiskSource{Network: &libvirtxml.DomainDiskSourceNetwork{
+			Protocol:  "nbd",
+			Name:      export,
+			Hosts:     []libvirtxml.DomainDiskSourceHost{{Transport: "unix", Socket: socket}},
+			Reconnect: &libvirtxml.DomainDiskSourceNetworkReconnect{Delay: strconv.Itoa(reconnectSeconds)},
+		}},
+	}
+}
+
+// ExportOf returns the name of the export if s, which may be nil, is one on socket.
+func ExportOf(s *libvirtxml.DomainDiskSource, socket string) (export string, ok bool) {
+	if s == nil || s.Network == nil || s.Network.Protocol != "nbd" || len(s.Network.Hosts) != 1 || s.Network.Hosts[0].Socket != socket {
+		return "", false
+	}
+	return s.Network.Name, true
+}
+
+// KeepConnected makes a domain's disks on socket, and copies under way to it, outlive a restart
+// of their server. libvirt before 9.2 cannot tell QEMU so: there each disk gets a second
+// connection that waits, and leaves libvirt's idle. Call it after each start and before a pivot;
+// and after a disk has left the socket, which closes that connection. It can be repeated.
+func (c *Conn) KeepConnected(ctx context.Context, name, socket string) error {
+	d, err := c.Inspect(ctx, name)
+	if err != nil || d.State == Off {
+		return err
+	}
+	var native bool
+	if err := c.call(ctx, "ask for the version of", "libvirt", func(l *golibvirt.Libvirt) error {
+		v, err := l.ConnectGetLibVersion()
+		native = v >= 9_002_000
+		return err
+	}); err != nil || native {
+		return err
+	}
+	var list []blockNode
+	if err := c.QMP(ctx, name, "query-named-block-nodes", map[string]any{"flat": true}, &list); err != nil {
+		return err
+	}
+	nodes := map[string]blockNode{}
+	for _, n := range list {
+		nodes[n.Name] = n
+	}
+	for _, disk := range d.Live.Devices.Disks {
+		sources := []*libvirtxml.DomainDiskSource{disk.Source}
+		if disk.Mirror != nil {
+			sources = append(sources, disk.Mirror.Source)
+		}
+		for _, s := range sources {
+			if _, ok := ExportOf(s, socket); ok {
+				if err := c.reconnecting(ctx, name, s, disk.Driver, nodes); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	for node := range nodes {
+		if format, ours := strings.CutPrefix(node, ownNode); ours && nodes[format].Name == "" {
+			if err := c.QMP(ctx, name, "blockdev-del", map[string]any{"node-name": node}, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+type blockNode struct {
+	Name         string `json:"node-name"`
+	ReadOnly     bool   `json:"ro"`
+	DetectZeroes string `json:"detect_zeroes"`
+	Cache        struct {
+		Direct  bool `json:"direct"`
+		NoFlush bool `json:"no-flush"`
+	} `json:"cache"`
+}
+
+// reconnecting puts a connection that waits below libvirt's format node of s.
+func (c *Conn) reconnecting(ctx context.Context, name string, s *libvirtxml.DomainDiskSource, driver *libvirtxml.DomainDiskDriver, nodes map[string]blockNode) error {
+	format, ok := nodes[fmt.Sprintf("libvirt-%d-format", s.Index)]
+	if !ok {
+		return fmt.Errorf("QEMU of machine %s has no block node %d for disk %s", name, s.Index, s.Network.Name)
+	}
+	own := ownNode + format.Name
+	if _, ok := nodes[own]; !ok {
+		err := c.QMP(ctx, name, "blockdev-add", map[string]any{
+			"driver": "nbd", "node-name": own, "read-only": format.ReadOnly, "cache": format.Cache, "discard": "unmap",
+			"server": map[string]any{"type": "unix", "path": s.Network.Hosts[0].Socket}, "export": s.Network.Name,
+			"reconnect-delay": reconnectSeconds,
+		}, nil)
+		if err != nil && !strings.Contains(err.Error(), "Duplicate node") { // another caller was faster
+			return err
+		}
+	}
+	// What is not repeated here would fall back to QEMU's default.
+	return c.QMP(ctx, name, "blockdev-reopen", map[string]any{"options": []any{map[string]any{
+		"driver": "raw", "node-name": format.Name, "file": own, "read-only": format.ReadOnly, "cache": format.Cache,
+		"discard": cmp.Or(driver.Discard, "ignore"), "detect-zeroes": format.DetectZeroes,
+	}}}, nil)
+}

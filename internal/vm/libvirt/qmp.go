@@ -1,0 +1,82 @@
+package libvirt
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+)
+
+// agentSeconds is how long the guest agent has for a command of Agent.
+const agentSeconds = 10
+
+// QMP runs a command in a domain's QEMU. arguments and result are as for JSON, and may be nil.
+func (c *Conn) QMP(ctx context.Context, name, command string, arguments, result any) error {
+	return c.onDomain(ctx, command+" in machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		return execute(command, arguments, result, func(request string) (string, error) {
+			return l.QEMUDomainMonitorCommand(d, request, 0)
+		})
+	})
+}
+
+// Agent is QMP for the guest agent, such as guest-ping.
+func (c *Conn) Agent(ctx context.Context, name, command string, arguments, result any) error {
+	return c.onDomain(ctx, command+" in machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		return execute(command, arguments, result, func(request string) (string, error) {
+			reply, err := l.QEMUDomainAgentCommand(d, request, agentSeconds, 0)
+			return strings.Join(reply, ""), err
+		})
+	})
+}
+
+func execute(command string, arguments, result any, send func(string) (string, error)) error {
+	request, err := json.Marshal(struct {
+		Execute   string `json:"execute"`
+		Arguments any    `json:"arguments,omitempty"`
+	}{command, arguments})
+	if err != nil {
+		return err
+	}
+	text, err := send(string(request))
+	if err != nil {
+		return err
+	}
+	reply := struct {
+		Return any
+		Error  *struct{ Desc string }
+	}{Return: result}
+	if err := json.Unmarshal([]byte(text), &reply); err != nil || reply.Error == nil {
+		return err
+	}
+	return errors.New(reply.Error.Desc)
+}
+
+// HasAgent reports whether a program in the guest has the agent's channel open.
+func (d *Domain) HasAgent() bool {
+	for _, ch := range d.Live.Devices.Channels {
+		if t := ch.Target; t != nil && t.VirtIO != nil && t.VirtIO.Name == "org.qemu.guest_agent.0" {
+			return t.VirtIO.State == "connected"
+		}
+	}
+	return false
+}
+
+// Freeze has the guest agent run its hooks and freeze the file systems, and returns how many.
+func (c *Conn) Freeze(ctx context.Context, name string) (n int32, err error) {
+	err = c.onDomain(ctx, "freeze machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		n, err = l.DomainFsfreeze(d, nil, 0)
+		return err
+	})
+	return n, err
+}
+
+// Thaw ends a Freeze, and returns how many file systems were still frozen.
+func (c *Conn) Thaw(ctx context.Context, name string) (n int32, err error) {
+	err = c.onDomain(ctx, "thaw machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		n, err = l.DomainFsthaw(d, nil, 0)
+		return err
+	})
+	return n, err
+}

@@ -1,0 +1,90 @@
+package vm
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+)
+
+// Where swtpm keeps what outlives a power cut, in a domain's folder.
+const (
+	tpm2File  = "tpm2/tpm2-00.permall"
+	tpm12File = "tpm1.2/tpm-00.permall"
+)
+
+// StatePaths says where a host keeps the State of a domain. An empty path: it has none.
+type StatePaths struct {
+	NVRAM string // a file
+	TPM   string // a folder, such as /var/lib/libvirt/swtpm/UUID
+}
+
+// Files returns the files that may hold the state, by the names that a definition gives them.
+func (p StatePaths) Files() map[string]string {
+	files := map[string]string{}
+	if p.NVRAM != "" {
+		files["nvram"] = p.NVRAM
+	}
+	if p.TPM != "" {
+		files[tpm2File], files[tpm12File] = filepath.Join(p.TPM, tpm2File), filepath.Join(p.TPM, tpm12File)
+	}
+	return files
+}
+
+// Load reads the state. libvirt makes the files at a domain's first start: none need exist.
+func (p StatePaths) Load() (State, error) {
+	var d Definition
+	for name, path := range p.Files() {
+		data, err := readOwn(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return State{}, err
+		}
+		if len(data) > 0 {
+			d.setFile(name, data)
+		}
+	}
+	return d.State, nil
+}
+
+// readOwn follows no link out of the file's folder, in which QEMU or swtpm can write.
+func readOwn(path string) ([]byte, error) {
+	f, err := os.OpenInRoot(filepath.Dir(path), filepath.Base(path))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, slotSize))
+	if len(data) == slotSize {
+		return nil, fmt.Errorf("%s has %d MiB or more: %w", path, slotSize>>20, redoubt.ErrInvalid)
+	}
+	return data, err
+}
+
+// Store replaces the files durably by what s has of them. The domain must be off; libvirt
+// gives them to the users of QEMU and swtpm when it starts.
+func (p StatePaths) Store(s State) error {
+	for _, f := range (&Definition{State: s}).files() {
+		path, ok := p.Files()[f.Name]
+		if !ok {
+			continue
+		}
+		if _, err := os.Stat(p.TPM); f.Name != "nvram" && err != nil {
+			// swtpm has to pass through, whatever the umask.
+			if err := errors.Join(os.MkdirAll(p.TPM, 0o711), os.Chmod(p.TPM, 0o711)); err != nil {
+				return err
+			}
+		}
+		if err := vfs.MakeDir(vfs.OS, filepath.Dir(path), 2); err != nil {
+			return err
+		}
+		if err := vfs.WriteAtomic(vfs.OS, path, f.data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
