@@ -659,6 +659,125 @@ func (x *GetStatusResponse) GetOperations() []*Operation {
 	return nil
 }
 
+type WatchSiteRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchSiteRequest) Reset() {
+	*x = WatchSiteRequest{}
+	mi := &file_admin_v1_admin_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchSiteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchSiteRequest) ProtoMessage() {}
+
+func (x *WatchSiteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchSiteRequest.ProtoReflect.Descriptor instead.
+func (*WatchSiteRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+}
+
+// WatchSiteResponse is one message of the stream. The first has everything, the others
+// what has changed. One comes at least every second: a longer silence is a lost connection.
+type WatchSiteResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Now   *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=now,proto3" json:"now,omitempty"` // the node's clock
+	// Without groups and node.now; unset: as before.
+	Site *GetStatusResponse `protobuf:"bytes,2,opt,name=site,proto3" json:"site,omitempty"`
+	// Those that are new or have changed, without figures. The time of the last contact
+	// is left out while a link is connected.
+	Groups        []*Group `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
+	RemovedGroups []string `protobuf:"bytes,4,rep,name=removed_groups,json=removedGroups,proto3" json:"removed_groups,omitempty"`
+	// What has to be asked for again: "jobs", "plans" (and their runs), "hosts", "policies",
+	// "links", "exports" (of this node).
+	Changed       []string `protobuf:"bytes,5,rep,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchSiteResponse) Reset() {
+	*x = WatchSiteResponse{}
+	mi := &file_admin_v1_admin_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchSiteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchSiteResponse) ProtoMessage() {}
+
+func (x *WatchSiteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchSiteResponse.ProtoReflect.Descriptor instead.
+func (*WatchSiteResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *WatchSiteResponse) GetNow() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Now
+	}
+	return nil
+}
+
+func (x *WatchSiteResponse) GetSite() *GetStatusResponse {
+	if x != nil {
+		return x.Site
+	}
+	return nil
+}
+
+func (x *WatchSiteResponse) GetGroups() []*Group {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *WatchSiteResponse) GetRemovedGroups() []string {
+	if x != nil {
+		return x.RemovedGroups
+	}
+	return nil
+}
+
+func (x *WatchSiteResponse) GetChanged() []string {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
 // NodeInfo is the node that answers.
 type NodeInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -676,7 +795,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +807,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +820,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NodeInfo) GetName() string {
@@ -772,7 +891,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -784,7 +903,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -797,7 +916,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Certificate) GetHolder() string {
@@ -875,7 +994,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1006,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1019,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Group) GetId() string {
@@ -1233,7 +1352,7 @@ type RetentionStatus struct {
 
 func (x *RetentionStatus) Reset() {
 	*x = RetentionStatus{}
-	mi := &file_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1364,7 @@ func (x *RetentionStatus) String() string {
 func (*RetentionStatus) ProtoMessage() {}
 
 func (x *RetentionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1377,7 @@ func (x *RetentionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionStatus.ProtoReflect.Descriptor instead.
 func (*RetentionStatus) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RetentionStatus) GetPlans() uint64 {
@@ -1316,7 +1435,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1447,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1460,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CopyProgress) GetDoneBytes() uint64 {
@@ -1401,7 +1520,7 @@ type Journal struct {
 
 func (x *Journal) Reset() {
 	*x = Journal{}
-	mi := &file_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1532,7 @@ func (x *Journal) String() string {
 func (*Journal) ProtoMessage() {}
 
 func (x *Journal) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1545,7 @@ func (x *Journal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Journal.ProtoReflect.Descriptor instead.
 func (*Journal) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Journal) GetUsedBytes() uint64 {
@@ -1515,7 +1634,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1646,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1659,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Link) GetConnected() bool {
@@ -1607,7 +1726,7 @@ type Redundancy struct {
 
 func (x *Redundancy) Reset() {
 	*x = Redundancy{}
-	mi := &file_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1738,7 @@ func (x *Redundancy) String() string {
 func (*Redundancy) ProtoMessage() {}
 
 func (x *Redundancy) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1751,7 @@ func (x *Redundancy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redundancy.ProtoReflect.Descriptor instead.
 func (*Redundancy) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Redundancy) GetData() uint32 {
@@ -1695,7 +1814,7 @@ type Healing struct {
 
 func (x *Healing) Reset() {
 	*x = Healing{}
-	mi := &file_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1826,7 @@ func (x *Healing) String() string {
 func (*Healing) ProtoMessage() {}
 
 func (x *Healing) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1839,7 @@ func (x *Healing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Healing.ProtoReflect.Descriptor instead.
 func (*Healing) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Healing) GetRepair() *Repair {
@@ -1758,7 +1877,7 @@ type Repair struct {
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +1889,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +1902,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Repair) GetMissingSegments() uint64 {
@@ -1891,7 +2010,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2022,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2035,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Scrub) GetRunning() bool {
@@ -2020,7 +2139,7 @@ type ScrubFindings struct {
 
 func (x *ScrubFindings) Reset() {
 	*x = ScrubFindings{}
-	mi := &file_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2032,7 +2151,7 @@ func (x *ScrubFindings) String() string {
 func (*ScrubFindings) ProtoMessage() {}
 
 func (x *ScrubFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2045,7 +2164,7 @@ func (x *ScrubFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubFindings.ProtoReflect.Descriptor instead.
 func (*ScrubFindings) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ScrubFindings) GetShards() uint64 {
@@ -2114,7 +2233,7 @@ type ScrubRequest struct {
 
 func (x *ScrubRequest) Reset() {
 	*x = ScrubRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2245,7 @@ func (x *ScrubRequest) String() string {
 func (*ScrubRequest) ProtoMessage() {}
 
 func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2258,7 @@ func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
 func (*ScrubRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScrubRequest) GetNode() string {
@@ -2167,7 +2286,7 @@ type ScrubResponse struct {
 
 func (x *ScrubResponse) Reset() {
 	*x = ScrubResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2298,7 @@ func (x *ScrubResponse) String() string {
 func (*ScrubResponse) ProtoMessage() {}
 
 func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2311,7 @@ func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
 func (*ScrubResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ScrubResponse) GetNode() string {
@@ -2234,7 +2353,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2365,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2378,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Promotion) GetPosition() *Position {
@@ -2345,7 +2464,7 @@ type Reverse struct {
 
 func (x *Reverse) Reset() {
 	*x = Reverse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2476,7 @@ func (x *Reverse) String() string {
 func (*Reverse) ProtoMessage() {}
 
 func (x *Reverse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2489,7 @@ func (x *Reverse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reverse.ProtoReflect.Descriptor instead.
 func (*Reverse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Reverse) GetConnected() bool {
@@ -2482,7 +2601,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2494,7 +2613,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2507,7 +2626,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClusterNode) GetId() string {
@@ -2682,7 +2801,7 @@ type Histogram struct {
 
 func (x *Histogram) Reset() {
 	*x = Histogram{}
-	mi := &file_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2813,7 @@ func (x *Histogram) String() string {
 func (*Histogram) ProtoMessage() {}
 
 func (x *Histogram) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2826,7 @@ func (x *Histogram) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Histogram.ProtoReflect.Descriptor instead.
 func (*Histogram) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Histogram) GetSum() uint64 {
@@ -2734,7 +2853,7 @@ type HistogramBucket struct {
 
 func (x *HistogramBucket) Reset() {
 	*x = HistogramBucket{}
-	mi := &file_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2746,7 +2865,7 @@ func (x *HistogramBucket) String() string {
 func (*HistogramBucket) ProtoMessage() {}
 
 func (x *HistogramBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2759,7 +2878,7 @@ func (x *HistogramBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistogramBucket.ProtoReflect.Descriptor instead.
 func (*HistogramBucket) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HistogramBucket) GetUpper() uint64 {
@@ -2806,7 +2925,7 @@ type DiskFigures struct {
 
 func (x *DiskFigures) Reset() {
 	*x = DiskFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2937,7 @@ func (x *DiskFigures) String() string {
 func (*DiskFigures) ProtoMessage() {}
 
 func (x *DiskFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2950,7 @@ func (x *DiskFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFigures.ProtoReflect.Descriptor instead.
 func (*DiskFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DiskFigures) GetReads() uint64 {
@@ -2986,7 +3105,7 @@ type DiskRates struct {
 
 func (x *DiskRates) Reset() {
 	*x = DiskRates{}
-	mi := &file_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3117,7 @@ func (x *DiskRates) String() string {
 func (*DiskRates) ProtoMessage() {}
 
 func (x *DiskRates) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3130,7 @@ func (x *DiskRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskRates.ProtoReflect.Descriptor instead.
 func (*DiskRates) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DiskRates) GetSeconds() float64 {
@@ -3097,7 +3216,7 @@ type GroupFigures struct {
 
 func (x *GroupFigures) Reset() {
 	*x = GroupFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3228,7 @@ func (x *GroupFigures) String() string {
 func (*GroupFigures) ProtoMessage() {}
 
 func (x *GroupFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3241,7 @@ func (x *GroupFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupFigures.ProtoReflect.Descriptor instead.
 func (*GroupFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GroupFigures) GetUnappliedWrites() uint64 {
@@ -3215,7 +3334,7 @@ type JournalFigures struct {
 
 func (x *JournalFigures) Reset() {
 	*x = JournalFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +3346,7 @@ func (x *JournalFigures) String() string {
 func (*JournalFigures) ProtoMessage() {}
 
 func (x *JournalFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +3359,7 @@ func (x *JournalFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalFigures.ProtoReflect.Descriptor instead.
 func (*JournalFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JournalFigures) GetSegments() uint64 {
@@ -3328,7 +3447,7 @@ type JournalRates struct {
 
 func (x *JournalRates) Reset() {
 	*x = JournalRates{}
-	mi := &file_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3459,7 @@ func (x *JournalRates) String() string {
 func (*JournalRates) ProtoMessage() {}
 
 func (x *JournalRates) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3472,7 @@ func (x *JournalRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalRates.ProtoReflect.Descriptor instead.
 func (*JournalRates) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JournalRates) GetSeconds() float64 {
@@ -3416,7 +3535,7 @@ type ShipFigures struct {
 
 func (x *ShipFigures) Reset() {
 	*x = ShipFigures{}
-	mi := &file_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3428,7 +3547,7 @@ func (x *ShipFigures) String() string {
 func (*ShipFigures) ProtoMessage() {}
 
 func (x *ShipFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3441,7 +3560,7 @@ func (x *ShipFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipFigures.ProtoReflect.Descriptor instead.
 func (*ShipFigures) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ShipFigures) GetLagWrites() uint64 {
@@ -3512,7 +3631,7 @@ type ShipRates struct {
 
 func (x *ShipRates) Reset() {
 	*x = ShipRates{}
-	mi := &file_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3643,7 @@ func (x *ShipRates) String() string {
 func (*ShipRates) ProtoMessage() {}
 
 func (x *ShipRates) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3656,7 @@ func (x *ShipRates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipRates.ProtoReflect.Descriptor instead.
 func (*ShipRates) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ShipRates) GetSeconds() float64 {
@@ -3572,7 +3691,7 @@ type ListPointsRequest struct {
 
 func (x *ListPointsRequest) Reset() {
 	*x = ListPointsRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3584,7 +3703,7 @@ func (x *ListPointsRequest) String() string {
 func (*ListPointsRequest) ProtoMessage() {}
 
 func (x *ListPointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3597,7 +3716,7 @@ func (x *ListPointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPointsRequest.ProtoReflect.Descriptor instead.
 func (*ListPointsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListPointsRequest) GetGroup() string {
@@ -3636,7 +3755,7 @@ type ListPointsResponse struct {
 
 func (x *ListPointsResponse) Reset() {
 	*x = ListPointsResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3767,7 @@ func (x *ListPointsResponse) String() string {
 func (*ListPointsResponse) ProtoMessage() {}
 
 func (x *ListPointsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3780,7 @@ func (x *ListPointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPointsResponse.ProtoReflect.Descriptor instead.
 func (*ListPointsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListPointsResponse) GetPoints() []*Point {
@@ -3734,7 +3853,7 @@ type Point struct {
 
 func (x *Point) Reset() {
 	*x = Point{}
-	mi := &file_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3865,7 @@ func (x *Point) String() string {
 func (*Point) ProtoMessage() {}
 
 func (x *Point) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3878,7 @@ func (x *Point) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Point.ProtoReflect.Descriptor instead.
 func (*Point) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Point) GetPosition() *Position {
@@ -3850,7 +3969,7 @@ type AddBookmarkRequest struct {
 
 func (x *AddBookmarkRequest) Reset() {
 	*x = AddBookmarkRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +3981,7 @@ func (x *AddBookmarkRequest) String() string {
 func (*AddBookmarkRequest) ProtoMessage() {}
 
 func (x *AddBookmarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +3994,7 @@ func (x *AddBookmarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBookmarkRequest.ProtoReflect.Descriptor instead.
 func (*AddBookmarkRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddBookmarkRequest) GetGroup() string {
@@ -3914,7 +4033,7 @@ type AddBookmarkResponse struct {
 
 func (x *AddBookmarkResponse) Reset() {
 	*x = AddBookmarkResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4045,7 @@ func (x *AddBookmarkResponse) String() string {
 func (*AddBookmarkResponse) ProtoMessage() {}
 
 func (x *AddBookmarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4058,7 @@ func (x *AddBookmarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBookmarkResponse.ProtoReflect.Descriptor instead.
 func (*AddBookmarkResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AddBookmarkResponse) GetPosition() *Position {
@@ -4005,7 +4124,7 @@ type RetentionTier struct {
 
 func (x *RetentionTier) Reset() {
 	*x = RetentionTier{}
-	mi := &file_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4136,7 @@ func (x *RetentionTier) String() string {
 func (*RetentionTier) ProtoMessage() {}
 
 func (x *RetentionTier) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4149,7 @@ func (x *RetentionTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionTier.ProtoReflect.Descriptor instead.
 func (*RetentionTier) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RetentionTier) GetName() string {
@@ -4083,7 +4202,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4214,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4227,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Pin) GetName() string {
@@ -4162,7 +4281,7 @@ type GetRetentionRequest struct {
 
 func (x *GetRetentionRequest) Reset() {
 	*x = GetRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4293,7 @@ func (x *GetRetentionRequest) String() string {
 func (*GetRetentionRequest) ProtoMessage() {}
 
 func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4306,7 @@ func (x *GetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*GetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetRetentionRequest) GetGroup() string {
@@ -4218,7 +4337,7 @@ type GetRetentionResponse struct {
 
 func (x *GetRetentionResponse) Reset() {
 	*x = GetRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4230,7 +4349,7 @@ func (x *GetRetentionResponse) String() string {
 func (*GetRetentionResponse) ProtoMessage() {}
 
 func (x *GetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4243,7 +4362,7 @@ func (x *GetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*GetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetRetentionResponse) GetPolicy() string {
@@ -4347,7 +4466,7 @@ type PlanRetentionRequest struct {
 
 func (x *PlanRetentionRequest) Reset() {
 	*x = PlanRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4478,7 @@ func (x *PlanRetentionRequest) String() string {
 func (*PlanRetentionRequest) ProtoMessage() {}
 
 func (x *PlanRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4491,7 @@ func (x *PlanRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRetentionRequest.ProtoReflect.Descriptor instead.
 func (*PlanRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PlanRetentionRequest) GetGroup() string {
@@ -4401,7 +4520,7 @@ type RetentionReason struct {
 
 func (x *RetentionReason) Reset() {
 	*x = RetentionReason{}
-	mi := &file_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4532,7 @@ func (x *RetentionReason) String() string {
 func (*RetentionReason) ProtoMessage() {}
 
 func (x *RetentionReason) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4545,7 @@ func (x *RetentionReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetentionReason.ProtoReflect.Descriptor instead.
 func (*RetentionReason) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RetentionReason) GetReason() string {
@@ -4476,7 +4595,7 @@ type PlanRetentionResponse struct {
 
 func (x *PlanRetentionResponse) Reset() {
 	*x = PlanRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4607,7 @@ func (x *PlanRetentionResponse) String() string {
 func (*PlanRetentionResponse) ProtoMessage() {}
 
 func (x *PlanRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4620,7 @@ func (x *PlanRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRetentionResponse.ProtoReflect.Descriptor instead.
 func (*PlanRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PlanRetentionResponse) GetPolicy() string {
@@ -4591,7 +4710,7 @@ type SetRetentionRequest struct {
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4722,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4735,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetRetentionRequest) GetGroup() string {
@@ -4642,7 +4761,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4773,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4786,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetRetentionResponse) GetPolicy() string {
@@ -4689,7 +4808,7 @@ type PinPointRequest struct {
 
 func (x *PinPointRequest) Reset() {
 	*x = PinPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4701,7 +4820,7 @@ func (x *PinPointRequest) String() string {
 func (*PinPointRequest) ProtoMessage() {}
 
 func (x *PinPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4714,7 +4833,7 @@ func (x *PinPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPointRequest.ProtoReflect.Descriptor instead.
 func (*PinPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PinPointRequest) GetGroup() string {
@@ -4754,7 +4873,7 @@ type PinPointResponse struct {
 
 func (x *PinPointResponse) Reset() {
 	*x = PinPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4766,7 +4885,7 @@ func (x *PinPointResponse) String() string {
 func (*PinPointResponse) ProtoMessage() {}
 
 func (x *PinPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4779,7 +4898,7 @@ func (x *PinPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPointResponse.ProtoReflect.Descriptor instead.
 func (*PinPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PinPointResponse) GetPin() *Pin {
@@ -4799,7 +4918,7 @@ type UnpinPointRequest struct {
 
 func (x *UnpinPointRequest) Reset() {
 	*x = UnpinPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4811,7 +4930,7 @@ func (x *UnpinPointRequest) String() string {
 func (*UnpinPointRequest) ProtoMessage() {}
 
 func (x *UnpinPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4824,7 +4943,7 @@ func (x *UnpinPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPointRequest.ProtoReflect.Descriptor instead.
 func (*UnpinPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *UnpinPointRequest) GetGroup() string {
@@ -4849,7 +4968,7 @@ type UnpinPointResponse struct {
 
 func (x *UnpinPointResponse) Reset() {
 	*x = UnpinPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +4980,7 @@ func (x *UnpinPointResponse) String() string {
 func (*UnpinPointResponse) ProtoMessage() {}
 
 func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +4993,7 @@ func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinPointResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type HoldPointRequest struct {
@@ -4889,7 +5008,7 @@ type HoldPointRequest struct {
 
 func (x *HoldPointRequest) Reset() {
 	*x = HoldPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4901,7 +5020,7 @@ func (x *HoldPointRequest) String() string {
 func (*HoldPointRequest) ProtoMessage() {}
 
 func (x *HoldPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4914,7 +5033,7 @@ func (x *HoldPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldPointRequest.ProtoReflect.Descriptor instead.
 func (*HoldPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *HoldPointRequest) GetGroup() string {
@@ -4954,7 +5073,7 @@ type HoldPointResponse struct {
 
 func (x *HoldPointResponse) Reset() {
 	*x = HoldPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5085,7 @@ func (x *HoldPointResponse) String() string {
 func (*HoldPointResponse) ProtoMessage() {}
 
 func (x *HoldPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5098,7 @@ func (x *HoldPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldPointResponse.ProtoReflect.Descriptor instead.
 func (*HoldPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *HoldPointResponse) GetPin() *Pin {
@@ -4998,7 +5117,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5129,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5142,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ConfirmClockRequest) GetGroup() string {
@@ -5042,7 +5161,7 @@ type ConfirmClockResponse struct {
 
 func (x *ConfirmClockResponse) Reset() {
 	*x = ConfirmClockResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5173,7 @@ func (x *ConfirmClockResponse) String() string {
 func (*ConfirmClockResponse) ProtoMessage() {}
 
 func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5186,7 @@ func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmClockResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ConfirmClockResponse) GetClock() *timestamppb.Timestamp {
@@ -5086,7 +5205,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5098,7 +5217,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5111,7 +5230,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListExportsRequest) GetGroup() string {
@@ -5130,7 +5249,7 @@ type ListExportsResponse struct {
 
 func (x *ListExportsResponse) Reset() {
 	*x = ListExportsResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5261,7 @@ func (x *ListExportsResponse) String() string {
 func (*ListExportsResponse) ProtoMessage() {}
 
 func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5274,7 @@ func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsResponse.ProtoReflect.Descriptor instead.
 func (*ListExportsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListExportsResponse) GetExports() []*Export {
@@ -5186,7 +5305,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5317,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5330,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Export) GetId() string {
@@ -5312,7 +5431,7 @@ type Hydration struct {
 
 func (x *Hydration) Reset() {
 	*x = Hydration{}
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5324,7 +5443,7 @@ func (x *Hydration) String() string {
 func (*Hydration) ProtoMessage() {}
 
 func (x *Hydration) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5337,7 +5456,7 @@ func (x *Hydration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hydration.ProtoReflect.Descriptor instead.
 func (*Hydration) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Hydration) GetDoneBytes() uint64 {
@@ -5387,7 +5506,7 @@ type ReadPointRequest struct {
 
 func (x *ReadPointRequest) Reset() {
 	*x = ReadPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5518,7 @@ func (x *ReadPointRequest) String() string {
 func (*ReadPointRequest) ProtoMessage() {}
 
 func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5531,7 @@ func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointRequest.ProtoReflect.Descriptor instead.
 func (*ReadPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReadPointRequest) GetGroup() string {
@@ -5459,7 +5578,7 @@ type ReadPointResponse struct {
 
 func (x *ReadPointResponse) Reset() {
 	*x = ReadPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5471,7 +5590,7 @@ func (x *ReadPointResponse) String() string {
 func (*ReadPointResponse) ProtoMessage() {}
 
 func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5484,7 +5603,7 @@ func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointResponse.ProtoReflect.Descriptor instead.
 func (*ReadPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReadPointResponse) GetPart() isReadPointResponse_Part {
@@ -5555,7 +5674,7 @@ type PointHeader struct {
 
 func (x *PointHeader) Reset() {
 	*x = PointHeader{}
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5686,7 @@ func (x *PointHeader) String() string {
 func (*PointHeader) ProtoMessage() {}
 
 func (x *PointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5699,7 @@ func (x *PointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointHeader.ProtoReflect.Descriptor instead.
 func (*PointHeader) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PointHeader) GetPosition() *Position {
@@ -5622,7 +5741,7 @@ type PointData struct {
 
 func (x *PointData) Reset() {
 	*x = PointData{}
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5634,7 +5753,7 @@ func (x *PointData) String() string {
 func (*PointData) ProtoMessage() {}
 
 func (x *PointData) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5647,7 +5766,7 @@ func (x *PointData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointData.ProtoReflect.Descriptor instead.
 func (*PointData) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PointData) GetOff() uint64 {
@@ -5681,7 +5800,7 @@ type PointEnd struct {
 
 func (x *PointEnd) Reset() {
 	*x = PointEnd{}
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5812,7 @@ func (x *PointEnd) String() string {
 func (*PointEnd) ProtoMessage() {}
 
 func (x *PointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5825,7 @@ func (x *PointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointEnd.ProtoReflect.Descriptor instead.
 func (*PointEnd) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PointEnd) GetDataBytes() uint64 {
@@ -5732,7 +5851,7 @@ type TestFailoverRequest struct {
 
 func (x *TestFailoverRequest) Reset() {
 	*x = TestFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5863,7 @@ func (x *TestFailoverRequest) String() string {
 func (*TestFailoverRequest) ProtoMessage() {}
 
 func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5876,7 @@ func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverRequest.ProtoReflect.Descriptor instead.
 func (*TestFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TestFailoverRequest) GetGroup() string {
@@ -5812,7 +5931,7 @@ type TestFailoverResponse struct {
 
 func (x *TestFailoverResponse) Reset() {
 	*x = TestFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5943,7 @@ func (x *TestFailoverResponse) String() string {
 func (*TestFailoverResponse) ProtoMessage() {}
 
 func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +5956,7 @@ func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverResponse.ProtoReflect.Descriptor instead.
 func (*TestFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *TestFailoverResponse) GetExport() *Export {
@@ -5865,7 +5984,7 @@ type CleanupTestRequest struct {
 
 func (x *CleanupTestRequest) Reset() {
 	*x = CleanupTestRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5877,7 +5996,7 @@ func (x *CleanupTestRequest) String() string {
 func (*CleanupTestRequest) ProtoMessage() {}
 
 func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5890,7 +6009,7 @@ func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestRequest.ProtoReflect.Descriptor instead.
 func (*CleanupTestRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CleanupTestRequest) GetGroup() string {
@@ -5924,7 +6043,7 @@ type CleanupTestResponse struct {
 
 func (x *CleanupTestResponse) Reset() {
 	*x = CleanupTestResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5936,7 +6055,7 @@ func (x *CleanupTestResponse) String() string {
 func (*CleanupTestResponse) ProtoMessage() {}
 
 func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5949,7 +6068,7 @@ func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestResponse.ProtoReflect.Descriptor instead.
 func (*CleanupTestResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CleanupTestResponse) GetIds() []string {
@@ -5978,7 +6097,7 @@ type UnplannedFailoverRequest struct {
 
 func (x *UnplannedFailoverRequest) Reset() {
 	*x = UnplannedFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5990,7 +6109,7 @@ func (x *UnplannedFailoverRequest) String() string {
 func (*UnplannedFailoverRequest) ProtoMessage() {}
 
 func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6003,7 +6122,7 @@ func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverRequest.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *UnplannedFailoverRequest) GetGroup() string {
@@ -6046,7 +6165,7 @@ type UnplannedFailoverResponse struct {
 
 func (x *UnplannedFailoverResponse) Reset() {
 	*x = UnplannedFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6058,7 +6177,7 @@ func (x *UnplannedFailoverResponse) String() string {
 func (*UnplannedFailoverResponse) ProtoMessage() {}
 
 func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6071,7 +6190,7 @@ func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverResponse.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *UnplannedFailoverResponse) GetPromotion() *Promotion {
@@ -6113,7 +6232,7 @@ type ChangeRecoveryPointRequest struct {
 
 func (x *ChangeRecoveryPointRequest) Reset() {
 	*x = ChangeRecoveryPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6125,7 +6244,7 @@ func (x *ChangeRecoveryPointRequest) String() string {
 func (*ChangeRecoveryPointRequest) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6138,7 +6257,7 @@ func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ChangeRecoveryPointRequest) GetGroup() string {
@@ -6173,7 +6292,7 @@ type ChangeRecoveryPointResponse struct {
 
 func (x *ChangeRecoveryPointResponse) Reset() {
 	*x = ChangeRecoveryPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6185,7 +6304,7 @@ func (x *ChangeRecoveryPointResponse) String() string {
 func (*ChangeRecoveryPointResponse) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6198,7 +6317,7 @@ func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ChangeRecoveryPointResponse) GetPromotion() *Promotion {
@@ -6231,7 +6350,7 @@ type CommitFailoverRequest struct {
 
 func (x *CommitFailoverRequest) Reset() {
 	*x = CommitFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6362,7 @@ func (x *CommitFailoverRequest) String() string {
 func (*CommitFailoverRequest) ProtoMessage() {}
 
 func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6375,7 @@ func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CommitFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CommitFailoverRequest) GetGroup() string {
@@ -6276,7 +6395,7 @@ type CommitFailoverResponse struct {
 
 func (x *CommitFailoverResponse) Reset() {
 	*x = CommitFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6407,7 @@ func (x *CommitFailoverResponse) String() string {
 func (*CommitFailoverResponse) ProtoMessage() {}
 
 func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6420,7 @@ func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CommitFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CommitFailoverResponse) GetPosition() *Position {
@@ -6330,7 +6449,7 @@ type CancelFailoverRequest struct {
 
 func (x *CancelFailoverRequest) Reset() {
 	*x = CancelFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6342,7 +6461,7 @@ func (x *CancelFailoverRequest) String() string {
 func (*CancelFailoverRequest) ProtoMessage() {}
 
 func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6355,7 +6474,7 @@ func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CancelFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CancelFailoverRequest) GetGroup() string {
@@ -6383,7 +6502,7 @@ type CancelFailoverResponse struct {
 
 func (x *CancelFailoverResponse) Reset() {
 	*x = CancelFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +6514,7 @@ func (x *CancelFailoverResponse) String() string {
 func (*CancelFailoverResponse) ProtoMessage() {}
 
 func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +6527,7 @@ func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CancelFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CancelFailoverResponse) GetState() string {
@@ -6441,7 +6560,7 @@ type ReverseReplicateRequest struct {
 
 func (x *ReverseReplicateRequest) Reset() {
 	*x = ReverseReplicateRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6453,7 +6572,7 @@ func (x *ReverseReplicateRequest) String() string {
 func (*ReverseReplicateRequest) ProtoMessage() {}
 
 func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6466,7 +6585,7 @@ func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReverseReplicateRequest) GetGroup() string {
@@ -6491,7 +6610,7 @@ type ReverseReplicateResponse struct {
 
 func (x *ReverseReplicateResponse) Reset() {
 	*x = ReverseReplicateResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6503,7 +6622,7 @@ func (x *ReverseReplicateResponse) String() string {
 func (*ReverseReplicateResponse) ProtoMessage() {}
 
 func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6516,7 +6635,7 @@ func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReverseReplicateResponse) GetDirtyBytes() uint64 {
@@ -6577,7 +6696,7 @@ type FailbackRequest struct {
 
 func (x *FailbackRequest) Reset() {
 	*x = FailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6589,7 +6708,7 @@ func (x *FailbackRequest) String() string {
 func (*FailbackRequest) ProtoMessage() {}
 
 func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6602,7 +6721,7 @@ func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackRequest.ProtoReflect.Descriptor instead.
 func (*FailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FailbackRequest) GetGroup() string {
@@ -6625,7 +6744,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +6756,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +6769,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -6697,7 +6816,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6709,7 +6828,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6722,7 +6841,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -6741,7 +6860,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6753,7 +6872,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6766,7 +6885,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -6786,7 +6905,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6798,7 +6917,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6811,7 +6930,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -6837,7 +6956,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6849,7 +6968,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6862,7 +6981,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -6882,7 +7001,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6894,7 +7013,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6907,7 +7026,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -6933,7 +7052,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7064,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7077,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -6978,7 +7097,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6990,7 +7109,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7003,7 +7122,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -7029,7 +7148,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7041,7 +7160,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7054,7 +7173,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -7074,7 +7193,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7086,7 +7205,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7099,7 +7218,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -7125,7 +7244,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7137,7 +7256,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7150,7 +7269,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -7187,7 +7306,7 @@ type LossReceipt struct {
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7199,7 +7318,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7212,7 +7331,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -7347,7 +7466,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7359,7 +7478,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7372,7 +7491,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -7423,7 +7542,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7435,7 +7554,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7448,7 +7567,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -7500,7 +7619,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7631,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7644,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -7567,7 +7686,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -7617,7 +7736,14 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\ahealing\x18\x14 \x01(\v2\x19.redoubt.admin.v1.HealingR\ahealing\x12;\n" +
 	"\n" +
 	"operations\x18\x15 \x03(\v2\x1b.redoubt.admin.v1.OperationR\n" +
-	"operations\"\xc5\x02\n" +
+	"operations\"\x12\n" +
+	"\x10WatchSiteRequest\"\xec\x01\n" +
+	"\x11WatchSiteResponse\x12,\n" +
+	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x127\n" +
+	"\x04site\x18\x02 \x01(\v2#.redoubt.admin.v1.GetStatusResponseR\x04site\x12/\n" +
+	"\x06groups\x18\x03 \x03(\v2\x17.redoubt.admin.v1.GroupR\x06groups\x12%\n" +
+	"\x0eremoved_groups\x18\x04 \x03(\tR\rremovedGroups\x12\x18\n" +
+	"\achanged\x18\x05 \x03(\tR\achanged\"\xc5\x02\n" +
 	"\bNodeInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12\x18\n" +
@@ -8241,11 +8367,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\x8bA\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\x94D\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
-	"ListPoints\x12#.redoubt.admin.v1.ListPointsRequest\x1a$.redoubt.admin.v1.ListPointsResponse\"\x03\x90\x02\x01\x12_\n" +
+	"ListPoints\x12#.redoubt.admin.v1.ListPointsRequest\x1a$.redoubt.admin.v1.ListPointsResponse\"\x03\x90\x02\x01\x12[\n" +
+	"\tWatchSite\x12\".redoubt.admin.v1.WatchSiteRequest\x1a#.redoubt.admin.v1.WatchSiteResponse\"\x03\x90\x02\x010\x01\x12e\n" +
+	"\rGetLagHistory\x12&.redoubt.admin.v1.GetLagHistoryRequest\x1a'.redoubt.admin.v1.GetLagHistoryResponse\"\x03\x90\x02\x01\x12_\n" +
+	"\vGetTimeline\x12$.redoubt.admin.v1.GetTimelineRequest\x1a%.redoubt.admin.v1.GetTimelineResponse\"\x03\x90\x02\x01\x12b\n" +
+	"\fResolvePoint\x12%.redoubt.admin.v1.ResolvePointRequest\x1a&.redoubt.admin.v1.ResolvePointResponse\"\x03\x90\x02\x01\x12_\n" +
 	"\vListExports\x12$.redoubt.admin.v1.ListExportsRequest\x1a%.redoubt.admin.v1.ListExportsResponse\"\x03\x90\x02\x01\x12h\n" +
 	"\x0eGetLossReceipt\x12'.redoubt.admin.v1.GetLossReceiptRequest\x1a(.redoubt.admin.v1.GetLossReceiptResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vAddBookmark\x12$.redoubt.admin.v1.AddBookmarkRequest\x1a%.redoubt.admin.v1.AddBookmarkResponse\x12c\n" +
@@ -8363,7 +8493,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -8372,565 +8502,584 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*Disk)(nil),                        // 4: redoubt.admin.v1.Disk
 	(*GetStatusRequest)(nil),            // 5: redoubt.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),           // 6: redoubt.admin.v1.GetStatusResponse
-	(*NodeInfo)(nil),                    // 7: redoubt.admin.v1.NodeInfo
-	(*Certificate)(nil),                 // 8: redoubt.admin.v1.Certificate
-	(*Group)(nil),                       // 9: redoubt.admin.v1.Group
-	(*RetentionStatus)(nil),             // 10: redoubt.admin.v1.RetentionStatus
-	(*CopyProgress)(nil),                // 11: redoubt.admin.v1.CopyProgress
-	(*Journal)(nil),                     // 12: redoubt.admin.v1.Journal
-	(*Link)(nil),                        // 13: redoubt.admin.v1.Link
-	(*Redundancy)(nil),                  // 14: redoubt.admin.v1.Redundancy
-	(*Healing)(nil),                     // 15: redoubt.admin.v1.Healing
-	(*Repair)(nil),                      // 16: redoubt.admin.v1.Repair
-	(*Scrub)(nil),                       // 17: redoubt.admin.v1.Scrub
-	(*ScrubFindings)(nil),               // 18: redoubt.admin.v1.ScrubFindings
-	(*ScrubRequest)(nil),                // 19: redoubt.admin.v1.ScrubRequest
-	(*ScrubResponse)(nil),               // 20: redoubt.admin.v1.ScrubResponse
-	(*Promotion)(nil),                   // 21: redoubt.admin.v1.Promotion
-	(*Reverse)(nil),                     // 22: redoubt.admin.v1.Reverse
-	(*ClusterNode)(nil),                 // 23: redoubt.admin.v1.ClusterNode
-	(*Histogram)(nil),                   // 24: redoubt.admin.v1.Histogram
-	(*HistogramBucket)(nil),             // 25: redoubt.admin.v1.HistogramBucket
-	(*DiskFigures)(nil),                 // 26: redoubt.admin.v1.DiskFigures
-	(*DiskRates)(nil),                   // 27: redoubt.admin.v1.DiskRates
-	(*GroupFigures)(nil),                // 28: redoubt.admin.v1.GroupFigures
-	(*JournalFigures)(nil),              // 29: redoubt.admin.v1.JournalFigures
-	(*JournalRates)(nil),                // 30: redoubt.admin.v1.JournalRates
-	(*ShipFigures)(nil),                 // 31: redoubt.admin.v1.ShipFigures
-	(*ShipRates)(nil),                   // 32: redoubt.admin.v1.ShipRates
-	(*ListPointsRequest)(nil),           // 33: redoubt.admin.v1.ListPointsRequest
-	(*ListPointsResponse)(nil),          // 34: redoubt.admin.v1.ListPointsResponse
-	(*Point)(nil),                       // 35: redoubt.admin.v1.Point
-	(*AddBookmarkRequest)(nil),          // 36: redoubt.admin.v1.AddBookmarkRequest
-	(*AddBookmarkResponse)(nil),         // 37: redoubt.admin.v1.AddBookmarkResponse
-	(*RetentionTier)(nil),               // 38: redoubt.admin.v1.RetentionTier
-	(*Pin)(nil),                         // 39: redoubt.admin.v1.Pin
-	(*GetRetentionRequest)(nil),         // 40: redoubt.admin.v1.GetRetentionRequest
-	(*GetRetentionResponse)(nil),        // 41: redoubt.admin.v1.GetRetentionResponse
-	(*PlanRetentionRequest)(nil),        // 42: redoubt.admin.v1.PlanRetentionRequest
-	(*RetentionReason)(nil),             // 43: redoubt.admin.v1.RetentionReason
-	(*PlanRetentionResponse)(nil),       // 44: redoubt.admin.v1.PlanRetentionResponse
-	(*SetRetentionRequest)(nil),         // 45: redoubt.admin.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),        // 46: redoubt.admin.v1.SetRetentionResponse
-	(*PinPointRequest)(nil),             // 47: redoubt.admin.v1.PinPointRequest
-	(*PinPointResponse)(nil),            // 48: redoubt.admin.v1.PinPointResponse
-	(*UnpinPointRequest)(nil),           // 49: redoubt.admin.v1.UnpinPointRequest
-	(*UnpinPointResponse)(nil),          // 50: redoubt.admin.v1.UnpinPointResponse
-	(*HoldPointRequest)(nil),            // 51: redoubt.admin.v1.HoldPointRequest
-	(*HoldPointResponse)(nil),           // 52: redoubt.admin.v1.HoldPointResponse
-	(*ConfirmClockRequest)(nil),         // 53: redoubt.admin.v1.ConfirmClockRequest
-	(*ConfirmClockResponse)(nil),        // 54: redoubt.admin.v1.ConfirmClockResponse
-	(*ListExportsRequest)(nil),          // 55: redoubt.admin.v1.ListExportsRequest
-	(*ListExportsResponse)(nil),         // 56: redoubt.admin.v1.ListExportsResponse
-	(*Export)(nil),                      // 57: redoubt.admin.v1.Export
-	(*Hydration)(nil),                   // 58: redoubt.admin.v1.Hydration
-	(*ReadPointRequest)(nil),            // 59: redoubt.admin.v1.ReadPointRequest
-	(*ReadPointResponse)(nil),           // 60: redoubt.admin.v1.ReadPointResponse
-	(*PointHeader)(nil),                 // 61: redoubt.admin.v1.PointHeader
-	(*PointData)(nil),                   // 62: redoubt.admin.v1.PointData
-	(*PointEnd)(nil),                    // 63: redoubt.admin.v1.PointEnd
-	(*TestFailoverRequest)(nil),         // 64: redoubt.admin.v1.TestFailoverRequest
-	(*TestFailoverResponse)(nil),        // 65: redoubt.admin.v1.TestFailoverResponse
-	(*CleanupTestRequest)(nil),          // 66: redoubt.admin.v1.CleanupTestRequest
-	(*CleanupTestResponse)(nil),         // 67: redoubt.admin.v1.CleanupTestResponse
-	(*UnplannedFailoverRequest)(nil),    // 68: redoubt.admin.v1.UnplannedFailoverRequest
-	(*UnplannedFailoverResponse)(nil),   // 69: redoubt.admin.v1.UnplannedFailoverResponse
-	(*ChangeRecoveryPointRequest)(nil),  // 70: redoubt.admin.v1.ChangeRecoveryPointRequest
-	(*ChangeRecoveryPointResponse)(nil), // 71: redoubt.admin.v1.ChangeRecoveryPointResponse
-	(*CommitFailoverRequest)(nil),       // 72: redoubt.admin.v1.CommitFailoverRequest
-	(*CommitFailoverResponse)(nil),      // 73: redoubt.admin.v1.CommitFailoverResponse
-	(*CancelFailoverRequest)(nil),       // 74: redoubt.admin.v1.CancelFailoverRequest
-	(*CancelFailoverResponse)(nil),      // 75: redoubt.admin.v1.CancelFailoverResponse
-	(*ReverseReplicateRequest)(nil),     // 76: redoubt.admin.v1.ReverseReplicateRequest
-	(*ReverseReplicateResponse)(nil),    // 77: redoubt.admin.v1.ReverseReplicateResponse
-	(*FailbackRequest)(nil),             // 78: redoubt.admin.v1.FailbackRequest
-	(*FailbackResponse)(nil),            // 79: redoubt.admin.v1.FailbackResponse
-	(*AddNodeRequest)(nil),              // 80: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),             // 81: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),            // 82: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),           // 83: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),          // 84: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),         // 85: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),           // 86: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),          // 87: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),       // 88: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),      // 89: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                 // 90: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                   // 91: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                 // 92: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                 // 93: redoubt.admin.v1.ErrorDetail
-	(*timestamppb.Timestamp)(nil),       // 94: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 95: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 96: redoubt.admin.v1.Operation
-	(*Health)(nil),                      // 97: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 98: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 99: redoubt.admin.v1.Job
-	(*Delays)(nil),                      // 100: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 101: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 102: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 103: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 104: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 105: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 106: redoubt.admin.v1.Machine
-	(*PointDisk)(nil),                   // 107: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 108: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 109: google.protobuf.Duration
-	(*HookStep)(nil),                    // 110: redoubt.admin.v1.HookStep
-	(*AddBookmarkSetRequest)(nil),       // 111: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 112: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 113: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 114: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 115: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 116: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 117: redoubt.admin.v1.ListLinksRequest
-	(*ExportSeedRequest)(nil),           // 118: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 119: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 120: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 121: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 122: redoubt.admin.v1.PlannedFailoverRequest
-	(*ListJobsRequest)(nil),             // 123: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 124: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 125: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 126: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 127: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 128: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 129: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 130: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 131: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 132: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 133: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 134: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 135: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 136: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 137: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 138: redoubt.admin.v1.SetMachineRequest
-	(*CreateGroupRequest)(nil),          // 139: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 140: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 141: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 142: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 143: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 144: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 145: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 146: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 147: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 148: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 149: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 150: redoubt.admin.v1.RotateAuthorityRequest
-	(*PutPolicyRequest)(nil),            // 151: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 152: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 153: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 154: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 155: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 156: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 157: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 158: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 159: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 160: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 161: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 162: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 163: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 164: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 165: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 166: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 167: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 168: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 169: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 170: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 171: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 172: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*AddBookmarkSetResponse)(nil),      // 173: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 174: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 175: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 176: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 177: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 178: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 179: redoubt.admin.v1.ListLinksResponse
-	(*ExportSeedResponse)(nil),          // 180: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 181: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 182: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 183: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 184: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 185: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 186: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 187: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 188: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 189: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 190: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 191: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 192: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 193: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 194: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 195: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 196: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 197: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 198: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 199: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 200: redoubt.admin.v1.SetMachineResponse
-	(*CreateGroupResponse)(nil),         // 201: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 202: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 203: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 204: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 205: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 206: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 207: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 208: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 209: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 210: redoubt.admin.v1.RotateAuthorityResponse
-	(*PutPolicyResponse)(nil),           // 211: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 212: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 213: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 214: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 215: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 216: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 217: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 218: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 219: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 220: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 221: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 222: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 223: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 224: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 225: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 226: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 227: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 228: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 229: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 230: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 231: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 232: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*WatchSiteRequest)(nil),            // 7: redoubt.admin.v1.WatchSiteRequest
+	(*WatchSiteResponse)(nil),           // 8: redoubt.admin.v1.WatchSiteResponse
+	(*NodeInfo)(nil),                    // 9: redoubt.admin.v1.NodeInfo
+	(*Certificate)(nil),                 // 10: redoubt.admin.v1.Certificate
+	(*Group)(nil),                       // 11: redoubt.admin.v1.Group
+	(*RetentionStatus)(nil),             // 12: redoubt.admin.v1.RetentionStatus
+	(*CopyProgress)(nil),                // 13: redoubt.admin.v1.CopyProgress
+	(*Journal)(nil),                     // 14: redoubt.admin.v1.Journal
+	(*Link)(nil),                        // 15: redoubt.admin.v1.Link
+	(*Redundancy)(nil),                  // 16: redoubt.admin.v1.Redundancy
+	(*Healing)(nil),                     // 17: redoubt.admin.v1.Healing
+	(*Repair)(nil),                      // 18: redoubt.admin.v1.Repair
+	(*Scrub)(nil),                       // 19: redoubt.admin.v1.Scrub
+	(*ScrubFindings)(nil),               // 20: redoubt.admin.v1.ScrubFindings
+	(*ScrubRequest)(nil),                // 21: redoubt.admin.v1.ScrubRequest
+	(*ScrubResponse)(nil),               // 22: redoubt.admin.v1.ScrubResponse
+	(*Promotion)(nil),                   // 23: redoubt.admin.v1.Promotion
+	(*Reverse)(nil),                     // 24: redoubt.admin.v1.Reverse
+	(*ClusterNode)(nil),                 // 25: redoubt.admin.v1.ClusterNode
+	(*Histogram)(nil),                   // 26: redoubt.admin.v1.Histogram
+	(*HistogramBucket)(nil),             // 27: redoubt.admin.v1.HistogramBucket
+	(*DiskFigures)(nil),                 // 28: redoubt.admin.v1.DiskFigures
+	(*DiskRates)(nil),                   // 29: redoubt.admin.v1.DiskRates
+	(*GroupFigures)(nil),                // 30: redoubt.admin.v1.GroupFigures
+	(*JournalFigures)(nil),              // 31: redoubt.admin.v1.JournalFigures
+	(*JournalRates)(nil),                // 32: redoubt.admin.v1.JournalRates
+	(*ShipFigures)(nil),                 // 33: redoubt.admin.v1.ShipFigures
+	(*ShipRates)(nil),                   // 34: redoubt.admin.v1.ShipRates
+	(*ListPointsRequest)(nil),           // 35: redoubt.admin.v1.ListPointsRequest
+	(*ListPointsResponse)(nil),          // 36: redoubt.admin.v1.ListPointsResponse
+	(*Point)(nil),                       // 37: redoubt.admin.v1.Point
+	(*AddBookmarkRequest)(nil),          // 38: redoubt.admin.v1.AddBookmarkRequest
+	(*AddBookmarkResponse)(nil),         // 39: redoubt.admin.v1.AddBookmarkResponse
+	(*RetentionTier)(nil),               // 40: redoubt.admin.v1.RetentionTier
+	(*Pin)(nil),                         // 41: redoubt.admin.v1.Pin
+	(*GetRetentionRequest)(nil),         // 42: redoubt.admin.v1.GetRetentionRequest
+	(*GetRetentionResponse)(nil),        // 43: redoubt.admin.v1.GetRetentionResponse
+	(*PlanRetentionRequest)(nil),        // 44: redoubt.admin.v1.PlanRetentionRequest
+	(*RetentionReason)(nil),             // 45: redoubt.admin.v1.RetentionReason
+	(*PlanRetentionResponse)(nil),       // 46: redoubt.admin.v1.PlanRetentionResponse
+	(*SetRetentionRequest)(nil),         // 47: redoubt.admin.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),        // 48: redoubt.admin.v1.SetRetentionResponse
+	(*PinPointRequest)(nil),             // 49: redoubt.admin.v1.PinPointRequest
+	(*PinPointResponse)(nil),            // 50: redoubt.admin.v1.PinPointResponse
+	(*UnpinPointRequest)(nil),           // 51: redoubt.admin.v1.UnpinPointRequest
+	(*UnpinPointResponse)(nil),          // 52: redoubt.admin.v1.UnpinPointResponse
+	(*HoldPointRequest)(nil),            // 53: redoubt.admin.v1.HoldPointRequest
+	(*HoldPointResponse)(nil),           // 54: redoubt.admin.v1.HoldPointResponse
+	(*ConfirmClockRequest)(nil),         // 55: redoubt.admin.v1.ConfirmClockRequest
+	(*ConfirmClockResponse)(nil),        // 56: redoubt.admin.v1.ConfirmClockResponse
+	(*ListExportsRequest)(nil),          // 57: redoubt.admin.v1.ListExportsRequest
+	(*ListExportsResponse)(nil),         // 58: redoubt.admin.v1.ListExportsResponse
+	(*Export)(nil),                      // 59: redoubt.admin.v1.Export
+	(*Hydration)(nil),                   // 60: redoubt.admin.v1.Hydration
+	(*ReadPointRequest)(nil),            // 61: redoubt.admin.v1.ReadPointRequest
+	(*ReadPointResponse)(nil),           // 62: redoubt.admin.v1.ReadPointResponse
+	(*PointHeader)(nil),                 // 63: redoubt.admin.v1.PointHeader
+	(*PointData)(nil),                   // 64: redoubt.admin.v1.PointData
+	(*PointEnd)(nil),                    // 65: redoubt.admin.v1.PointEnd
+	(*TestFailoverRequest)(nil),         // 66: redoubt.admin.v1.TestFailoverRequest
+	(*TestFailoverResponse)(nil),        // 67: redoubt.admin.v1.TestFailoverResponse
+	(*CleanupTestRequest)(nil),          // 68: redoubt.admin.v1.CleanupTestRequest
+	(*CleanupTestResponse)(nil),         // 69: redoubt.admin.v1.CleanupTestResponse
+	(*UnplannedFailoverRequest)(nil),    // 70: redoubt.admin.v1.UnplannedFailoverRequest
+	(*UnplannedFailoverResponse)(nil),   // 71: redoubt.admin.v1.UnplannedFailoverResponse
+	(*ChangeRecoveryPointRequest)(nil),  // 72: redoubt.admin.v1.ChangeRecoveryPointRequest
+	(*ChangeRecoveryPointResponse)(nil), // 73: redoubt.admin.v1.ChangeRecoveryPointResponse
+	(*CommitFailoverRequest)(nil),       // 74: redoubt.admin.v1.CommitFailoverRequest
+	(*CommitFailoverResponse)(nil),      // 75: redoubt.admin.v1.CommitFailoverResponse
+	(*CancelFailoverRequest)(nil),       // 76: redoubt.admin.v1.CancelFailoverRequest
+	(*CancelFailoverResponse)(nil),      // 77: redoubt.admin.v1.CancelFailoverResponse
+	(*ReverseReplicateRequest)(nil),     // 78: redoubt.admin.v1.ReverseReplicateRequest
+	(*ReverseReplicateResponse)(nil),    // 79: redoubt.admin.v1.ReverseReplicateResponse
+	(*FailbackRequest)(nil),             // 80: redoubt.admin.v1.FailbackRequest
+	(*FailbackResponse)(nil),            // 81: redoubt.admin.v1.FailbackResponse
+	(*AddNodeRequest)(nil),              // 82: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),             // 83: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),            // 84: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),           // 85: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),          // 86: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),         // 87: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),           // 88: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),          // 89: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),       // 90: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),      // 91: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                 // 92: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                   // 93: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                 // 94: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                 // 95: redoubt.admin.v1.ErrorDetail
+	(*timestamppb.Timestamp)(nil),       // 96: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 97: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 98: redoubt.admin.v1.Operation
+	(*Health)(nil),                      // 99: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 100: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 101: redoubt.admin.v1.Job
+	(*Delays)(nil),                      // 102: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 103: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 104: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 105: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 106: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 107: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 108: redoubt.admin.v1.Machine
+	(*PointDisk)(nil),                   // 109: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 110: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 111: google.protobuf.Duration
+	(*HookStep)(nil),                    // 112: redoubt.admin.v1.HookStep
+	(*GetLagHistoryRequest)(nil),        // 113: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetTimelineRequest)(nil),          // 114: redoubt.admin.v1.GetTimelineRequest
+	(*ResolvePointRequest)(nil),         // 115: redoubt.admin.v1.ResolvePointRequest
+	(*AddBookmarkSetRequest)(nil),       // 116: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 117: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 118: redoubt.admin.v1.ListBookmarksRequest
+	(*ResynchroniseRequest)(nil),        // 119: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 120: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 121: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 122: redoubt.admin.v1.ListLinksRequest
+	(*ExportSeedRequest)(nil),           // 123: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 124: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 125: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 126: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 127: redoubt.admin.v1.PlannedFailoverRequest
+	(*ListJobsRequest)(nil),             // 128: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 129: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 130: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 131: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 132: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 133: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 134: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 135: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 136: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 137: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 138: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 139: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 140: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 141: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 142: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 143: redoubt.admin.v1.SetMachineRequest
+	(*CreateGroupRequest)(nil),          // 144: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 145: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 146: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 147: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 148: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 149: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 150: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 151: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 152: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 153: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 154: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 155: redoubt.admin.v1.RotateAuthorityRequest
+	(*PutPolicyRequest)(nil),            // 156: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 157: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 158: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 159: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 160: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 161: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 162: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 163: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 164: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 165: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 166: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 167: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 168: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 169: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 170: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 171: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 172: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 173: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 174: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 175: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 176: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 177: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 178: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetTimelineResponse)(nil),         // 179: redoubt.admin.v1.GetTimelineResponse
+	(*ResolvePointResponse)(nil),        // 180: redoubt.admin.v1.ResolvePointResponse
+	(*AddBookmarkSetResponse)(nil),      // 181: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 182: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 183: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 184: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 185: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 186: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 187: redoubt.admin.v1.ListLinksResponse
+	(*ExportSeedResponse)(nil),          // 188: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 189: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 190: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 191: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 192: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 193: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 194: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 195: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 196: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 197: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 198: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 199: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 200: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 201: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 202: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 203: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 204: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 205: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 206: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 207: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 208: redoubt.admin.v1.SetMachineResponse
+	(*CreateGroupResponse)(nil),         // 209: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 210: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 211: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 212: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 213: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 214: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 215: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 216: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 217: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 218: redoubt.admin.v1.RotateAuthorityResponse
+	(*PutPolicyResponse)(nil),           // 219: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 220: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 221: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 222: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 223: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 224: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 225: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 226: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 227: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 228: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 229: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 230: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 231: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 232: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 233: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 234: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 235: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 236: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 237: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 238: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 239: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 240: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	94,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	96,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
-	26,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	95,  // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
-	7,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
-	9,   // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
-	23,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
-	15,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	96,  // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	94,  // 9: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	94,  // 10: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	97,  // 11: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
-	8,   // 12: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	94,  // 13: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	1,   // 14: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
-	0,   // 15: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	94,  // 16: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
-	0,   // 17: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	94,  // 18: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
-	11,  // 19: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
-	12,  // 20: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
-	13,  // 21: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
-	14,  // 22: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
-	4,   // 23: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
-	21,  // 24: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
-	22,  // 25: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
-	28,  // 26: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
-	10,  // 27: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	98,  // 28: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	99,  // 29: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	97,  // 30: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	100, // 31: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	101, // 32: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	102, // 33: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	103, // 34: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	104, // 35: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	105, // 36: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	106, // 37: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	29,  // 38: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	94,  // 39: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	31,  // 40: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	16,  // 41: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	17,  // 42: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	94,  // 43: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	94,  // 44: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	94,  // 45: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	18,  // 46: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	18,  // 47: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	17,  // 48: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	16,  // 49: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 50: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	94,  // 51: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	94,  // 52: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	94,  // 53: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	94,  // 54: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 55: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	31,  // 56: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	94,  // 57: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	25,  // 58: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	24,  // 59: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 60: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 61: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	27,  // 62: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	24,  // 63: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	24,  // 64: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	24,  // 65: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	30,  // 66: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	32,  // 67: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	94,  // 68: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	35,  // 69: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	35,  // 70: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	35,  // 71: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	38,  // 72: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	103, // 73: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	0,   // 74: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	94,  // 75: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	94,  // 76: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	107, // 77: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	108, // 78: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 79: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	94,  // 80: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	109, // 81: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	110, // 82: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	94,  // 83: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	94,  // 84: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 85: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	94,  // 86: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	94,  // 87: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	94,  // 88: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	39,  // 89: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	38,  // 90: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	94,  // 91: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	94,  // 92: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	94,  // 93: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	43,  // 94: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	43,  // 95: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	38,  // 96: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	94,  // 97: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 98: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	94,  // 99: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	39,  // 100: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 101: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	94,  // 102: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	39,  // 103: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	94,  // 104: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	57,  // 105: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 106: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	94,  // 107: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 108: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	94,  // 109: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	58,  // 110: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	3,   // 111: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 112: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	62,  // 113: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	63,  // 114: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 115: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	94,  // 116: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 117: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	57,  // 118: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 119: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	21,  // 120: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	57,  // 121: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 122: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	21,  // 123: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	57,  // 124: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 125: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 126: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	92,  // 127: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 128: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	23,  // 129: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 130: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 131: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	23,  // 132: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	90,  // 133: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 134: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	94,  // 135: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 136: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	94,  // 137: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	94,  // 138: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	94,  // 139: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	94,  // 140: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	91,  // 141: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	92,  // 142: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	94,  // 143: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 144: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 145: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 146: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	33,  // 147: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	55,  // 148: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	88,  // 149: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	36,  // 150: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	111, // 151: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	112, // 152: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	113, // 153: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	40,  // 154: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	42,  // 155: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	45,  // 156: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	47,  // 157: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	49,  // 158: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	51,  // 159: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	53,  // 160: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	64,  // 161: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	66,  // 162: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	68,  // 163: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	70,  // 164: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	72,  // 165: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	74,  // 166: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	76,  // 167: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	19,  // 168: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	59,  // 169: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	114, // 170: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	115, // 171: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	116, // 172: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	117, // 173: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	118, // 174: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	119, // 175: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	120, // 176: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	121, // 177: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	78,  // 178: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	122, // 179: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	123, // 180: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	124, // 181: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	125, // 182: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	126, // 183: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	127, // 184: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	128, // 185: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	129, // 186: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	130, // 187: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	131, // 188: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	132, // 189: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	133, // 190: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	134, // 191: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	135, // 192: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	136, // 193: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	137, // 194: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	138, // 195: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	139, // 196: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	140, // 197: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	141, // 198: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	142, // 199: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	143, // 200: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	144, // 201: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	145, // 202: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	146, // 203: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	147, // 204: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	148, // 205: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	149, // 206: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	148, // 207: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	148, // 208: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	150, // 209: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	80,  // 210: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	82,  // 211: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	84,  // 212: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	86,  // 213: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	151, // 214: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	152, // 215: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	153, // 216: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	154, // 217: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	155, // 218: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	156, // 219: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	157, // 220: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	158, // 221: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	159, // 222: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	160, // 223: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	161, // 224: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	162, // 225: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	163, // 226: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	164, // 227: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	165, // 228: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	166, // 229: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	167, // 230: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	168, // 231: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	169, // 232: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	170, // 233: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	171, // 234: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	172, // 235: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 236: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	34,  // 237: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	56,  // 238: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	89,  // 239: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	37,  // 240: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	173, // 241: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	174, // 242: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	175, // 243: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	41,  // 244: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	44,  // 245: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	46,  // 246: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	48,  // 247: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	50,  // 248: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	52,  // 249: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	54,  // 250: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	65,  // 251: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	67,  // 252: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	69,  // 253: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	71,  // 254: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	73,  // 255: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	75,  // 256: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	77,  // 257: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	20,  // 258: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	60,  // 259: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	176, // 260: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	177, // 261: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	178, // 262: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	179, // 263: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	180, // 264: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	181, // 265: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	182, // 266: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	183, // 267: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	79,  // 268: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	184, // 269: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	185, // 270: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	186, // 271: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	187, // 272: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	188, // 273: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	189, // 274: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	190, // 275: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	191, // 276: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	192, // 277: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	193, // 278: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	194, // 279: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	195, // 280: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	196, // 281: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	197, // 282: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	198, // 283: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	199, // 284: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	200, // 285: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	201, // 286: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	202, // 287: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	203, // 288: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	204, // 289: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	205, // 290: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	206, // 291: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	207, // 292: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	208, // 293: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	209, // 294: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	209, // 295: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	209, // 296: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	209, // 297: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	209, // 298: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	210, // 299: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	81,  // 300: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	83,  // 301: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	85,  // 302: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	87,  // 303: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	211, // 304: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	212, // 305: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	213, // 306: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	214, // 307: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	215, // 308: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	216, // 309: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	217, // 310: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	218, // 311: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	219, // 312: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	220, // 313: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	221, // 314: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	222, // 315: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	223, // 316: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	224, // 317: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	225, // 318: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	226, // 319: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	227, // 320: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	228, // 321: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	229, // 322: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	230, // 323: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	231, // 324: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	232, // 325: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	236, // [236:326] is the sub-list for method output_type
-	146, // [146:236] is the sub-list for method input_type
-	146, // [146:146] is the sub-list for extension type_name
-	146, // [146:146] is the sub-list for extension extendee
-	0,   // [0:146] is the sub-list for field type_name
+	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
+	97,  // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
+	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
+	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
+	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
+	98,  // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	96,  // 9: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	6,   // 10: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
+	11,  // 11: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
+	96,  // 12: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	96,  // 13: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	99,  // 14: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	10,  // 15: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
+	96,  // 16: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	1,   // 17: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
+	0,   // 18: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
+	96,  // 19: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	0,   // 20: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
+	96,  // 21: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	13,  // 22: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
+	14,  // 23: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
+	15,  // 24: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
+	16,  // 25: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
+	4,   // 26: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
+	23,  // 27: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
+	24,  // 28: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
+	30,  // 29: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
+	12,  // 30: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
+	100, // 31: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	101, // 32: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	99,  // 33: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	102, // 34: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	103, // 35: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	104, // 36: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	105, // 37: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	106, // 38: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	107, // 39: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	108, // 40: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	31,  // 41: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	96,  // 42: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 43: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 44: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 45: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	96,  // 46: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	96,  // 47: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	96,  // 48: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 49: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 50: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 51: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 52: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 53: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	96,  // 54: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	96,  // 55: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	96,  // 56: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	96,  // 57: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 58: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 59: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	96,  // 60: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 61: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 62: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 63: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 64: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 65: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 66: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 67: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 68: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 69: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 70: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	96,  // 71: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 72: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 73: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 74: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 75: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	105, // 76: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	0,   // 77: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	96,  // 78: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	96,  // 79: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	109, // 80: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	110, // 81: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 82: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	96,  // 83: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	111, // 84: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	112, // 85: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	96,  // 86: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	96,  // 87: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 88: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	96,  // 89: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	96,  // 90: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	96,  // 91: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 92: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 93: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	96,  // 94: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	96,  // 95: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	96,  // 96: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 97: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 98: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 99: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	96,  // 100: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 101: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	96,  // 102: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 103: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 104: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	96,  // 105: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 106: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	96,  // 107: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	59,  // 108: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 109: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	96,  // 110: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 111: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	96,  // 112: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	60,  // 113: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	3,   // 114: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	63,  // 115: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	64,  // 116: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	65,  // 117: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 118: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	96,  // 119: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 120: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	59,  // 121: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 122: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 123: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 124: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 125: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 126: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 127: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 128: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 129: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	94,  // 130: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 131: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	25,  // 132: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 133: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 134: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 135: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	92,  // 136: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 137: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	96,  // 138: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 139: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	96,  // 140: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	96,  // 141: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	96,  // 142: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	96,  // 143: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	93,  // 144: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	94,  // 145: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	96,  // 146: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 147: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 148: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 149: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 150: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 151: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	113, // 152: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	114, // 153: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	115, // 154: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	57,  // 155: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	90,  // 156: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	38,  // 157: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	116, // 158: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	117, // 159: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	118, // 160: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 161: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 162: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 163: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	49,  // 164: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 165: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 166: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 167: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	66,  // 168: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 169: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 170: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 171: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 172: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 173: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 174: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 175: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 176: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	119, // 177: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	120, // 178: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	121, // 179: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	122, // 180: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	123, // 181: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	124, // 182: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	125, // 183: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	126, // 184: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 185: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	127, // 186: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	128, // 187: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	129, // 188: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	130, // 189: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	131, // 190: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	132, // 191: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	133, // 192: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	134, // 193: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	135, // 194: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	136, // 195: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	137, // 196: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	138, // 197: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	139, // 198: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	140, // 199: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	141, // 200: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	142, // 201: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	143, // 202: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	144, // 203: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	145, // 204: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	146, // 205: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	147, // 206: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	148, // 207: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	149, // 208: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	150, // 209: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	151, // 210: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	152, // 211: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	153, // 212: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	154, // 213: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	153, // 214: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	153, // 215: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	155, // 216: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	82,  // 217: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	84,  // 218: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	86,  // 219: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	88,  // 220: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	156, // 221: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	157, // 222: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	158, // 223: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	159, // 224: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	160, // 225: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	161, // 226: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	162, // 227: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	163, // 228: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	164, // 229: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	165, // 230: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	166, // 231: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	167, // 232: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	168, // 233: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	169, // 234: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	170, // 235: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	171, // 236: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	172, // 237: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	173, // 238: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	174, // 239: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	175, // 240: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	176, // 241: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	177, // 242: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 243: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 244: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 245: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	178, // 246: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	179, // 247: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	180, // 248: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	58,  // 249: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	91,  // 250: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	39,  // 251: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	181, // 252: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	182, // 253: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	183, // 254: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 255: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 256: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 257: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	50,  // 258: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 259: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 260: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 261: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 262: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 263: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 264: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 265: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 266: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 267: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 268: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 269: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 270: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	184, // 271: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	185, // 272: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	186, // 273: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	187, // 274: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	188, // 275: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	189, // 276: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	190, // 277: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	191, // 278: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 279: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	192, // 280: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	193, // 281: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	194, // 282: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	195, // 283: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	196, // 284: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	197, // 285: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	198, // 286: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	199, // 287: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	200, // 288: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	201, // 289: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	202, // 290: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	203, // 291: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	204, // 292: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	205, // 293: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	206, // 294: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	207, // 295: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	208, // 296: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	209, // 297: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	210, // 298: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	211, // 299: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	212, // 300: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	213, // 301: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	214, // 302: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	215, // 303: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	216, // 304: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	217, // 305: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	217, // 306: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	217, // 307: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	217, // 308: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	217, // 309: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	218, // 310: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	83,  // 311: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	85,  // 312: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	87,  // 313: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	89,  // 314: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	219, // 315: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	220, // 316: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	221, // 317: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	222, // 318: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	223, // 319: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	224, // 320: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	225, // 321: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	226, // 322: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	227, // 323: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	228, // 324: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	229, // 325: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	230, // 326: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	231, // 327: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	232, // 328: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	233, // 329: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	234, // 330: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	235, // 331: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	236, // 332: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	237, // 333: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	238, // 334: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	239, // 335: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	240, // 336: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	243, // [243:337] is the sub-list for method output_type
+	149, // [149:243] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -8951,6 +9100,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_policy_proto_init()
 	file_admin_v1_job_proto_init()
 	file_admin_v1_gap_proto_init()
+	file_admin_v1_timeline_proto_init()
 	file_admin_v1_bookmark_proto_init()
 	file_admin_v1_barrier_proto_init()
 	file_admin_v1_check_proto_init()
@@ -8963,15 +9113,15 @@ func file_admin_v1_admin_proto_init() {
 		(*PointSpec_LatestApp)(nil),
 		(*PointSpec_LatestCrash)(nil),
 	}
-	file_admin_v1_admin_proto_msgTypes[9].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[12].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[16].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[22].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[23].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[27].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[60].OneofWrappers = []any{
+	file_admin_v1_admin_proto_msgTypes[11].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[29].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[32].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[62].OneofWrappers = []any{
 		(*ReadPointResponse_Header)(nil),
 		(*ReadPointResponse_Data)(nil),
 		(*ReadPointResponse_End)(nil),
@@ -8982,7 +9132,7 @@ func file_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   94,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

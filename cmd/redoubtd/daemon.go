@@ -120,6 +120,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 	}
 	undo.add(stopMetrics)
 	undo.add(followSite(n, tgt))
+	undo.add(inBackground(svc.Observe)) // ends before the servers, which wait for their streams
 	n.mux.Ready()
 	n.sockets.CloseRest(log, n.awaited()...)
 

@@ -50,6 +50,17 @@ const (
 	AdminServiceGetStatusProcedure = "/redoubt.admin.v1.AdminService/GetStatus"
 	// AdminServiceListPointsProcedure is the fully-qualified name of the AdminService's ListPoints RPC.
 	AdminServiceListPointsProcedure = "/redoubt.admin.v1.AdminService/ListPoints"
+	// AdminServiceWatchSiteProcedure is the fully-qualified name of the AdminService's WatchSite RPC.
+	AdminServiceWatchSiteProcedure = "/redoubt.admin.v1.AdminService/WatchSite"
+	// AdminServiceGetLagHistoryProcedure is the fully-qualified name of the AdminService's
+	// GetLagHistory RPC.
+	AdminServiceGetLagHistoryProcedure = "/redoubt.admin.v1.AdminService/GetLagHistory"
+	// AdminServiceGetTimelineProcedure is the fully-qualified name of the AdminService's GetTimeline
+	// RPC.
+	AdminServiceGetTimelineProcedure = "/redoubt.admin.v1.AdminService/GetTimeline"
+	// AdminServiceResolvePointProcedure is the fully-qualified name of the AdminService's ResolvePoint
+	// RPC.
+	AdminServiceResolvePointProcedure = "/redoubt.admin.v1.AdminService/ResolvePoint"
 	// AdminServiceListExportsProcedure is the fully-qualified name of the AdminService's ListExports
 	// RPC.
 	AdminServiceListExportsProcedure = "/redoubt.admin.v1.AdminService/ListExports"
@@ -279,6 +290,14 @@ type AdminServiceClient interface {
 	GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error)
 	// ListPoints returns the retained recovery points of a group (target).
 	ListPoints(context.Context, *v1.ListPointsRequest) (*v1.ListPointsResponse, error)
+	// WatchSite streams the state of the site, and then what changes (target).
+	WatchSite(context.Context, *v1.WatchSiteRequest) (*connect.ServerStreamForClient[v1.WatchSiteResponse], error)
+	// GetLagHistory returns the replication lag of groups over the last day (target).
+	GetLagHistory(context.Context, *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error)
+	// GetTimeline returns the writes and events of any range of a group's past (target).
+	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
+	// ResolvePoint says which recovery point a time or a name means (target).
+	ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -487,6 +506,34 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceListPointsProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ListPoints")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		watchSite: connect.NewClient[v1.WatchSiteRequest, v1.WatchSiteResponse](
+			httpClient,
+			baseURL+AdminServiceWatchSiteProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("WatchSite")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getLagHistory: connect.NewClient[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse](
+			httpClient,
+			baseURL+AdminServiceGetLagHistoryProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetLagHistory")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getTimeline: connect.NewClient[v1.GetTimelineRequest, v1.GetTimelineResponse](
+			httpClient,
+			baseURL+AdminServiceGetTimelineProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetTimeline")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		resolvePoint: connect.NewClient[v1.ResolvePointRequest, v1.ResolvePointResponse](
+			httpClient,
+			baseURL+AdminServiceResolvePointProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ResolvePoint")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -1049,6 +1096,10 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 type adminServiceClient struct {
 	getStatus           *connect.Client[v1.GetStatusRequest, v1.GetStatusResponse]
 	listPoints          *connect.Client[v1.ListPointsRequest, v1.ListPointsResponse]
+	watchSite           *connect.Client[v1.WatchSiteRequest, v1.WatchSiteResponse]
+	getLagHistory       *connect.Client[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse]
+	getTimeline         *connect.Client[v1.GetTimelineRequest, v1.GetTimelineResponse]
+	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
 	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
 	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
 	addBookmark         *connect.Client[v1.AddBookmarkRequest, v1.AddBookmarkResponse]
@@ -1151,6 +1202,38 @@ func (c *adminServiceClient) GetStatus(ctx context.Context, req *v1.GetStatusReq
 // ListPoints calls redoubt.admin.v1.AdminService.ListPoints.
 func (c *adminServiceClient) ListPoints(ctx context.Context, req *v1.ListPointsRequest) (*v1.ListPointsResponse, error) {
 	response, err := c.listPoints.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// WatchSite calls redoubt.admin.v1.AdminService.WatchSite.
+func (c *adminServiceClient) WatchSite(ctx context.Context, req *v1.WatchSiteRequest) (*connect.ServerStreamForClient[v1.WatchSiteResponse], error) {
+	return c.watchSite.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// GetLagHistory calls redoubt.admin.v1.AdminService.GetLagHistory.
+func (c *adminServiceClient) GetLagHistory(ctx context.Context, req *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error) {
+	response, err := c.getLagHistory.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetTimeline calls redoubt.admin.v1.AdminService.GetTimeline.
+func (c *adminServiceClient) GetTimeline(ctx context.Context, req *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error) {
+	response, err := c.getTimeline.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ResolvePoint calls redoubt.admin.v1.AdminService.ResolvePoint.
+func (c *adminServiceClient) ResolvePoint(ctx context.Context, req *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error) {
+	response, err := c.resolvePoint.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1943,6 +2026,14 @@ type AdminServiceHandler interface {
 	GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error)
 	// ListPoints returns the retained recovery points of a group (target).
 	ListPoints(context.Context, *v1.ListPointsRequest) (*v1.ListPointsResponse, error)
+	// WatchSite streams the state of the site, and then what changes (target).
+	WatchSite(context.Context, *v1.WatchSiteRequest, *connect.ServerStream[v1.WatchSiteResponse]) error
+	// GetLagHistory returns the replication lag of groups over the last day (target).
+	GetLagHistory(context.Context, *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error)
+	// GetTimeline returns the writes and events of any range of a group's past (target).
+	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
+	// ResolvePoint says which recovery point a time or a name means (target).
+	ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -2147,6 +2238,34 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceListPointsProcedure,
 		svc.ListPoints,
 		connect.WithSchema(adminServiceMethods.ByName("ListPoints")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceWatchSiteHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceWatchSiteProcedure,
+		svc.WatchSite,
+		connect.WithSchema(adminServiceMethods.ByName("WatchSite")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetLagHistoryHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetLagHistoryProcedure,
+		svc.GetLagHistory,
+		connect.WithSchema(adminServiceMethods.ByName("GetLagHistory")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetTimelineHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetTimelineProcedure,
+		svc.GetTimeline,
+		connect.WithSchema(adminServiceMethods.ByName("GetTimeline")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceResolvePointHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceResolvePointProcedure,
+		svc.ResolvePoint,
+		connect.WithSchema(adminServiceMethods.ByName("ResolvePoint")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -2708,6 +2827,14 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGetStatusHandler.ServeHTTP(w, r)
 		case AdminServiceListPointsProcedure:
 			adminServiceListPointsHandler.ServeHTTP(w, r)
+		case AdminServiceWatchSiteProcedure:
+			adminServiceWatchSiteHandler.ServeHTTP(w, r)
+		case AdminServiceGetLagHistoryProcedure:
+			adminServiceGetLagHistoryHandler.ServeHTTP(w, r)
+		case AdminServiceGetTimelineProcedure:
+			adminServiceGetTimelineHandler.ServeHTTP(w, r)
+		case AdminServiceResolvePointProcedure:
+			adminServiceResolvePointHandler.ServeHTTP(w, r)
 		case AdminServiceListExportsProcedure:
 			adminServiceListExportsHandler.ServeHTTP(w, r)
 		case AdminServiceGetLossReceiptProcedure:
@@ -2899,6 +3026,22 @@ func (UnimplementedAdminServiceHandler) GetStatus(context.Context, *v1.GetStatus
 
 func (UnimplementedAdminServiceHandler) ListPoints(context.Context, *v1.ListPointsRequest) (*v1.ListPointsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListPoints is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) WatchSite(context.Context, *v1.WatchSiteRequest, *connect.ServerStream[v1.WatchSiteResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.WatchSite is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetLagHistory(context.Context, *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetLagHistory is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetTimeline is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ResolvePoint is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error) {

@@ -66,6 +66,11 @@ var routes = map[string]route{
 	"RunCheck":      {masterTarget, "check group", toNode(client.RunCheck)},
 	"ListChecks":    {masterTarget, "list checks", nil},
 
+	"WatchSite":     {masterTarget, "watch site", nil},
+	"GetLagHistory": {masterTarget, "show lag history", nil},
+	"GetTimeline":   {masterTarget, "show timeline of", nil},
+	"ResolvePoint":  {masterTarget, "find point of", nil},
+
 	"GetRetention":  {masterTarget, "show retention", nil},
 	"PlanRetention": {masterTarget, "plan retention", nil},
 	"SetRetention":  {masterTarget, "set retention", nil},

@@ -70,6 +70,8 @@ type Service struct {
 	*hypervisor
 	*bookmarks
 	*points
+	*watch
+	*lags
 	*retention
 	*policies
 	*tests
@@ -100,8 +102,11 @@ func New(n Node, src Source, t *Target) *Service {
 	b := &branches{node: n, source: src, target: t, peers: p}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
+	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h}
 	return &Service{
-		status:      &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h},
+		status:      st,
+		watch:       newWatch(st),
+		lags:        newLags(),
 		health:      h,
 		groups:      &groups{node: n, source: src, target: t},
 		hypervisor:  &hypervisor{n.Home},
