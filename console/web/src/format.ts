@@ -6,6 +6,11 @@ export const plural = (n: number | bigint, noun: string) => `${count(n)} ${noun}
 export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 export const position = (p?: { epoch: bigint; lsn: bigint }) => (p ? `${p.epoch}:${p.lsn}` : "–");
 export const seconds = (d?: Duration) => (d ? Number(d.seconds) + d.nanos / 1e9 : 0);
+export const labels = (of: Record<string, string>) =>
+  Object.entries(of)
+    .map((label) => label.join("="))
+    .toSorted()
+    .join(", ");
 
 export function bytes(size: number | bigint): string {
   let n = Number(size);

@@ -9,6 +9,14 @@ export interface Person {
 /** Undefined until the node has said whether there is a session. */
 export const session = signal<{ person?: Person; oidc?: boolean; problem?: string }>();
 
+interface Refusal {
+  oidc?: boolean;
+  message?: string;
+  hint?: string;
+}
+
+const words = ({ message, hint }: Refusal) => (message && hint ? `${message}; ${hint}` : message);
+
 const unreachable = "The node does not answer. Try again, or open the console of another node.";
 
 export async function readSession(problem?: string): Promise<void> {
@@ -19,8 +27,9 @@ export async function readSession(problem?: string): Promise<void> {
       session.value = { person: (await response.json()) as Person };
       return;
     }
-    const { oidc } = (await response.json()) as { oidc: boolean };
-    session.value = { oidc, problem: problem ?? (before?.person ? "Your session has ended." : before?.problem) };
+    const refusal = (await response.json()) as Refusal;
+    problem ??= before?.person ? "Your session has ended." : words(refusal) || before?.problem;
+    session.value = { oidc: refusal.oidc, problem };
   } catch {
     session.value ??= { problem: unreachable };
   }
@@ -30,7 +39,9 @@ export async function readSession(problem?: string): Promise<void> {
 export async function signIn(token: string): Promise<void> {
   const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ token }) };
   const response = await fetch("/session", request).catch(() => undefined);
-  await readSession(response?.ok ? undefined : response ? "This link was used already, or has expired." : unreachable);
+  if (response?.ok) return readSession();
+  const refusal = (await response?.json().catch(() => undefined)) as Refusal | undefined;
+  await readSession(words(refusal ?? {}) ?? unreachable);
 }
 
 export async function signOut(): Promise<void> {

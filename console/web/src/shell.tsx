@@ -1,25 +1,128 @@
-// What stands around every page.
-import { useEffect } from "preact/hooks";
-import { follow } from "./live";
+// What stands around every page: navigation, the person, and whether the page is live.
+import { useEffect, useErrorBoundary, useRef } from "preact/hooks";
+import { follow, groups, heard, lost } from "./live";
+import { useAction } from "./load";
 import { GroupPage } from "./pages/group";
+import { Overview } from "./pages/overview/page";
+import { Plans } from "./pages/plans/list";
+import { NewPlan, Plan } from "./pages/plans/plan";
+import { Run } from "./pages/plans/run";
+import { Site } from "./pages/site/page";
 import { route } from "./router";
-import { type Person, signOut } from "./session";
-import { Heading } from "./ui/layout";
+import { may, type Person, signOut } from "./session";
+import { Heading, Tabs } from "./ui/layout";
+import { Badge, Empty, Notice, Problem } from "./ui/notice";
+import { Time } from "./ui/time";
+
+const sections: Record<string, string> = { plans: "Plans", runs: "Plans", site: "Site" };
 
 export function Shell({ person }: { person: Person }) {
+  const { path } = route.value;
+  const address = path.join("/");
+  const main = useRef<HTMLElement>(null);
+  const leaving = useAction();
+  useEffect(follow, []);
   useEffect(() => {
-    const abort = new AbortController();
-    void follow(abort.signal);
-    return () => abort.abort();
-  }, []);
-  const [, name, tab] = route.value.path;
+    // As after a link to another document: a screen reader begins with the new page.
+    if (!main.current?.contains(document.activeElement)) main.current?.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [address]);
+
   return (
     <>
       <header class="bar">
-        {person.name}
-        <button onClick={() => void signOut()}>Sign out</button>
+        <p class="brand">
+          <img src="/icon.svg" alt="" />
+          Redoubt
+        </p>
+        <Tabs
+          label="Console"
+          current={sections[path[0] ?? ""] ?? "Overview"}
+          links={{ Overview: "#/", Plans: "#/plans", Site: "#/site" }}
+        />
+        <div class="row">
+          <Connection />
+          <span class="person">
+            <strong>{person.name}</strong> <span class="muted">{person.role}</span>
+          </span>
+          <button type="button" onClick={() => void leaving.run(signOut)}>
+            Sign out
+          </button>
+        </div>
       </header>
-      <main class="page">{name ? <GroupPage key={name} name={name} tab={tab} /> : <Heading title="Overview" />}</main>
+      <main class="page" ref={main} tabIndex={-1}>
+        <Problem error={leaving.error} />
+        {lost.value && <Lost />}
+        {!may("operate") && (
+          <div class="screen-only">
+            <Notice tone="plain">
+              Your role is {person.role}. Actions that need the role operator are switched off.
+            </Notice>
+          </div>
+        )}
+        <Page key={address} />
+      </main>
     </>
+  );
+}
+
+function Connection() {
+  return (
+    <span role="status">
+      {lost.value ? (
+        <Badge tone="bad">Offline</Badge>
+      ) : heard.value ? (
+        <Badge tone="good">Live</Badge>
+      ) : (
+        <Badge tone="plain">Connecting</Badge>
+      )}
+    </span>
+  );
+}
+
+function Lost() {
+  if (lost.value?.refusal) return <Problem error={lost.value.refusal} />;
+  return (
+    <div class="notice bad lost" role="alert">
+      <strong>Connection lost.</strong>{" "}
+      {heard.value && (
+        <>
+          This page shows the site as of <Time at={heard.value} />.{" "}
+        </>
+      )}
+      The console keeps trying. If this node stays down, open the console of another one.
+    </div>
+  );
+}
+
+function Page() {
+  const [crash] = useErrorBoundary();
+  const {
+    path: [section, name, ...rest],
+    query,
+  } = route.value;
+  if (crash)
+    return (
+      <>
+        <Heading title="This page cannot be shown" />
+        <Problem error={crash} />
+      </>
+    );
+  if (!groups.value)
+    return (
+      <>
+        <h1 class="unseen">Redoubt</h1>
+        <Empty>Loading…</Empty>
+      </>
+    );
+  if (!section) return <Overview />;
+  if (section === "groups" && name) return <GroupPage name={name} tab={rest[0]} />;
+  if (section === "plans") return name ? <Plan name={name} /> : query.has("new") ? <NewPlan /> : <Plans />;
+  if (section === "runs" && name) return <Run id={[name, ...rest].join("/")} />;
+  if (section === "site") return <Site />;
+  return (
+    <Heading title="No such page">
+      <a href="#/">See all groups</a>
+    </Heading>
   );
 }

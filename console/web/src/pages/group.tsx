@@ -1,9 +1,15 @@
 // The frame of a group's pages.
+import { api } from "../api";
 import type { Group } from "../gen/admin/v1/admin_pb";
+import { allows, atSecondary, rpo, stateName, writer } from "../group";
 import { groups } from "../live";
-import { route } from "../router";
-import { Heading } from "../ui/layout";
+import { href, route } from "../router";
+import { Action } from "../ui/action";
+import { Heading, Tabs } from "../ui/layout";
+import { Reasons, State } from "../ui/state";
+import { Failover } from "./failover/page";
 import { Files } from "./files";
+import { mend } from "./remedy";
 import { Timeline } from "./timeline";
 
 export interface GroupProps {
@@ -11,13 +17,59 @@ export interface GroupProps {
   query: URLSearchParams;
 }
 
+const pages = { Timeline, Failover, Files };
+
+/** Reasons of a group's health of which the page Failover says more. */
+const ofFailover = ["job", "commit-pending", "failed-over"];
+
 export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const group = groups.value?.get(name);
-  const Page = tab === "files" ? Files : Timeline;
+  if (!group)
+    return (
+      <Heading title={name}>
+        <p>
+          This site has no group of this name. <a href="#/">See all groups</a>
+        </p>
+      </Heading>
+    );
+  const current = tab === "failover" ? "Failover" : tab === "files" ? "Files" : "Timeline";
+  const Page = pages[current];
   return (
     <>
-      <Heading title={name} />
-      {group && <Page group={group} query={route.value.query} />}
+      <Heading title={name} actions={mend(group) ?? (allows(group, "Pause") && <Pause group={group} />)}>
+        <State of={group.health?.level} />
+        <span>
+          {stateName(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site · RPO{" "}
+          {rpo(group)}
+        </span>
+      </Heading>
+      <Reasons of={group.health?.reasons.filter(({ code }) => current !== "Failover" || !ofFailover.includes(code))} />
+      <Tabs
+        label="Group"
+        current={current}
+        links={{
+          Timeline: href(["groups", name]),
+          Failover: href(["groups", name, "failover"]),
+          Files: href(["groups", name, "files"]),
+        }}
+      />
+      <Page group={group} query={route.value.query} />
     </>
+  );
+}
+
+function Pause({ group }: { group: Group }) {
+  return (
+    <Action
+      label="Pause replication"
+      name={group.id}
+      run={(fields) => api.pauseGroup({ group: group.id, reason: fields.get("reason") as string })}
+    >
+      <p>Until you resume, new writes do not reach the other site: a disaster would lose them.</p>
+      <label class="field">
+        Reason
+        <input name="reason" />
+      </label>
+    </Action>
   );
 }

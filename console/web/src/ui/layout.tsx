@@ -1,6 +1,6 @@
 // The parts that pages are made of.
 import type { ComponentChildren } from "preact";
-import { useEffect, useId } from "preact/hooks";
+import { useEffect, useId, useState } from "preact/hooks";
 
 interface Titled {
   title: string;
@@ -59,37 +59,59 @@ interface TableProps<T> {
   id: (row: T) => string | number;
   columns: Record<string, (row: T) => ComponentChildren>;
   empty?: ComponentChildren;
+  /** How many rows are shown until the reader asks for all. */
+  limit?: number;
 }
 
 /** On a narrow screen each row becomes a list of names and values. */
-export function Table<T>({ rows, id, columns, empty }: TableProps<T>) {
+export function Table<T>({ rows, id, columns, empty, limit = Infinity }: TableProps<T>) {
+  const [shown, setShown] = useState(limit);
   if (!rows.length) return empty ? <p class="empty">{empty}</p> : null;
   return (
-    <table class="table">
-      <thead>
-        <tr>
-          {Object.keys(columns).map((name) => (
-            <th key={name} scope="col">
-              {name}
-            </th>
-          ))}
-        </tr>
-      </thead>
-      <tbody>
-        {rows.map((row) => (
-          <tr key={id(row)}>
-            {Object.entries(columns).map(([name, cell]) => (
-              <td key={name} data-label={name}>
-                <div>{cell(row)}</div>
-              </td>
+    <>
+      <table class="table">
+        <thead>
+          <tr>
+            {Object.keys(columns).map((name) => (
+              <th key={name} scope="col">
+                {name}
+              </th>
             ))}
           </tr>
-        ))}
-      </tbody>
-    </table>
+        </thead>
+        <tbody>
+          {rows.slice(0, shown).map((row) => (
+            <tr key={id(row)}>
+              {Object.entries(columns).map(([name, cell]) => (
+                <td key={name} data-label={name}>
+                  <div>{cell(row)}</div>
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {rows.length > shown && (
+        <button type="button" onClick={() => setShown(Infinity)}>
+          Show all {rows.length}
+        </button>
+      )}
+    </>
   );
 }
 
 export function Progress({ label, done, total }: { label: string; done: number | bigint; total: number | bigint }) {
   return <progress aria-label={label} value={Number(done)} max={Number(total) || 1} />;
+}
+
+export function Tabs({ label, links, current }: { label: string; links: Record<string, string>; current: string }) {
+  return (
+    <nav class="tabs" aria-label={label}>
+      {Object.entries(links).map(([name, address]) => (
+        <a key={name} href={address} aria-current={name === current ? "page" : undefined}>
+          {name}
+        </a>
+      ))}
+    </nav>
+  );
 }

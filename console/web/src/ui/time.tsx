@@ -25,3 +25,8 @@ export function Ago({ at }: { at?: Timestamp }) {
     </time>
   );
 }
+
+/** How long something took, or has taken so far. */
+export function took(from?: Timestamp, to?: Timestamp): string {
+  return from ? duration(((to ? millis(to) : tick.value) - millis(from)) / 1000) : "–";
+}

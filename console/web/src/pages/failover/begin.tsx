@@ -1,0 +1,133 @@
+// Before a failover: which kind, which point, where to.
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import { allows, atSecondary, stateName, writer } from "../../group";
+import { site } from "../../live";
+import { useLoad } from "../../load";
+import { pointSpec, pointText } from "../../point";
+import { Action } from "../../ui/action";
+import { Choice } from "../../ui/choice";
+import { Card } from "../../ui/layout";
+import { Answer, Notice } from "../../ui/notice";
+import { Time } from "../../ui/time";
+import type { GroupProps } from "../group";
+import { Course, type Kind, Loss } from "./outlook";
+import { PointPicker } from "./picker";
+
+const kinds = {
+  test: { title: "Test", text: "Open a point alongside production. Nothing else changes.", operation: "TestFailover" },
+  planned: {
+    title: "Planned",
+    text: "Both sites are up. Production moves without the loss of a write.",
+    operation: "PlannedFailover",
+  },
+  unplanned: {
+    title: "Unplanned",
+    text: "The primary is lost, or its data is bad. A point becomes production.",
+    operation: "UnplannedFailover",
+  },
+};
+
+/** Why a failover of this kind cannot begin; nothing if it can. */
+function obstacle(group: Group, kind: Kind): string | undefined {
+  if (atSecondary(group)) return kind === "planned" ? "Production is at the secondary site already." : undefined;
+  if (!allows(group, kinds[kind].operation))
+    return `The group's state, ${stateName(group)}, allows no ${kind} failover.`;
+  if (kind === "planned" && !group.link?.connected)
+    return `A planned failover needs ${writer(group)}, which does not answer. If it is lost, choose Unplanned.`;
+  return undefined;
+}
+
+export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: string[]) => void }) {
+  const [kind, setKind] = useState<Kind>(query.has("at") || query.get("kind") === "unplanned" ? "unplanned" : "test");
+  const [at, setAt] = useState(query.get("at") ?? "latest");
+  const [node, setNode] = useState("");
+  const [hydrate, setHydrate] = useState(false);
+  const point = useLoad(
+    (o) => api.resolvePoint({ group: group.id, point: pointText(at) }, o),
+    [group.id, at],
+    [group.committed?.lsn],
+  );
+  const here = site.value?.node?.name ?? "";
+  const others = site.value?.cluster.filter(({ self, state }) => !self && state === "active") ?? [];
+  const refusal = obstacle(group, kind);
+
+  async function start() {
+    const request = { group: group.id, node, hydrate };
+    if (kind === "planned") return warn((await api.plannedFailover(request)).warnings);
+    // The very write that the operator was shown; but the newest is that of the last moment.
+    const spec = pointSpec(at === "latest" ? at : (point.value?.point ?? at));
+    warn([]);
+    await (kind === "test"
+      ? api.testFailover({ ...request, point: spec })
+      : api.unplannedFailover({ ...request, point: spec }));
+  }
+
+  const chosen = kind !== "planned" && (
+    <Answer of={point}>
+      {(p) => (
+        <p>
+          The state of{" "}
+          <strong>
+            <Time at={p.time} exact />
+          </strong>
+          , last write <strong>{p.point}</strong>.
+          {p.check && !p.check.notRun && ` Its recovery check ${p.check.passed ? "passed" : "FAILED"}.`}
+        </p>
+      )}
+    </Answer>
+  );
+  const loss = <Loss group={group} kind={kind} point={point.value} />;
+  return (
+    <Card title="Start a failover">
+      <Choice label="Kind of failover" options={kinds} value={kind} onChange={setKind} />
+      <div class="columns begin">
+        <div class="stack">
+          {kind !== "planned" && <PointPicker group={group.id} at={at} onChange={setAt} />}
+          {chosen}
+          <label class="field">
+            Open the disks on
+            <select value={node} onChange={(event) => setNode(event.currentTarget.value)}>
+              <option value="">{here} (this node)</option>
+              {others.map(({ id, alive }) => (
+                <option key={id} disabled={!alive}>
+                  {id}
+                </option>
+              ))}
+            </select>
+          </label>
+          <label>
+            <input type="checkbox" checked={hydrate} onChange={(event) => setHydrate(event.currentTarget.checked)} />{" "}
+            Copy the disks to that node in the background
+          </label>
+        </div>
+        <div class="stack">
+          <div>
+            <h3>What will happen</h3>
+            <Course group={group} kind={kind} node={node || here} />
+          </div>
+          {refusal ? <Notice tone="warn">{refusal}</Notice> : loss}
+        </div>
+      </div>
+      <div class="row end">
+        <Action
+          key={kind}
+          label={`Start ${kind} failover`}
+          title={`Move production of ${group.id} to ${node || here}`}
+          kind={kind === "unplanned" ? "danger" : "primary"}
+          name={group.id}
+          disabled={!!refusal || (kind !== "planned" && !(at.trim() && point.value))}
+          run={start}
+        >
+          {kind !== "test" && (
+            <>
+              {chosen}
+              {loss}
+            </>
+          )}
+        </Action>
+      </div>
+    </Card>
+  );
+}

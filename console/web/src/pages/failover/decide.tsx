@@ -1,0 +1,70 @@
+// After a failover: keep the point, try another, or give production back.
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import { position } from "../../format";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import { writer } from "../../group";
+import { useLoad } from "../../load";
+import { pointSpec } from "../../point";
+import { Action } from "../../ui/action";
+import { Card, Facts } from "../../ui/layout";
+import { Time } from "../../ui/time";
+import { Disks } from "./disks";
+import { PointPicker } from "./picker";
+
+export function Decide({ group, at, planned }: { group: Group; at: string | null; planned: boolean }) {
+  const { id, source, promotion } = group;
+  const point = position(promotion?.position);
+  const time = useLoad((o) => api.resolvePoint({ group: id, point }, o), [id, point]).value?.time;
+  const [other, setOther] = useState(at ?? "latest");
+  const commit = <p>Point {point} becomes final: no other can be chosen, and the way home is a failback.</p>;
+  const change = (
+    <p>Another point opens instead. Production loses what was written on {writer(group)} since the failover.</p>
+  );
+  const cancel = (
+    <p>
+      {source} goes on where it was. What was written on {writer(group)} leaves production, and stays as a branch.
+    </p>
+  );
+  return (
+    <Card title="Check the disks, then decide">
+      <Facts
+        of={{
+          "Production on": writer(group),
+          "Last write": point,
+          "State of": <Time at={time} exact />,
+          Lost: planned && "Nothing",
+        }}
+      />
+      <Disks disks={group.disks} node={writer(group)} />
+      {/* A dialog about one point closes when another operator opens another. */}
+      <div class="ways" key={String(group.epoch)}>
+        <Action
+          label="Commit"
+          title={`Commit the failover of ${id}`}
+          kind="primary"
+          name={id}
+          disabled={!!group.job}
+          run={() => api.commitFailover({ group: id })}
+        >
+          {commit}
+        </Action>
+        {commit}
+        <Action
+          label="Change point"
+          name={id}
+          disabled={!!group.job}
+          run={() => api.changeRecoveryPoint({ group: id, point: pointSpec(other.trim()) })}
+        >
+          {change}
+          <PointPicker group={id} at={other} onChange={setOther} />
+        </Action>
+        {change}
+        <Action label="Cancel failover" name={id} run={() => api.cancelFailover({ group: id })}>
+          {cancel}
+        </Action>
+        {cancel}
+      </div>
+    </Card>
+  );
+}

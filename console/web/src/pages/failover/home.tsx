@@ -1,0 +1,84 @@
+// After the commit: reverse replication, then failback.
+import { api } from "../../api";
+import { bytes } from "../../format";
+import type { Group, Reverse } from "../../gen/admin/v1/admin_pb";
+import { allows, writer } from "../../group";
+import { every } from "../../live";
+import { useLoad } from "../../load";
+import { Action } from "../../ui/action";
+import { Card, Progress } from "../../ui/layout";
+import { Hint, Notice } from "../../ui/notice";
+import { Disks } from "./disks";
+
+export function Home({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
+  const { id, source } = group;
+  return (
+    <Card title="The way home">
+      <p>Production is on {writer(group)}, at the secondary site.</p>
+      <Disks disks={group.disks} node={writer(group)} />
+      {allows(group, "ReverseReplicate") ? (
+        <Notice tone="warn">
+          <strong>No other site has the new writes.</strong> Replicate back as soon as {source} runs.
+        </Notice>
+      ) : group.reverse ? (
+        <CatchingUp source={source} reverse={group.reverse} />
+      ) : (
+        <CatchingUpElsewhere group={group} />
+      )}
+      <div class="row">
+        {allows(group, "ReverseReplicate") && (
+          <Action label="Replicate back" kind="primary" name={id} run={() => api.reverseReplicate({ group: id })}>
+            <p>
+              The disks of {source} are overwritten where they differ from production. Writes that only {source} has are
+              saved there as a branch first.
+            </p>
+          </Action>
+        )}
+        <Action
+          label="Fail back"
+          title={`Move production of ${id} to ${source}`}
+          kind="primary"
+          name={id}
+          disabled={!allows(group, "PlannedFailover") || !!group.job}
+          run={async () => warn((await api.failback({ group: id })).warnings)}
+        >
+          <p>
+            When {source} has caught up, the disks on {writer(group)} close and {source} takes writes again. No write is
+            lost.
+          </p>
+          <Notice tone="warn">
+            First stop or unmount what uses the disks on {writer(group)}: what it has not written out stays behind.
+          </Notice>
+        </Action>
+      </div>
+    </Card>
+  );
+}
+
+function CatchingUp({ source, reverse }: { source: string; reverse?: Reverse }) {
+  if (!reverse?.connected)
+    return (
+      <Notice tone="warn">
+        <strong>Reverse replication is not connected to {source}.</strong>
+        <Hint text={reverse?.lastError ?? ""} />
+      </Notice>
+    );
+  if (reverse.inSync)
+    return (
+      <Notice tone="good">
+        <strong>{source} is in sync.</strong> A failback will be short.
+      </Notice>
+    );
+  return (
+    <div>
+      {source} has {bytes(reverse.bytesCopied)} of the {bytes(reverse.bytesToCopy)} that differed.
+      <Progress label="Reverse replication" done={reverse.bytesCopied} total={reverse.bytesToCopy} />
+    </div>
+  );
+}
+
+/** The stream tells only of what this node ships. */
+function CatchingUpElsewhere({ group: { id, source } }: { group: Group }) {
+  const status = useLoad((o) => api.getStatus({ group: id }, o), [id], [every(1)]).value;
+  return status ? <CatchingUp source={source} reverse={status.groups.find((group) => group.reverse)?.reverse} /> : null;
+}

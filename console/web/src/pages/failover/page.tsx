@@ -1,0 +1,74 @@
+// The way of production to the secondary site and home. The state of the group chooses what is
+// shown, so the page is right after a reload, and when another operator or a plan acts.
+import "./failover.css";
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import { sentence } from "../../format";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import { allows, atSecondary, suffers } from "../../group";
+import { changed } from "../../live";
+import { useLoad } from "../../load";
+import { Notice, Problem } from "../../ui/notice";
+import type { GroupProps } from "../group";
+import { Begin } from "./begin";
+import { Decide } from "./decide";
+import { Home } from "./home";
+import { History, JobSteps } from "./jobs";
+import { Receipt } from "./receipt";
+import { Tests } from "./tests";
+
+const stages = ["Choose", "Fail over", "Commit", "Replicate back", "Fail back"] as const;
+
+function stageOf(group: Group): (typeof stages)[number] {
+  if (allows(group, "Commit")) return "Commit";
+  if (group.job?.kind.endsWith("failover")) return "Fail over";
+  if (group.job?.kind === "failback" || group.state === "ReverseReplicating") return "Fail back";
+  return atSecondary(group) ? "Replicate back" : "Choose";
+}
+
+export function Failover({ group, query }: GroupProps) {
+  const [warnings, warn] = useState<string[]>([]);
+  const answer = useLoad((o) => api.listJobs({ group: group.id }, o), [group.id], [changed.jobs.value, group.job?.id]);
+  const jobs = answer.value?.jobs ?? [];
+  const job = group.job ?? jobs.at(-1);
+  const stage = stageOf(group);
+  const committed = stage === "Replicate back" || stage === "Fail back";
+  const productionLost = committed && (suffers(group, "writer-down") || suffers(group, "failed"));
+  const planned =
+    jobs.findLast(({ kind, state }) => /failover|change/.test(kind) && (state === "done" || state === "running"))
+      ?.kind === "planned-failover";
+  const cancelled = jobs.findLast(({ state }) => state === "done")?.kind === "cancel";
+  return (
+    <>
+      <ol class="journey" aria-label="Stages">
+        {stages.map((name) => (
+          <li key={name} aria-current={name === stage ? "step" : undefined}>
+            {name}
+          </li>
+        ))}
+      </ol>
+      {warnings.map((warning) => (
+        <Notice key={warning} tone="warn">
+          {sentence(warning)}
+        </Notice>
+      ))}
+      {stage === "Choose" && job?.error && (
+        <Notice tone="warn">
+          <strong>The last job did not finish.</strong> {sentence(job.error)}
+        </Notice>
+      )}
+      {(stage === "Choose" || productionLost) && (
+        <Begin key={query.toString()} group={group} query={query} warn={warn} />
+      )}
+      <Tests group={group} />
+      <div class="columns">
+        {stage === "Commit" && <Decide group={group} at={query.get("at")} planned={planned} />}
+        {committed && <Home group={group} warn={warn} />}
+        {job && <JobSteps job={job} />}
+      </div>
+      {answer.value && group.promotion && !planned && !cancelled && <Receipt group={group} />}
+      <Problem error={answer.error} />
+      {jobs.length > 0 && <History jobs={jobs} />}
+    </>
+  );
+}

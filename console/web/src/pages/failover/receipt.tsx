@@ -1,0 +1,74 @@
+// The writes that an unplanned failover left behind.
+import { api } from "../../api";
+import { bytes, count, plural, position } from "../../format";
+import type { Group, LossReceipt } from "../../gen/admin/v1/admin_pb";
+import { useLoad } from "../../load";
+import { Card, Facts, Table } from "../../ui/layout";
+import { Answer, Notice } from "../../ui/notice";
+import { Time } from "../../ui/time";
+
+export function Receipt({ group }: { group: Group }) {
+  const answer = useLoad(
+    (o) => api.getLossReceipt({ group: group.id, maxWrites: 100 }, o),
+    [group.id, group.epoch],
+    [group.hasLossReceipt, group.state],
+  );
+  return (
+    <Card title="Loss receipt">
+      <Answer of={answer}>{({ receipt }) => receipt && <Lost receipt={receipt} />}</Answer>
+    </Card>
+  );
+}
+
+function Lost({ receipt }: { receipt: LossReceipt }) {
+  const { records, writes, disks } = receipt;
+  return (
+    <>
+      {receipt.complete ? (
+        <Notice tone={records ? "warn" : "good"}>
+          <strong>
+            {records ? `Exactly ${plural(records, "write")} lost, ${bytes(receipt.bytes)}.` : "No write was lost."}
+          </strong>
+        </Notice>
+      ) : (
+        <Notice tone="warn">
+          <strong>{records ? `At least ${plural(records, "write")} lost.` : "No loss is known so far."}</strong> The
+          rest is known when the old primary is back.
+        </Notice>
+      )}
+      <Facts
+        of={{
+          "Last write kept": position(receipt.fork),
+          "Last write known": position(receipt.oldHead),
+          "Lost from": receipt.firstTime && <Time at={receipt.firstTime} exact />,
+          "Lost until": receipt.lastTime && <Time at={receipt.lastTime} exact />,
+          "Nothing is known since": receipt.unknownSince && <Time at={receipt.unknownSince} exact />,
+          Disks: disks.map((disk) => `${disk.name}: ${bytes(disk.bytes)}`).join(", "),
+          "Kept at the primary in": receipt.branch,
+        }}
+      />
+      {writes.length > 0 && (
+        <details>
+          <summary>List the writes</summary>
+          <Table
+            rows={writes}
+            id={(write) => String(write.lsn)}
+            columns={{
+              LSN: (write) => String(write.lsn),
+              Time: (write) => <Time at={write.time} exact />,
+              Kind: (write) => write.kind,
+              Disk: (write) => disks.find(({ disk }) => disk === write.disk)?.name ?? write.disk,
+              Offset: (write) => count(write.extent?.off ?? 0),
+              Length: (write) => bytes(write.extent?.len ?? 0),
+            }}
+          />
+          {receipt.truncated && (
+            <p class="muted">
+              These are the first: <code>redoubt failover receipt {receipt.group}</code> lists more.
+            </p>
+          )}
+        </details>
+      )}
+    </>
+  );
+}

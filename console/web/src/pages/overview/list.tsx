@@ -1,0 +1,118 @@
+// The table of groups. Only the rows near the screen exist, so its cost does not grow with the site.
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { api } from "../../api";
+import { bytes, sentence } from "../../format";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import { atSecondary, redundancy, rpo, stateName, writer } from "../../group";
+import { every } from "../../live";
+import { useLoad } from "../../load";
+import { href } from "../../router";
+import { State } from "../../ui/state";
+import { Ago } from "../../ui/time";
+import { Remedy } from "../remedy";
+import { LagLine } from "./lagline";
+
+const columns = ["Group", "Health", "RPO now", "RPO, up to a day", "Redundancy", "Production", "Action"];
+
+/** Rows beyond each edge of the screen, for fast scrolling and for the Tab key. */
+const spare = 15;
+
+/** Which of so many rows of equal height are to be drawn. */
+function useWindow(rows: number) {
+  const body = useRef<HTMLTableSectionElement>(null);
+  const [first, setFirst] = useState(0);
+  const [size, setSize] = useState(2 * spare);
+  useLayoutEffect(() => {
+    function measure() {
+      if (!body.current) return;
+      const { top, height } = body.current.getBoundingClientRect();
+      const row = height / rows;
+      setFirst(Math.max(0, Math.floor(-top / row) - spare));
+      setSize(Math.ceil(innerHeight / row) + 2 * spare);
+    }
+    const listeners = new AbortController();
+    for (const event of ["scroll", "resize"]) addEventListener(event, measure, { signal: listeners.signal });
+    measure();
+    return () => listeners.abort();
+  }, [rows]);
+  return { body, first: Math.min(first, rows - 1), size };
+}
+
+export function GroupList({ groups }: { groups: Group[] }) {
+  const { body, first, size } = useWindow(groups.length);
+  const shown = groups.slice(first, first + size);
+  const names = shown.map((group) => group.id);
+  const history = useLoad((o) => api.getLagHistory({ groups: names }, o), [], [names.join(), every(5)]).value;
+  const lags = new Map(history?.groups.map((line) => [line.group, line.lagSeconds]));
+  return (
+    <table class="groups" aria-label="Groups" aria-rowcount={groups.length + 1}>
+      <thead>
+        <tr aria-rowindex={1}>
+          {columns.map((name) => (
+            <th key={name} scope="col">
+              {name}
+            </th>
+          ))}
+        </tr>
+      </thead>
+      <tbody ref={body} style={{ "--rows": groups.length, "--first": first }}>
+        {shown.map((group, i) => (
+          <Row
+            key={group.id}
+            group={group}
+            index={first + i}
+            lags={lags.get(group.id)}
+            step={history?.stepSeconds ?? 0}
+          />
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+function Row({ group, index, lags = [], step }: { group: Group; index: number; lags?: number[]; step: number }) {
+  const reason = group.health?.reasons[0]?.text;
+  return (
+    <tr aria-rowindex={index + 2}>
+      <td>
+        <a class="name" href={href(["groups", group.id])} title={group.id}>
+          {group.id}
+        </a>
+        <small>
+          {stateName(group)} · {bytes(group.disks.reduce((sum, disk) => sum + disk.size, 0n))}
+        </small>
+      </td>
+      <td>
+        <State of={group.health?.level} />
+        <small title={reason}>
+          {reason
+            ? sentence(reason)
+            : group.lastCheck?.passed && (
+                <>
+                  Check passed <Ago at={group.lastCheck.time} />
+                </>
+              )}
+        </small>
+      </td>
+      <td data-label="RPO ">
+        <strong>{rpo(group)}</strong>
+      </td>
+      <td>
+        <LagLine lags={lags} step={step} />
+      </td>
+      <td>
+        {redundancy(group)}
+        <small>
+          {group.redundancy?.data}+{group.redundancy?.parity} shards
+        </small>
+      </td>
+      <td>
+        {atSecondary(group) ? <strong class="tinted warn">Secondary</strong> : "Primary"}
+        <small>{writer(group)}</small>
+      </td>
+      <td>
+        <Remedy group={group} />
+      </td>
+    </tr>
+  );
+}

@@ -1,0 +1,124 @@
+// All groups, the worst first.
+import "./overview.css";
+import type { ComponentChildren } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import { bytes, count, plural } from "../../format";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import { atSecondary, rpo, stateName, writer } from "../../group";
+import { groups, site } from "../../live";
+import { Card, Heading } from "../../ui/layout";
+import { Empty, type Tone } from "../../ui/notice";
+import { Reasons, toneOf } from "../../ui/state";
+import { GroupList } from "./list";
+import { Waiting } from "./waiting";
+
+const names = new Intl.Collator("en", { numeric: true });
+const rank = (group: Group) => ["Critical", "Warning", "Normal"].indexOf(group.health?.level ?? "");
+
+// Not by RPO: rows would change places under the pointer.
+const worstFirst = (a: Group, b: Group) => rank(a) - rank(b) || names.compare(a.id, b.id);
+
+function matches(group: Group, words: string[]): boolean {
+  const text = [group.id, group.source, writer(group), stateName(group), group.health?.level].join(" ").toLowerCase();
+  return words.every((word) => text.includes(word));
+}
+
+export function Overview() {
+  const [search, setSearch] = useState("");
+  const byName = groups.value;
+  const all = useMemo(() => [...(byName?.values() ?? [])].toSorted(worstFirst), [byName]);
+  const words = search.toLowerCase().split(/\s+/);
+  const found = all.filter((group) => matches(group, words));
+  return (
+    <>
+      <Heading title="Overview">
+        {plural(all.length, "protection group")} on {plural(new Set(all.map((group) => group.source)).size, "host")}
+      </Heading>
+      <Reasons of={site.value?.node?.health?.reasons} />
+      <Waiting />
+      <Summary all={all} />
+      <Card
+        title="Groups"
+        actions={
+          <>
+            <span class="muted" aria-live="polite">
+              {search && `${count(found.length)} of ${count(all.length)}`}
+            </span>
+            <input
+              type="search"
+              aria-label="Search groups"
+              placeholder="Name, host or state"
+              value={search}
+              onInput={(event) => setSearch(event.currentTarget.value)}
+            />
+          </>
+        }
+      >
+        {found.length ? (
+          <GroupList groups={found} />
+        ) : all.length ? (
+          <Empty>No group matches “{search}”.</Empty>
+        ) : (
+          <Empty>
+            Nothing is protected yet. Run <code>redoubt protect PATH</code> on a host that has joined.
+          </Empty>
+        )}
+      </Card>
+    </>
+  );
+}
+
+function Summary({ all }: { all: Group[] }) {
+  const at = (level: string) => all.filter((group) => group.health?.level === level).length;
+  const measured = all.filter((group) => group.lagSeconds !== undefined);
+  const [slowest] = measured.toSorted((a, b) => (b.lagSeconds ?? 0) - (a.lagSeconds ?? 0));
+  const disks = all.flatMap((group) => group.disks);
+  const nodes = site.value?.cluster.filter((node) => node.state !== "removed") ?? [];
+  const up = nodes.filter((node) => node.alive).length;
+  return (
+    <dl class="tiles">
+      <Tile
+        name="Healthy groups"
+        tone={toneOf(all[0]?.health?.level)}
+        value={`${count(at("Normal"))} of ${count(all.length)}`}
+      >
+        {count(at("Critical"))} critical, {count(at("Warning"))} with a warning
+      </Tile>
+      <Tile name="Worst RPO now" value={slowest ? rpo(slowest) : "–"}>
+        {measured.length < all.length
+          ? `unknown for ${plural(all.length - measured.length, "group")}`
+          : slowest?.lagSeconds
+            ? `in ${slowest.id}`
+            : "no write is known to wait"}
+      </Tile>
+      <Tile name="Disks" value={bytes(disks.reduce((sum, disk) => sum + disk.size, 0n))}>
+        {plural(disks.length, "disk")}, {plural(all.filter(atSecondary).length, "group")} failed over
+      </Tile>
+      <Tile name="Nodes up" tone={up < nodes.length ? "bad" : undefined} value={`${up} of ${nodes.length}`}>
+        {bytes(nodes.reduce((sum, node) => sum + node.shardBytes, 0n))} of history
+      </Tile>
+    </dl>
+  );
+}
+
+function Tile({
+  name,
+  value,
+  tone,
+  children,
+}: {
+  name: string;
+  value: string;
+  tone?: Tone;
+  children: ComponentChildren;
+}) {
+  return (
+    <div class="card">
+      <dt class="muted">{name}</dt>
+      <dd>
+        <b class={tone && `tinted ${tone}`}>{value}</b>
+        <small>{children}</small>
+      </dd>
+    </div>
+  );
+}

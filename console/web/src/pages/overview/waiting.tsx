@@ -1,0 +1,47 @@
+// Runs and hosts that wait for an operator.
+import { api } from "../../api";
+import { plural } from "../../format";
+import { changed } from "../../live";
+import { useLoad } from "../../load";
+import { Notice } from "../../ui/notice";
+import { runAddress, runState } from "../plans/run";
+
+export function Waiting() {
+  const plans = useLoad((o) => api.listPlans({}, o), [], [changed.plans.value]).value?.plans ?? [];
+  const hosts = useLoad((o) => api.listHosts({}, o), [], [changed.hosts.value]).value?.hosts ?? [];
+  const runs = plans.flatMap((plan) => plan.runs);
+  const pending = hosts.filter((host) => host.state === "pending").length;
+  return (
+    <>
+      {runs
+        .filter((run) => runState(run) === "waiting")
+        .map((run) => (
+          <Call key={run.id} text={`Run ${run.id} waits for a confirmation`} label="Answer" address={runAddress(run)} />
+        ))}
+      {runs
+        .filter((run) => run.state === "stopped")
+        .map((run) => (
+          <Call
+            key={run.id}
+            text={`Run ${run.id} has stopped at an error`}
+            label="Resume or cancel"
+            address={runAddress(run)}
+          />
+        ))}
+      {pending > 0 && <Call text={`${plural(pending, "host")} waiting for approval`} label="Review" address="#/site" />}
+    </>
+  );
+}
+
+function Call({ text, label, address }: { text: string; label: string; address: string }) {
+  return (
+    <Notice tone="info">
+      <div class="heading">
+        <strong>{text}</strong>
+        <a class="button primary" href={address}>
+          {label}
+        </a>
+      </div>
+    </Notice>
+  );
+}

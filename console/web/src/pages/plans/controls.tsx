@@ -1,0 +1,106 @@
+// What an operator decides about a run.
+import { api } from "../../api";
+import { duration, seconds } from "../../format";
+import type { PlanRun, PlanStep } from "../../gen/admin/v1/plan_pb";
+import { groups } from "../../live";
+import { href } from "../../router";
+import { Action } from "../../ui/action";
+import { Notice } from "../../ui/notice";
+import { Ago } from "../../ui/time";
+
+/** What has to be typed: a test puts nothing at stake. */
+const stake = (run: PlanRun) => (run.kind === "test" ? undefined : run.plan);
+
+export function Controls({ run }: { run: PlanRun }) {
+  const { id, next } = run;
+  return (
+    <>
+      {next.includes("resume") && (
+        <Action label="Resume" kind="primary" name={stake(run)} run={() => api.resumePlanRun({ id })}>
+          <p>The steps that failed are carried out again, and the run goes on.</p>
+        </Action>
+      )}
+      {next.includes("cleanup") && (
+        <Action label="Clean up" kind="primary" run={() => api.cleanupPlanRun({ id })}>
+          <p>
+            The cleanup scripts run, the disks of the test close, and what was written to them is thrown away. The
+            record stays.
+          </p>
+        </Action>
+      )}
+      {next.includes("cancel") && (
+        <Action
+          label="Cancel run"
+          name={stake(run)}
+          run={(fields) => api.cancelPlanRun({ id, undo: fields.has("undo") })}
+        >
+          <p>
+            {run.kind === "test"
+              ? "The test ends, and is cleaned up."
+              : "The run ends where it is. Groups that have moved stay where they are."}
+          </p>
+          {run.kind !== "test" && run.direction === "failover" && (
+            <label>
+              <input type="checkbox" name="undo" /> Instead, give the groups that are not committed back to their
+              primaries, without what was written since
+            </label>
+          )}
+        </Action>
+      )}
+    </>
+  );
+}
+
+export function Question({ run, step }: { run: PlanRun; step: PlanStep }) {
+  const answer = (refuse: boolean) => api.confirmPlanStep({ id: run.id, step: step.key, refuse });
+  return (
+    <section class="card question screen-only" aria-label="Confirmation">
+      <div>
+        <h2>{step.question}</h2>
+        <p class="muted">
+          Asked <Ago at={step.started} />
+          {step.limit && `, with ${duration(seconds(step.limit))} to answer`}.
+        </p>
+      </div>
+      <div class="row">
+        <Action label="Confirm" kind="primary" run={() => answer(false)} />
+        <Action label="Refuse" run={() => answer(true)}>
+          <p>The step fails, with your name. The plan says whether the run stops or goes on.</p>
+        </Action>
+      </div>
+    </section>
+  );
+}
+
+export function Skip({ run, step }: { run: PlanRun; step: PlanStep }) {
+  return (
+    <div class="row">
+      <Action label="Skip and resume" name={stake(run)} run={() => api.resumePlanRun({ id: run.id, skip: step.key })}>
+        <p>The run goes on without {step.key}. The record names you.</p>
+      </Action>
+    </div>
+  );
+}
+
+/** A plan commits nothing: that is left to do for each of its groups. */
+export function Uncommitted({ run }: { run: PlanRun }) {
+  const names = run.steps
+    .filter((step) => step.type === "group")
+    .map((step) => step.key.split("/")[2] ?? "")
+    .filter((name) => groups.value?.get(name)?.state === "FailoverCommitPending");
+  if (run.kind === "test" || !names.length) return null;
+  return (
+    <div class="screen-only">
+      <Notice tone="warn">
+        <div class="row">
+          <strong>Still to commit or cancel:</strong>
+          {names.map((name) => (
+            <a key={name} href={href(["groups", name, "failover"])}>
+              {name}
+            </a>
+          ))}
+        </div>
+      </Notice>
+    </div>
+  );
+}

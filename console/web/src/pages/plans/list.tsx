@@ -1,0 +1,73 @@
+// The recovery plans of the site.
+import "./plans.css";
+import { api } from "../../api";
+import { plural } from "../../format";
+import { changed } from "../../live";
+import { useLoad } from "../../load";
+import { href } from "../../router";
+import { may } from "../../session";
+import { Card, Heading, Table } from "../../ui/layout";
+import { Answer } from "../../ui/notice";
+import { State } from "../../ui/state";
+import { Ago } from "../../ui/time";
+import { runAddress, runKind, runState } from "./run";
+
+export function Plans() {
+  const answer = useLoad((o) => api.listPlans({}, o), [], [changed.plans.value]);
+  return (
+    <>
+      <Heading
+        title="Plans"
+        actions={
+          may("operate") && (
+            <a class="button primary" href="#/plans?new">
+              New plan
+            </a>
+          )
+        }
+      >
+        Many groups in order, with scripts and confirmations
+      </Heading>
+      <Card title="Stored at this site">
+        <Answer of={answer}>
+          {({ plans }) => (
+            <Table
+              rows={plans}
+              id={(plan) => plan.name}
+              empty="There is no plan yet."
+              columns={{
+                Plan: (plan) => (
+                  <>
+                    <a class="name" href={href(["plans", plan.name])}>
+                      {plan.name}
+                    </a>
+                    <small>{plan.description}</small>
+                  </>
+                ),
+                Moves: (plan) => plural(plan.groups.length, "group"),
+                "Last run": ({ runs: [run] }) =>
+                  run ? (
+                    <>
+                      <a href={runAddress(run)}>{runKind(run)}</a>
+                      <small>
+                        <Ago at={run.started} />
+                      </small>
+                    </>
+                  ) : (
+                    "Never"
+                  ),
+                Result: ({ runs: [run] }) => run && <State of={runState(run)} />,
+                Changed: (plan) => (
+                  <>
+                    <Ago at={plan.at} />
+                    <small>by {plan.by}</small>
+                  </>
+                ),
+              }}
+            />
+          )}
+        </Answer>
+      </Card>
+    </>
+  );
+}

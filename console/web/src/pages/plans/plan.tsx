@@ -1,0 +1,112 @@
+// One recovery plan: what it would do, its text, and its runs.
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import type { PlanRun } from "../../gen/admin/v1/plan_pb";
+import { changed, groups } from "../../live";
+import { useLoad } from "../../load";
+import { go, href } from "../../router";
+import { may } from "../../session";
+import { Action } from "../../ui/action";
+import { Card, Heading, Table } from "../../ui/layout";
+import { Answer } from "../../ui/notice";
+import { State } from "../../ui/state";
+import { Ago, Time, took } from "../../ui/time";
+import { DryRun } from "./dryrun";
+import { type Draft, Editor } from "./editor";
+import { runAddress, runKind, runState } from "./run";
+
+export function Plan({ name }: { name: string }) {
+  const answer = useLoad(async (o) => (await api.getPlan({ name }, o)).plan, [name], [changed.plans.value]);
+  const plan = answer.value;
+  const [draft, setDraft] = useState<Draft>();
+
+  function close(saved = name) {
+    setDraft(undefined);
+    go(href(["plans", saved]));
+  }
+
+  const actions = plan && !draft && (
+    <>
+      <button
+        type="button"
+        onClick={() => setDraft({ name, version: plan.version, text: new TextDecoder().decode(plan.text) })}
+      >
+        {may("operate") ? "Edit" : "Show text"}
+      </button>
+      <Action
+        label="Delete"
+        title={`Delete the plan ${name}`}
+        name={name}
+        run={() => api.deletePlan({ name }).then(() => go("#/plans"))}
+      >
+        <p>The plan and the records of its runs are deleted. Its groups stay protected.</p>
+      </Action>
+    </>
+  );
+  return (
+    <>
+      <Heading title={name} actions={actions}>
+        {plan && (
+          <p>
+            {plan.description && `${plan.description} · `}Version {String(plan.version)}, by {plan.by},{" "}
+            <Ago at={plan.at} />
+          </p>
+        )}
+      </Heading>
+      {draft ? (
+        <Editor draft={draft} onClose={close} />
+      ) : (
+        <Answer of={answer}>
+          {() =>
+            plan && (
+              <>
+                <DryRun plan={plan} />
+                <Runs runs={plan.runs} />
+              </>
+            )
+          }
+        </Answer>
+      )}
+    </>
+  );
+}
+
+export function NewPlan() {
+  const [group = "GROUP"] = groups.peek()?.keys() ?? [];
+  const text = `version: 1
+name: my-plan
+stages:
+  - name: first
+    groups:
+      - name: "${group}"
+    post:
+      - name: check
+        confirm: Does the application answer?
+`;
+  return (
+    <>
+      <Heading title="New plan" />
+      <Editor draft={{ text }} onClose={(saved) => go(saved ? href(["plans", saved]) : "#/plans")} />
+    </>
+  );
+}
+
+function Runs({ runs }: { runs: PlanRun[] }) {
+  return (
+    <Card title="Runs">
+      <Table
+        rows={runs}
+        id={(run) => run.id}
+        empty="This plan has never run. A test leaves production alone."
+        columns={{
+          Run: (run) => <a href={runAddress(run)}>{run.id}</a>,
+          Kind: runKind,
+          Result: (run) => <State of={runState(run)} />,
+          By: (run) => run.by,
+          Begun: (run) => <Time at={run.started} />,
+          Took: (run) => took(run.started, run.ended),
+        }}
+      />
+    </Card>
+  );
+}

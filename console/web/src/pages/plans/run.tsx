@@ -1,0 +1,141 @@
+// A run of a plan: live while it goes on, and afterwards the record for an auditor.
+import { api } from "../../api";
+import { bytes, sentence } from "../../format";
+import type { PlanRun, PlanStep } from "../../gen/admin/v1/plan_pb";
+import { changed, heard, site } from "../../live";
+import { useLoad } from "../../load";
+import { href } from "../../router";
+import { session } from "../../session";
+import { Card, Facts, Heading, Progress } from "../../ui/layout";
+import { Answer, Hint, Notice } from "../../ui/notice";
+import { State, Step } from "../../ui/state";
+import { Time, took } from "../../ui/time";
+import { Controls, Question, Skip, Uncommitted } from "./controls";
+import { byStage, isCleanup, stepTitle } from "./steps";
+
+export const runAddress = (run: PlanRun) => href(["runs", ...run.id.split("/")]);
+export const runKind = (run: PlanRun) => sentence(`${run.kind} ${run.direction}`);
+export const runState = (run: PlanRun) => (run.next.includes("confirm") ? "waiting" : run.state);
+
+export function Run({ id }: { id: string }) {
+  const answer = useLoad(async (o) => (await api.getPlanRun({ id }, o)).run, [id], [changed.plans.value]);
+  const run = answer.value;
+  return (
+    <>
+      <Heading
+        title={`Run ${id}`}
+        actions={
+          run && (
+            <>
+              <Controls run={run} />
+              <button type="button" onClick={() => print()}>
+                Print or save as PDF
+              </button>
+            </>
+          )
+        }
+      >
+        {run && (
+          <>
+            <span aria-live="polite">
+              <State of={runState(run)} />
+            </span>
+            {runKind(run)}
+          </>
+        )}
+      </Heading>
+      <Answer of={answer}>{() => run && <RunRecord run={run} />}</Answer>
+    </>
+  );
+}
+
+function RunRecord({ run }: { run: PlanRun }) {
+  const steps = run.steps.filter((step) => !isCleanup(step) || step.state !== "pending");
+  return (
+    <>
+      {run.next.includes("confirm") &&
+        steps
+          .filter((step) => step.state === "waiting")
+          .map((step) => <Question key={step.key} run={run} step={step} />)}
+      <Uncommitted run={run} />
+      <Card title="Record">
+        <Facts
+          of={{
+            Plan: (
+              <>
+                <a href={href(["plans", run.plan])}>{run.plan}</a>, version {String(run.version)}
+              </>
+            ),
+            "Begun by": run.by,
+            Begun: <Time at={run.started} />,
+            Ended: run.ended && <Time at={run.ended} />,
+            Took: took(run.started, run.ended),
+            "Recovery point": run.point,
+            "Carried out on": run.node,
+            Steps: `${run.done} of ${run.total} done, ${run.failed} failed`,
+          }}
+        />
+        {!run.ended && <Progress label="Steps done" done={run.done} total={run.total} />}
+      </Card>
+      {byStage(steps).map(([stage, ofStage]) => (
+        <Card key={stage} title={stage}>
+          <ol class="steps">
+            {ofStage.map((step) => (
+              <StepRecord key={step.key} run={run} step={step} />
+            ))}
+          </ol>
+        </Card>
+      ))}
+      <Imprint />
+    </>
+  );
+}
+
+function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
+  const verb = step.state === "skipped" ? "Skipped" : step.state === "failed" ? "Refused" : "Confirmed";
+  return (
+    <Step title={stepTitle(step)} state={step.state}>
+      {step.question && <p>{step.question}</p>}
+      {step.by && (
+        <p>
+          {verb} by {step.by}
+          {step.ended && (
+            <>
+              , <Time at={step.ended} />
+            </>
+          )}
+        </p>
+      )}
+      {step.started && (
+        <small>
+          <Time at={step.started} /> · {took(step.started, step.ended ?? run.ended)}
+          {step.node && ` · on ${step.node}`}
+          {step.attempt > 1n && ` · attempt ${step.attempt}`}
+        </small>
+      )}
+      {step.error && (
+        <Notice tone="bad">
+          <strong>{sentence(step.error)}</strong>
+          <Hint text={step.hint} />
+        </Notice>
+      )}
+      {step.output && <pre>{step.output}</pre>}
+      {step.type !== "group" && step.outputBytes > 0n && (
+        <small>
+          All output: {bytes(step.outputBytes)}, SHA-256 {step.outputSha256}
+        </small>
+      )}
+      {step.state === "failed" && run.next.includes("resume") && <Skip run={run} step={step} />}
+    </Step>
+  );
+}
+
+function Imprint() {
+  const node = site.value?.node;
+  return (
+    <small class="imprint">
+      As node {node?.name} (Redoubt {node?.version}) had it at <Time at={heard.value} />. Printed by{" "}
+      {session.value?.person?.name}.
+    </small>
+  );
+}

@@ -1,0 +1,69 @@
+// The button for what a group needs next.
+import { api } from "../api";
+import type { Group } from "../gen/admin/v1/admin_pb";
+import { allows, suffers } from "../group";
+import { href } from "../router";
+import { Action } from "../ui/action";
+
+const siteTroubles = ["no-majority", "node-away", "no-room", "redundancy", "certificate"];
+
+/** What is mended by one request; nothing if there is no such thing. */
+export function mend(group: Group) {
+  const { id, source } = group;
+  if (allows(group, "Resume"))
+    return (
+      <Action key="resume" label="Resume" title={`Resume ${id}`} run={() => api.resumeGroup({ group: id })}>
+        <p>Replication goes on where the pause began.</p>
+      </Action>
+    );
+  if (allows(group, "Protect"))
+    return (
+      <Action key="protect" label="Protect" title={`Protect ${id}`} run={() => api.protectGroup({ group: id })}>
+        <p>All disks of the group are copied from {source} again. Recovery points that were kept stay.</p>
+      </Action>
+    );
+  if (allows(group, "Resynchronise") && (suffers(group, "resync-required") || suffers(group, "differs")))
+    return (
+      <Action
+        key="resync"
+        label="Resynchronise"
+        title={`Resynchronise ${id}`}
+        name={id}
+        run={() => api.resynchronise({ group: id })}
+      >
+        <p>
+          The disks of {source} count as right. They are read in full, and what differs is shipped. Older recovery
+          points stay.
+        </p>
+      </Action>
+    );
+  return undefined;
+}
+
+/** The page on which the rest is decided. */
+function nextPage(group: Group): [label: string, address: string] | undefined {
+  const failover = ["groups", group.id, "failover"];
+  if (group.job) return ["Follow", href(failover)];
+  if (allows(group, "Commit")) return ["Commit or cancel", href(failover)];
+  if (suffers(group, "writer-down") || (suffers(group, "silent") && allows(group, "UnplannedFailover")))
+    return ["Fail over", href(failover, { kind: "unplanned" })];
+  if (allows(group, "ReverseReplicate")) return ["Replicate back", href(failover)];
+  if (group.state === "ReverseReplicating") return ["Fail back", href(failover)];
+  const worst = group.health?.reasons[0];
+  if (!worst) return undefined;
+  return siteTroubles.includes(worst.code)
+    ? ["See the nodes", "#/site"]
+    : ["See what to do", href(["groups", group.id])];
+}
+
+export function Remedy({ group }: { group: Group }) {
+  const [label, address] = nextPage(group) ?? [];
+  return (
+    mend(group) ??
+    (label ? (
+      <a class="button" href={address}>
+        {label}
+      </a>
+    ) : null)
+  );
+}

@@ -1,0 +1,91 @@
+// Who belongs to the site, who wants to, and until when their certificates hold.
+import { api } from "../../api";
+import { count, labels, sentence } from "../../format";
+import type { Certificate } from "../../gen/admin/v1/admin_pb";
+import type { Host } from "../../gen/admin/v1/enrol_pb";
+import { changed } from "../../live";
+import { useLoad } from "../../load";
+import { Action } from "../../ui/action";
+import { Card, Facts, Table } from "../../ui/layout";
+import { Answer, Notice } from "../../ui/notice";
+import { State } from "../../ui/state";
+import { Ago } from "../../ui/time";
+
+const waits = (host: Host) => host.state === "pending";
+const holder = (host: Host) => `${host.role}/${host.name}`;
+
+export function Hosts() {
+  const answer = useLoad((o) => api.listHosts({}, o), [], [changed.hosts.value]);
+  const authority = answer.value?.authority;
+  return (
+    <Card title="Hosts">
+      {!!authority?.rotationStep && (
+        <Notice tone="info">
+          The site's authority is being replaced: step {authority.rotationStep} of 2
+          {authority.waitsFor.length > 0 && ` waits for ${authority.waitsFor.join(", ")}`}.
+        </Notice>
+      )}
+      <Answer of={answer}>
+        {({ hosts }) => (
+          <Table
+            rows={hosts.toSorted((a, b) => Number(waits(b)) - Number(waits(a)))}
+            limit={20}
+            id={(host) => holder(host) + host.key}
+            empty="No host has joined by a token."
+            columns={{
+              Host: (host) => (
+                <>
+                  <strong>{host.alias || host.name}</strong>
+                  <small>{labels(host.labels)}</small>
+                </>
+              ),
+              Role: (host) => sentence(host.role),
+              Groups: (host) => host.groups.length > 0 && count(host.groups.length),
+              "Certificate ends": (host) => host.expires && <Ago at={host.expires} />,
+              State: (host) => (waits(host) ? <Approval host={host} /> : <State of={host.state} />),
+            }}
+          />
+        )}
+      </Answer>
+    </Card>
+  );
+}
+
+function Approval({ host }: { host: Host }) {
+  const name = holder(host);
+  return (
+    <div class="row">
+      <State of="waiting" />
+      <Action label="Approve" title={`Approve ${host.name}`} kind="primary" run={() => api.approveHost({ name })}>
+        <p>
+          It gets a certificate of the role {host.role}. Compare the key with the one that <code>redoubt join</code> has
+          printed there.
+        </p>
+        <Facts
+          of={{
+            Key: <code>{host.key}</code>,
+            "Joined from": host.joinedFrom,
+            "Asks for the addresses": host.addresses.join(", "),
+          }}
+        />
+      </Action>
+      <Action label="Deny" title={`Deny ${host.name}`} run={() => api.denyHost({ name })}>
+        <p>It gets no certificate.</p>
+      </Action>
+    </div>
+  );
+}
+
+export function Certificates({ certificates }: { certificates: Certificate[] }) {
+  const end = (certificate: Certificate) => Number(certificate.expires?.seconds ?? 0);
+  return (
+    <Card title="Certificates">
+      <Table
+        rows={certificates.toSorted((a, b) => end(a) - end(b))}
+        limit={10}
+        id={(c) => `${c.kind} ${c.holder} ${end(c)}`}
+        columns={{ Holder: (c) => c.holder, Kind: (c) => sentence(c.kind), Ends: (c) => <Ago at={c.expires} /> }}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,104 @@
+// The master targets: their disks, repair and scrub.
+import { api } from "../../api";
+import { bytes, duration, plural, sentence } from "../../format";
+import type { ClusterNode, Repair, Scrub } from "../../gen/admin/v1/admin_pb";
+import { every, site } from "../../live";
+import { useLoad } from "../../load";
+import { may } from "../../session";
+import { Action } from "../../ui/action";
+import { Card, Facts, Progress } from "../../ui/layout";
+import { Badge, Hint, Notice } from "../../ui/notice";
+import { State } from "../../ui/state";
+import { Ago } from "../../ui/time";
+
+export function Nodes({ nodes }: { nodes: ClusterNode[] }) {
+  return (
+    <div class="columns">
+      {nodes.map((node) => (
+        <NodeCard key={node.id} node={node} />
+      ))}
+    </div>
+  );
+}
+
+function NodeCard({ node }: { node: ClusterNode }) {
+  const { id, freeBytes, sizeBytes } = node;
+  const remote = useLoad(
+    async (o) => (!node.self && node.alive && may("operate") ? api.scrub({ node: id }, o) : undefined),
+    [id, node.alive],
+    [every(5)],
+  );
+  const { repair, scrub } = (node.self ? site.value?.healing : remote.value) ?? {};
+  return (
+    <Card
+      title={`Node ${id}`}
+      actions={
+        <>
+          {node.leader && <Badge tone="info">Leader</Badge>}
+          <State of={node.failed ? "failed" : node.alive || node.state === "invited" ? node.state : "down"} />
+        </>
+      }
+    >
+      {node.failed && (
+        <Notice tone="bad">
+          <strong>{sentence(node.failed)}</strong>
+          <Hint text={node.failedHint} />
+        </Notice>
+      )}
+      <Facts
+        of={{
+          Address: [node.address, node.domain].filter(Boolean).join(", in "),
+          "Last contact": !node.alive && <Ago at={node.lastContact} />,
+          Disk: freeBytes !== undefined && (
+            <>
+              <span class={node.room && "tinted bad"}>
+                {bytes(freeBytes)} free of {bytes(sizeBytes)}
+              </span>
+              <Progress label="Disk in use" done={sizeBytes - freeBytes} total={sizeBytes} />
+            </>
+          ),
+          Stores: `${bytes(node.shardBytes)} in ${plural(node.shards, "shard")}, receives ${plural(node.groups.length, "group")}`,
+          Moving:
+            node.shardsComing + node.shardsGoing > 0n &&
+            `${plural(node.shardsComing, "shard")} in, ${node.shardsGoing} out`,
+          Repair: repair && <Repairing repair={repair} />,
+          Scrub: scrub && <Scrubbing scrub={scrub} />,
+        }}
+      />
+      <div class="row">
+        <Action label="Scrub now" disabled={!node.alive} run={() => api.scrub({ node: id, now: true })} />
+      </div>
+    </Card>
+  );
+}
+
+function Repairing({ repair }: { repair: Repair }) {
+  if (!repair.missingSegments) return <>Nothing to rebuild</>;
+  return (
+    <>
+      {plural(repair.missingSegments, "segment")} to rebuild, {bytes(repair.missingBytes)}
+      {repair.etaSeconds !== undefined && `, about ${duration(repair.etaSeconds)}`}
+      <small>{repair.lastError || repair.pace}</small>
+    </>
+  );
+}
+
+function Scrubbing({ scrub }: { scrub: Scrub }) {
+  const found = scrub.running ? scrub.found : scrub.lastFound;
+  const findings = `${found?.rotten ?? 0} corrupt, ${found?.missing ?? 0} missing`;
+  if (scrub.running)
+    return (
+      <>
+        Pass {String(scrub.pass)} under way: {findings}
+        <Progress label="Scrub" done={scrub.doneBytes} total={scrub.totalBytes} />
+      </>
+    );
+  if (!scrub.rate) return <>Switched off</>;
+  return scrub.finished ? (
+    <>
+      Pass {String(scrub.pass)} ended <Ago at={scrub.finished} />: {findings}
+    </>
+  ) : (
+    <>No pass yet</>
+  );
+}

@@ -1,0 +1,44 @@
+// The states of the site's objects, in the same colours everywhere.
+import type { ComponentChildren } from "preact";
+import { sentence } from "../format";
+import type { HealthReason } from "../gen/admin/v1/states_pb";
+import { Badge, Hint, Notice, type Tone } from "./notice";
+
+const states: [Tone, string[]][] = [
+  ["good", ["Normal", "done", "active", "approved", "passed"]],
+  ["warn", ["Warning", "waiting", "draining", "held", "deviation", "cancelling", "undoing"]],
+  ["bad", ["Critical", "failed", "stopped", "down"]],
+  ["info", ["running", "joining"]],
+];
+
+export const toneOf = (state = "") => states.find(([, names]) => names.includes(state))?.[0] ?? "plain";
+
+export function State({ of = "unknown" }: { of?: string }) {
+  return <Badge tone={toneOf(of)}>{sentence(of)}</Badge>;
+}
+
+export function Reasons({ of = [] }: { of?: HealthReason[] }) {
+  return (
+    <>
+      {of.map((reason, i) => (
+        <Notice key={i} tone={toneOf(reason.level)}>
+          <strong>{sentence(reason.text)}</strong>
+          <Hint text={reason.hint} />
+        </Notice>
+      ))}
+    </>
+  );
+}
+
+/** An item of an `ol.steps`. */
+export function Step({ title, state, children }: { title: string; state?: string; children?: ComponentChildren }) {
+  return (
+    <li class={toneOf(state)}>
+      <div class="heading">
+        <strong>{title}</strong>
+        {state && <State of={state} />}
+      </div>
+      {children}
+    </li>
+  );
+}
