@@ -23,7 +23,6 @@ func (c *Config) preset() {
 	c.Identity = "/etc/redoubt/identity"
 	c.Listen = "0.0.0.0:" + DefaultPort
 	c.Log = Log{Level: "info", Format: "text"}
-	c.Libvirt = Libvirt{TPMDir: "/var/lib/libvirt/swtpm", ShutdownTimeout: Duration(5 * time.Minute)}
 }
 
 func (g *Group) preset() {

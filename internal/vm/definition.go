@@ -25,6 +25,9 @@ type Definition struct {
 	XML   string `json:"xml"`   // the persistent domain XML at home, without passwords
 	Disks []Disk `json:"disks"` // those that are protected
 
+	// StayOff is the word of the other site, at a failback, that home shall not start the machine.
+	StayOff bool `json:"stay_off,omitempty"`
+
 	// Of a direct boot; empty otherwise.
 	Kernel, Initrd, DTB []byte `json:"-"`
 

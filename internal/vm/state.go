@@ -1,6 +1,7 @@
 package vm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -73,18 +74,48 @@ func (p StatePaths) Store(s State) error {
 		if !ok {
 			continue
 		}
-		if _, err := os.Stat(p.TPM); f.Name != "nvram" && err != nil {
-			// swtpm has to pass through, whatever the umask.
-			if err := errors.Join(os.MkdirAll(p.TPM, 0o711), os.Chmod(p.TPM, 0o711)); err != nil {
+		if f.Name != "nvram" {
+			if err := makePassable(p.TPM); err != nil {
 				return err
 			}
+		} else if namesOtherFiles(f.data) {
+			return fmt.Errorf("the firmware variables are a qcow2 image that names other files: %w", redoubt.ErrInvalid)
 		}
-		if err := vfs.MakeDir(vfs.OS, filepath.Dir(path), 2); err != nil {
-			return err
-		}
-		if err := vfs.WriteAtomic(vfs.OS, path, f.data); err != nil {
+		if err := replace(path, f.data); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// namesOtherFiles reports whether image is qcow2 with a backing file or an external data file,
+// through which a guest would see files of the host.
+func namesOtherFiles(image []byte) bool {
+	return len(image) >= 80 && string(image[:4]) == "QFI\xfb" && ([8]byte(image[8:]) != [8]byte{} || image[79]&4 != 0)
+}
+
+// makePassable makes the folders that are missing so that swtpm gets through, whatever the umask.
+func makePassable(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return cmp.Or(makePassable(filepath.Dir(dir)), vfs.MakeDir(vfs.OS, dir, 1), os.Chmod(dir, 0o711))
+}
+
+// replace is vfs.WriteAtomic for a folder in which others may have laid links.
+func replace(path string, data []byte) error {
+	dir := filepath.Dir(path)
+	if err := vfs.MakeDir(vfs.OS, dir, 1); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir, ".redoubt-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(data)
+	if err := cmp.Or(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return cmp.Or(os.Rename(f.Name(), path), vfs.OS.SyncDir(dir))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
+	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
@@ -28,6 +29,8 @@ type Domain struct {
 	Name       string
 	State      State
 	Run        int32 // libvirt's ID, another at each start; -1 while it is off
+	ShutDown   bool  // it is off because its guest shut down; libvirt forgets that when it restarts
+	Destroyed  bool  // the same, because its plug was pulled through libvirt
 	Persistent bool
 	Autostart  bool
 	Saved      bool // its next start goes on from a managed save
@@ -46,10 +49,27 @@ func (c *Conn) Inspect(ctx context.Context, name string) (out *Domain, err error
 	return out, err
 }
 
+// Find is Inspect by UUID, which a domain keeps when it is renamed.
+func (c *Conn) Find(ctx context.Context, id uuid.UUID) (out *Domain, err error) {
+	err = c.call(ctx, "look at machine", id.String(), func(l *golibvirt.Libvirt) error {
+		d, err := l.DomainLookupByUUID(golibvirt.UUID(id))
+		if err == nil {
+			out, err = inspect(l, d)
+		}
+		return err
+	})
+	return out, err
+}
+
 func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 	out := &Domain{Name: d.Name, Run: d.ID}
-	if out.State, err = stateOf(l, d); err != nil {
+	state, reason, err := l.DomainGetState(d, 0)
+	if err != nil {
 		return nil, err
+	}
+	if out.State = nameState(state, reason); out.State == Off {
+		why := golibvirt.DomainShutoffReason(reason)
+		out.ShutDown, out.Destroyed = why == golibvirt.DomainShutoffShutdown, why == golibvirt.DomainShutoffDestroyed
 	}
 	persistent, err := l.DomainIsPersistent(d)
 	if err != nil {
@@ -93,17 +113,22 @@ func (c *Conn) State(ctx context.Context, name string) (s State, err error) {
 
 func stateOf(l *golibvirt.Libvirt, d golibvirt.Domain) (State, error) {
 	state, reason, err := l.DomainGetState(d, 0)
-	switch s := golibvirt.DomainState(state); {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case s == golibvirt.DomainShutoff:
-		return Off, nil
-	case s == golibvirt.DomainPaused && golibvirt.DomainPausedReason(reason) == golibvirt.DomainPausedIoerror:
-		return Stalled, nil
-	case s == golibvirt.DomainPaused, s == golibvirt.DomainPmsuspended, s == golibvirt.DomainCrashed:
-		return Paused, nil
 	}
-	return Running, nil
+	return nameState(state, reason), nil
+}
+
+func nameState(state, reason int32) State {
+	switch s := golibvirt.DomainState(state); {
+	case s == golibvirt.DomainShutoff:
+		return Off
+	case s == golibvirt.DomainPaused && golibvirt.DomainPausedReason(reason) == golibvirt.DomainPausedIoerror:
+		return Stalled
+	case s == golibvirt.DomainPaused, s == golibvirt.DomainPmsuspended, s == golibvirt.DomainCrashed:
+		return Paused
+	}
+	return Running
 }
 
 // Define makes a persistent domain, or replaces its definition.
