@@ -37,6 +37,7 @@ var importTable = []importRule{
 	{testOnly, nil},
 	{"internal/handover", []string{"."}},
 	{"internal/hook", []string{"."}},
+	{"internal/guestfs", []string{"."}},
 	{"internal/push", []string{"."}},
 	{"internal/rpc", libraries},
 	{"internal/netmux", libraries},

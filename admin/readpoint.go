@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
@@ -21,6 +23,18 @@ type PointSink interface {
 // is what the node has verified, whole and in order. silence bounds the wait
 // for each message; 0: no bound.
 func (c *Client) ReadDisk(ctx context.Context, r *adminv1.ReadPointRequest, silence time.Duration, sink PointSink) error {
+	return receive(ctx, c, adminv1connect.AdminServiceReadPointProcedure, c.ReadPoint, r, silence, sink)
+}
+
+// CopyFile is ReadDisk for a file of a point.
+func (c *Client) CopyFile(ctx context.Context, r *adminv1.ReadFileRequest, silence time.Duration, sink PointSink) error {
+	return receive(ctx, c, adminv1connect.AdminServiceReadFileProcedure, c.ReadFile, r, silence, sink)
+}
+
+// pointCall is a method that answers with the stream of ReadPoint.
+type pointCall[R any] func(context.Context, R) (*connect.ServerStreamForClient[adminv1.ReadPointResponse], error)
+
+func receive[R any](ctx context.Context, c *Client, procedure string, call pointCall[R], r R, silence time.Duration, sink PointSink) error {
 	caller := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -36,9 +50,9 @@ func (c *Client) ReadDisk(ctx context.Context, r *adminv1.ReadPointRequest, sile
 			return &redoubt.Error{Op: "read point", Object: c.target, Err: fmt.Errorf("no data for %s: %w", silence, redoubt.ErrUnavailable),
 				Hint: "look at the node with redoubt status; --timeout bounds the wait"}
 		}
-		return FromConnect(c.target, adminv1connect.AdminServiceReadPointProcedure, err)
+		return FromConnect(c.target, procedure, err)
 	}
-	st, err := c.ReadPoint(ctx, r)
+	st, err := call(ctx, r)
 	if err != nil {
 		return fail(err)
 	}

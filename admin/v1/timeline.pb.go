@@ -618,7 +618,7 @@ func (x *GetLagHistoryResponse) GetGroups() []*LagHistory {
 type LagHistory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// The worst lag of each step, in seconds; -1: unknown. At most 144, the last one is of now.
+	// The worst lag of each step, in seconds; -1: unknown. At most 136, the last one is of now.
 	LagSeconds    []float32 `protobuf:"fixed32,2,rep,packed,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -43,7 +43,7 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 		commands []*cobra.Command
 	}{
 		{"Day by day:", []*cobra.Command{statusCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a)}},
-		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), branchCommand(a)}},
+		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
 		{"Both sites compared:", []*cobra.Command{verifyCommand(a), resyncCommand(a)}},
 		{"The link between the sites:", []*cobra.Command{linkCommand(a), seedCommand(a)}},

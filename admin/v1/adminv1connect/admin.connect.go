@@ -61,6 +61,10 @@ const (
 	// AdminServiceResolvePointProcedure is the fully-qualified name of the AdminService's ResolvePoint
 	// RPC.
 	AdminServiceResolvePointProcedure = "/redoubt.admin.v1.AdminService/ResolvePoint"
+	// AdminServiceListFilesProcedure is the fully-qualified name of the AdminService's ListFiles RPC.
+	AdminServiceListFilesProcedure = "/redoubt.admin.v1.AdminService/ListFiles"
+	// AdminServiceReadFileProcedure is the fully-qualified name of the AdminService's ReadFile RPC.
+	AdminServiceReadFileProcedure = "/redoubt.admin.v1.AdminService/ReadFile"
 	// AdminServiceListExportsProcedure is the fully-qualified name of the AdminService's ListExports
 	// RPC.
 	AdminServiceListExportsProcedure = "/redoubt.admin.v1.AdminService/ListExports"
@@ -298,6 +302,10 @@ type AdminServiceClient interface {
 	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
 	// ResolvePoint says which recovery point a time or a name means (target).
 	ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error)
+	// ListFiles lists a directory of a point (target). Like ReadPoint it is not for viewers.
+	ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error)
+	// ReadFile streams a file of a point as ReadPoint does a disk (target). It is not for viewers.
+	ReadFile(context.Context, *v1.ReadFileRequest) (*connect.ServerStreamForClient[v1.ReadPointResponse], error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -535,6 +543,18 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			baseURL+AdminServiceResolvePointProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ResolvePoint")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		listFiles: connect.NewClient[v1.ListFilesRequest, v1.ListFilesResponse](
+			httpClient,
+			baseURL+AdminServiceListFilesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListFiles")),
+			connect.WithClientOptions(opts...),
+		),
+		readFile: connect.NewClient[v1.ReadFileRequest, v1.ReadPointResponse](
+			httpClient,
+			baseURL+AdminServiceReadFileProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ReadFile")),
 			connect.WithClientOptions(opts...),
 		),
 		listExports: connect.NewClient[v1.ListExportsRequest, v1.ListExportsResponse](
@@ -1100,6 +1120,8 @@ type adminServiceClient struct {
 	getLagHistory       *connect.Client[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse]
 	getTimeline         *connect.Client[v1.GetTimelineRequest, v1.GetTimelineResponse]
 	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
+	listFiles           *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
+	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
 	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
 	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
 	addBookmark         *connect.Client[v1.AddBookmarkRequest, v1.AddBookmarkResponse]
@@ -1238,6 +1260,20 @@ func (c *adminServiceClient) ResolvePoint(ctx context.Context, req *v1.ResolvePo
 		return response.Msg, err
 	}
 	return nil, err
+}
+
+// ListFiles calls redoubt.admin.v1.AdminService.ListFiles.
+func (c *adminServiceClient) ListFiles(ctx context.Context, req *v1.ListFilesRequest) (*v1.ListFilesResponse, error) {
+	response, err := c.listFiles.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReadFile calls redoubt.admin.v1.AdminService.ReadFile.
+func (c *adminServiceClient) ReadFile(ctx context.Context, req *v1.ReadFileRequest) (*connect.ServerStreamForClient[v1.ReadPointResponse], error) {
+	return c.readFile.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // ListExports calls redoubt.admin.v1.AdminService.ListExports.
@@ -2034,6 +2070,10 @@ type AdminServiceHandler interface {
 	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
 	// ResolvePoint says which recovery point a time or a name means (target).
 	ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error)
+	// ListFiles lists a directory of a point (target). Like ReadPoint it is not for viewers.
+	ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error)
+	// ReadFile streams a file of a point as ReadPoint does a disk (target). It is not for viewers.
+	ReadFile(context.Context, *v1.ReadFileRequest, *connect.ServerStream[v1.ReadPointResponse]) error
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -2267,6 +2307,18 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		svc.ResolvePoint,
 		connect.WithSchema(adminServiceMethods.ByName("ResolvePoint")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListFilesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListFilesProcedure,
+		svc.ListFiles,
+		connect.WithSchema(adminServiceMethods.ByName("ListFiles")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceReadFileHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceReadFileProcedure,
+		svc.ReadFile,
+		connect.WithSchema(adminServiceMethods.ByName("ReadFile")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceListExportsHandler := connect.NewUnaryHandlerSimple(
@@ -2835,6 +2887,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGetTimelineHandler.ServeHTTP(w, r)
 		case AdminServiceResolvePointProcedure:
 			adminServiceResolvePointHandler.ServeHTTP(w, r)
+		case AdminServiceListFilesProcedure:
+			adminServiceListFilesHandler.ServeHTTP(w, r)
+		case AdminServiceReadFileProcedure:
+			adminServiceReadFileHandler.ServeHTTP(w, r)
 		case AdminServiceListExportsProcedure:
 			adminServiceListExportsHandler.ServeHTTP(w, r)
 		case AdminServiceGetLossReceiptProcedure:
@@ -3042,6 +3098,14 @@ func (UnimplementedAdminServiceHandler) GetTimeline(context.Context, *v1.GetTime
 
 func (UnimplementedAdminServiceHandler) ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ResolvePoint is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListFiles is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ReadFile(context.Context, *v1.ReadFileRequest, *connect.ServerStream[v1.ReadPointResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ReadFile is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error) {

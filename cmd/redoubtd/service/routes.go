@@ -70,6 +70,8 @@ var routes = map[string]route{
 	"GetLagHistory": {masterTarget, "show lag history", nil},
 	"GetTimeline":   {masterTarget, "show timeline of", nil},
 	"ResolvePoint":  {masterTarget, "find point of", nil},
+	"ListFiles":     {masterTarget, "list files of", nil},
+	"ReadFile":      {masterTarget, "read file of", nil},
 
 	"GetRetention":  {masterTarget, "show retention", nil},
 	"PlanRetention": {masterTarget, "plan retention", nil},

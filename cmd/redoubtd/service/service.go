@@ -72,6 +72,7 @@ type Service struct {
 	*points
 	*watch
 	*lags
+	*files
 	*retention
 	*policies
 	*tests
@@ -102,6 +103,7 @@ func New(n Node, src Source, t *Target) *Service {
 	b := &branches{node: n, source: src, target: t, peers: p}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
+	ps := &points{target: t, tests: ts}
 	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h}
 	return &Service{
 		status:      st,
@@ -111,7 +113,8 @@ func New(n Node, src Source, t *Target) *Service {
 		groups:      &groups{node: n, source: src, target: t},
 		hypervisor:  &hypervisor{n.Home},
 		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
-		points:      &points{target: t, tests: ts},
+		points:      ps,
+		files:       &files{past: ps, slots: make(chan struct{}, fileReaders)},
 		retention:   &retention{target: t},
 		policies:    &policies{target: t},
 		tests:       ts,

@@ -1,0 +1,220 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/guestfs"
+	"github.com/redoubt-dr/redoubt/target/view"
+)
+
+// What the file systems of guests may cost a node.
+const (
+	fileReaders  = 8           // requests at a time
+	filePatience = time.Minute // until a request answers, or sends its next data
+	filePage     = 1000        // entries of one answer
+)
+
+// files lists and reads the files of recovery points.
+type files struct {
+	past  *points
+	slots chan struct{}
+}
+
+// openPoint is a point whose files are read for one request.
+type openPoint struct {
+	ctx      context.Context
+	view     *view.View
+	time     time.Time
+	noLeader bool
+	deadline time.Time // for reads
+	path     string    // VOLUME/PATH
+}
+
+type fileRequest interface {
+	GetGroup() string
+	GetPoint() string
+	GetPath() []byte
+}
+
+// browse has fn read the point of a request.
+func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) error) error {
+	select {
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	default:
+		return &redoubt.Error{Op: "read files of", Object: r.GetGroup(), Err: fmt.Errorf("this node serves %d such requests already: %w", fileReaders, redoubt.ErrUnavailable),
+			Hint: "try again when one has ended, or ask another master target"}
+	}
+	ctx, read := cluster.ReadOnly(ctx)
+	id := redoubt.GroupID(r.GetGroup())
+	pos, at, err := s.past.resolve(ctx, id, r.GetPoint())
+	if err != nil {
+		return err
+	}
+	v, err := s.past.target.Store.View(ctx, id, pos)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	name := path.Clean("/" + string(r.GetPath()))
+	if err = fn(&openPoint{ctx: ctx, view: v, time: at, noLeader: read.NoLeader(), deadline: time.Now().Add(filePatience), path: name[1:]}); err == nil {
+		return nil
+	}
+	hint := fmt.Sprintf("`redoubt failover test %s --at %s` opens the point as disks, which can be mounted", id, pos)
+	if errors.Is(err, redoubt.ErrNotFound) {
+		hint = fmt.Sprintf("a path begins with a volume, which `redoubt files ls %s` lists; what was deleted is in an earlier point", id)
+	}
+	return &redoubt.Error{Op: fmt.Sprintf("read %q at point %s of", name, pos), Object: string(id), Err: err, Hint: cmp.Or(redoubt.Hint(err), hint)}
+}
+
+// ListFiles lists the volumes of a point, a directory, or one file.
+func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out *adminv1.ListFilesResponse, err error) {
+	err = s.browse(ctx, r, func(p *openPoint) error {
+		out = &adminv1.ListFilesResponse{Point: p.view.Position().String(), Time: stamp(p.time), NoLeader: p.noLeader, Directory: true}
+		if p.path == "" {
+			out.Entries = p.volumeEntries()
+			return nil
+		}
+		f, warning, err := p.lookup()
+		if err != nil {
+			return err
+		}
+		if warning != "" {
+			out.Warnings = []string{warning}
+		}
+		if out.Directory = f.Mode.IsDir(); !out.Directory {
+			out.Entries = append(out.Entries, fileEntry(path.Base(p.path), f, nil))
+			return nil
+		}
+		entries, more, err := f.List(string(r.GetAfter()), filePage)
+		for _, e := range entries {
+			f, err := e.File()
+			out.Entries = append(out.Entries, fileEntry(e.Name, f, err))
+		}
+		out.Truncated = more
+		return err
+	})
+	return out, err
+}
+
+// ReadFile streams a regular file, without its holes.
+func (s *files) ReadFile(ctx context.Context, r *adminv1.ReadFileRequest, out *connect.ServerStream[adminv1.ReadPointResponse]) error {
+	return s.browse(ctx, r, func(p *openPoint) error {
+		f, _, err := p.lookup()
+		if err != nil {
+			return err
+		}
+		if err := f.Expect(0); err != nil {
+			return err
+		}
+		stream := pointStream{out: out}
+		if err := stream.head(p.view.Position(), p.time, uint64(f.Size), p.noLeader); err != nil {
+			return err
+		}
+		if err := f.EachData(func(off uint64, data []byte) error {
+			defer func() { p.deadline = time.Now().Add(filePatience) }()
+			return stream.data(off, data)
+		}); err != nil {
+			return err
+		}
+		return stream.end()
+	})
+}
+
+func (p *openPoint) lookup() (f *guestfs.File, warning string, err error) {
+	volume, rest, _ := strings.Cut(p.path, "/")
+	name, _, _ := strings.Cut(volume, ":")
+	var all []guestfs.Volume
+	if disk, ok := findDisk(p.view.Disks(), name); ok {
+		all, err = p.volumes(disk)
+	}
+	i := slices.IndexFunc(all, func(v guestfs.Volume) bool { return volumeName(name, v) == volume })
+	if i < 0 {
+		return nil, "", cmp.Or(err, fmt.Errorf("volume %q: %w", volume, redoubt.ErrNotFound))
+	}
+	in, err := guestfs.Open(all[i])
+	if err != nil {
+		return nil, "", err
+	}
+	f, err = in.Lookup(rest)
+	return f, in.Warning, err
+}
+
+func (p *openPoint) volumes(d redoubt.Disk) ([]guestfs.Volume, error) {
+	return guestfs.Volumes(io.NewSectionReader(pointDisk{p, d.ID}, 0, int64(d.Size)))
+}
+
+func (p *openPoint) volumeEntries() (out []*adminv1.FileEntry) {
+	for _, d := range p.view.Disks() {
+		all, tableErr := p.volumes(d)
+		for _, v := range all {
+			format, _ := v.Format() // Open meets the same error
+			e := &adminv1.FileEntry{Name: []byte(volumeName(d.Name, v)), Kind: "volume", Size: uint64(v.Size()), Format: format}
+			if _, err := guestfs.Open(v); err != nil {
+				e.Problem = problem(cmp.Or(tableErr, err))
+			}
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+func volumeName(disk string, v guestfs.Volume) string {
+	if v.Partition == 0 {
+		return disk
+	}
+	return disk + ":" + strconv.Itoa(v.Partition)
+}
+
+// fileEntry describes a file, or why it could not be read: the others are listed all the same.
+func fileEntry(name string, f *guestfs.File, err error) *adminv1.FileEntry {
+	if err != nil {
+		return &adminv1.FileEntry{Name: []byte(name), Kind: "special", Problem: problem(err)}
+	}
+	kinds := map[fs.FileMode]string{0: "file", fs.ModeDir: "directory", fs.ModeSymlink: "link", fs.ModeIrregular: "special"}
+	target, err := f.Target()
+	return &adminv1.FileEntry{Name: []byte(name), Kind: kinds[f.Mode.Type()], Size: uint64(f.Size), Modified: timestamppb.New(f.Modified),
+		Mode: uint32(f.Mode.Perm()), Target: []byte(target), Problem: problem(err)}
+}
+
+func problem(err error) string {
+	if err == nil {
+		return ""
+	}
+	return strings.TrimSuffix(err.Error(), ": "+redoubt.ErrInvalid.Error())
+}
+
+// pointDisk reads a disk until the request has ended or takes too long.
+type pointDisk struct {
+	*openPoint
+	id redoubt.DiskID
+}
+
+func (d pointDisk) ReadAt(p []byte, off int64) (int, error) {
+	if err := d.ctx.Err(); err != nil {
+		return 0, err
+	}
+	if time.Now().After(d.deadline) {
+		return 0, fmt.Errorf("the file system took more than %s to read: %w", filePatience, redoubt.ErrUnavailable)
+	}
+	if err := d.view.ReadAt(d.id, p, uint64(off)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
