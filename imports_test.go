@@ -72,6 +72,7 @@ var importTable = []importRule{
 	{"target/scrub", with(libraries, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
 	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
 	{"admin", with(libraries, "timeline")},
+	{"console", with(libraries, "admin", "internal/config")},
 	{"crashtest", []string{".", "internal/vfs", "journal", "blockdev"}},
 	{"internal/config", with(libraries, "timeline")},
 	{"plan", with(libraries, "internal/config", "internal/hook", "cluster")},
@@ -101,6 +102,8 @@ var importers = map[string][]string{
 	"github.com/hashicorp/raft":         {"cluster"},
 	"github.com/klauspost/reedsolomon":  {"target/shards"},
 	"connectrpc.com/connect":            {"admin", "cmd"},
+	"github.com/coreos/go-oidc":         {"console"},
+	"github.com/zitadel/oidc":           nil, // tests only
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/goccy/go-yaml":          {"internal/config", "cmd"},
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/oracle"},

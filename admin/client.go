@@ -23,6 +23,7 @@ import (
 type Client struct {
 	adminv1connect.AdminServiceClient
 	target string
+	base   string // of the URLs of calls
 	via    string // nodes that have forwarded what this client calls for; empty: none
 	asker  string // who asked the first of them
 	tr     *http.Transport
@@ -35,7 +36,6 @@ type Client struct {
 // connection is made before the first call. Close it after use.
 func Dial(target string, cred *pki.Credentials) (*Client, error) {
 	c := &Client{target: target}
-	base := ""
 	o := []connect.ClientOption{connect.WithInterceptors(outgoing{c}), connect.WithReadMaxBytes(maxMessage)}
 	dialer := &net.Dialer{Timeout: 10 * time.Second}
 	c.tr = &http.Transport{DialContext: dialer.DialContext, TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute}
@@ -45,7 +45,7 @@ func Dial(target string, cred *pki.Credentials) (*Client, error) {
 		c.tr.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return dialer.DialContext(ctx, "unix", path)
 		}
-		base = "http://localhost"
+		c.base = "http://localhost"
 		o = append(o, connect.WithAcceptCompression("gzip", nil, nil)) // it costs more than the copy that it saves
 	default:
 		name, host, err := hostPort(target)
@@ -61,9 +61,9 @@ func Dial(target string, cred *pki.Credentials) (*Client, error) {
 			c.expect(target, func(is pki.Identity) bool { return is.Name == name }, name)
 		}
 		c.tr.ForceAttemptHTTP2 = true
-		base = "https://" + host
+		c.base = "https://" + host
 	}
-	c.AdminServiceClient = adminv1connect.NewAdminServiceClient(&http.Client{Transport: c.tr}, base, o...)
+	c.AdminServiceClient = adminv1connect.NewAdminServiceClient(&http.Client{Transport: c.tr}, c.base, o...)
 	return c, nil
 }
 

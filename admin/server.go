@@ -85,6 +85,8 @@ func (s *Server) connContext(ctx context.Context, c net.Conn) context.Context {
 // the verified client certificate of a connection of package netmux.
 func identify(c net.Conn) (Peer, error) {
 	switch c := c.(type) {
+	case peerConn:
+		return c.peer, nil
 	case *net.UnixConn:
 		return unixPeer(c)
 	case *tls.Conn:

@@ -70,7 +70,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	t := &tour{o: o, report: &report{out: o.Out, json: o.JSON, start: time.Now(), res: Result{Seed: o.Seed}}}
 	defer func() { t.finish(err) }()
-	if err := t.folder(); err != nil {
+	if t.dir, err = o.folder(); err != nil {
 		return err
 	}
 	defer func() { t.close(err) }()
@@ -109,15 +109,16 @@ func Run(ctx context.Context, o Options) (err error) {
 	return nil
 }
 
-func (t *tour) folder() (err error) {
-	if t.o.WorkDir == "" {
-		t.dir, err = os.MkdirTemp("", "rd")
-		return err
+// folder makes the folder to work in.
+func (o Options) folder() (string, error) {
+	if o.WorkDir == "" {
+		return os.MkdirTemp("", "rd")
 	}
-	if t.dir, err = filepath.Abs(t.o.WorkDir); err != nil {
-		return err
+	dir, err := filepath.Abs(o.WorkDir)
+	if err != nil {
+		return "", err
 	}
-	return os.MkdirAll(t.dir, 0o700)
+	return dir, os.MkdirAll(dir, 0o700)
 }
 
 // close ends everything that was started, in the order in which it hangs together.

@@ -7686,7 +7686,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -8367,7 +8367,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xc0E\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\x93G\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8452,7 +8452,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"RevokeHost\x12\x1d.redoubt.admin.v1.HostRequest\x1a\x1e.redoubt.admin.v1.HostResponse\x12K\n" +
 	"\n" +
 	"RemoveHost\x12\x1d.redoubt.admin.v1.HostRequest\x1a\x1e.redoubt.admin.v1.HostResponse\x12f\n" +
-	"\x0fRotateAuthority\x12(.redoubt.admin.v1.RotateAuthorityRequest\x1a).redoubt.admin.v1.RotateAuthorityResponse\x12N\n" +
+	"\x0fRotateAuthority\x12(.redoubt.admin.v1.RotateAuthorityRequest\x1a).redoubt.admin.v1.RotateAuthorityResponse\x12f\n" +
+	"\x0fInviteToConsole\x12(.redoubt.admin.v1.InviteToConsoleRequest\x1a).redoubt.admin.v1.InviteToConsoleResponse\x12i\n" +
+	"\x10SignOutOfConsole\x12).redoubt.admin.v1.SignOutOfConsoleRequest\x1a*.redoubt.admin.v1.SignOutOfConsoleResponse\x12N\n" +
 	"\aAddNode\x12 .redoubt.admin.v1.AddNodeRequest\x1a!.redoubt.admin.v1.AddNodeResponse\x12T\n" +
 	"\tDrainNode\x12\".redoubt.admin.v1.DrainNodeRequest\x1a#.redoubt.admin.v1.DrainNodeResponse\x12Z\n" +
 	"\vReplaceNode\x12$.redoubt.admin.v1.ReplaceNodeRequest\x1a%.redoubt.admin.v1.ReplaceNodeResponse\x12W\n" +
@@ -8655,92 +8657,96 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*HostRequest)(nil),                 // 155: redoubt.admin.v1.HostRequest
 	(*RenameHostRequest)(nil),           // 156: redoubt.admin.v1.RenameHostRequest
 	(*RotateAuthorityRequest)(nil),      // 157: redoubt.admin.v1.RotateAuthorityRequest
-	(*PutPolicyRequest)(nil),            // 158: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 159: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 160: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 161: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 162: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 163: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 164: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 165: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 166: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 167: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 168: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 169: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 170: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 171: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 172: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 173: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 174: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 175: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 176: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 177: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 178: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 179: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 180: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetTimelineResponse)(nil),         // 181: redoubt.admin.v1.GetTimelineResponse
-	(*ResolvePointResponse)(nil),        // 182: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 183: redoubt.admin.v1.ListFilesResponse
-	(*AddBookmarkSetResponse)(nil),      // 184: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 185: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 186: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 187: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 188: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 189: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 190: redoubt.admin.v1.ListLinksResponse
-	(*ExportSeedResponse)(nil),          // 191: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 192: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 193: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 194: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 195: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 196: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 197: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 198: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 199: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 200: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 201: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 202: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 203: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 204: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 205: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 206: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 207: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 208: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 209: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 210: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 211: redoubt.admin.v1.SetMachineResponse
-	(*CreateGroupResponse)(nil),         // 212: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 213: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 214: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 215: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 216: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 217: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 218: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 219: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 220: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 221: redoubt.admin.v1.RotateAuthorityResponse
-	(*PutPolicyResponse)(nil),           // 222: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 223: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 224: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 225: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 226: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 227: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 228: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 229: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 230: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 231: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 232: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 233: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 234: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 235: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 236: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 237: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 238: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 239: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 240: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 241: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 242: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 243: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*InviteToConsoleRequest)(nil),      // 158: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 159: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 160: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 161: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 162: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 163: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 164: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 165: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 166: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 167: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 168: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 169: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 170: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 171: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 172: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 173: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 174: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 175: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 176: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 177: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 178: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 179: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 180: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 181: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 182: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetTimelineResponse)(nil),         // 183: redoubt.admin.v1.GetTimelineResponse
+	(*ResolvePointResponse)(nil),        // 184: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 185: redoubt.admin.v1.ListFilesResponse
+	(*AddBookmarkSetResponse)(nil),      // 186: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 187: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 188: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 189: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 190: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 191: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 192: redoubt.admin.v1.ListLinksResponse
+	(*ExportSeedResponse)(nil),          // 193: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 194: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 195: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 196: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 197: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 198: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 199: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 200: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 201: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 202: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 203: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 204: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 205: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 206: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 207: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 208: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 209: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 210: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 211: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 212: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 213: redoubt.admin.v1.SetMachineResponse
+	(*CreateGroupResponse)(nil),         // 214: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 215: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 216: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 217: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 218: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 219: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 220: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 221: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 222: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 223: redoubt.admin.v1.RotateAuthorityResponse
+	(*InviteToConsoleResponse)(nil),     // 224: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 225: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 226: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 227: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 228: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 229: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 230: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 231: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 232: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 233: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 234: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 235: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 236: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 237: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 238: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 239: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 240: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 241: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 242: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 243: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 244: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 245: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 246: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 247: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	96,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8962,130 +8968,134 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	155, // 216: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
 	155, // 217: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
 	157, // 218: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	82,  // 219: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	84,  // 220: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	86,  // 221: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	88,  // 222: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	158, // 223: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	159, // 224: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	160, // 225: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	161, // 226: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	162, // 227: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	163, // 228: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	164, // 229: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	165, // 230: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	166, // 231: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	167, // 232: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	168, // 233: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	169, // 234: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	170, // 235: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	171, // 236: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	172, // 237: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	173, // 238: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	174, // 239: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	175, // 240: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	176, // 241: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	177, // 242: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	178, // 243: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	179, // 244: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 245: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 246: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 247: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	180, // 248: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	181, // 249: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	182, // 250: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	183, // 251: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 252: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	58,  // 253: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	91,  // 254: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	39,  // 255: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	184, // 256: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	185, // 257: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	186, // 258: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 259: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 260: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 261: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	50,  // 262: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 263: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 264: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 265: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 266: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 267: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 268: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 269: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 270: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 271: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 272: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 273: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 274: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	187, // 275: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	188, // 276: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	189, // 277: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	190, // 278: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	191, // 279: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	192, // 280: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	193, // 281: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	194, // 282: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 283: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	195, // 284: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	196, // 285: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	197, // 286: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	198, // 287: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	199, // 288: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	200, // 289: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	201, // 290: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	202, // 291: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	203, // 292: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	204, // 293: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	205, // 294: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	206, // 295: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	207, // 296: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	208, // 297: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	209, // 298: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	210, // 299: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	211, // 300: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	212, // 301: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	213, // 302: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	214, // 303: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	215, // 304: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	216, // 305: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	217, // 306: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	218, // 307: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	219, // 308: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	220, // 309: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	220, // 310: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	220, // 311: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	220, // 312: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	220, // 313: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	221, // 314: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	83,  // 315: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	85,  // 316: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	87,  // 317: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	89,  // 318: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	222, // 319: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	223, // 320: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	224, // 321: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	225, // 322: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	226, // 323: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	227, // 324: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	228, // 325: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	229, // 326: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	230, // 327: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	231, // 328: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	232, // 329: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	233, // 330: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	234, // 331: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	235, // 332: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	236, // 333: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	237, // 334: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	238, // 335: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	239, // 336: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	240, // 337: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	241, // 338: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	242, // 339: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	243, // 340: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	245, // [245:341] is the sub-list for method output_type
-	149, // [149:245] is the sub-list for method input_type
+	158, // 219: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	159, // 220: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	82,  // 221: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	84,  // 222: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	86,  // 223: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	88,  // 224: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	160, // 225: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	161, // 226: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	162, // 227: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	163, // 228: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	164, // 229: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	165, // 230: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	166, // 231: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	167, // 232: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	168, // 233: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	169, // 234: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	170, // 235: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	171, // 236: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	172, // 237: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	173, // 238: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	174, // 239: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	175, // 240: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	176, // 241: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	177, // 242: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	178, // 243: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	179, // 244: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	180, // 245: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	181, // 246: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 247: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 248: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 249: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	182, // 250: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	183, // 251: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	184, // 252: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	185, // 253: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 254: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	58,  // 255: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	91,  // 256: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	39,  // 257: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	186, // 258: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	187, // 259: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	188, // 260: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 261: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 262: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 263: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	50,  // 264: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 265: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 266: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 267: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 268: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 269: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 270: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 271: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 272: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 273: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 274: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 275: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 276: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	189, // 277: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	190, // 278: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	191, // 279: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	192, // 280: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	193, // 281: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	194, // 282: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	195, // 283: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	196, // 284: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 285: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	197, // 286: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	198, // 287: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	199, // 288: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	200, // 289: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	201, // 290: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	202, // 291: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	203, // 292: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	204, // 293: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	205, // 294: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	206, // 295: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	207, // 296: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	208, // 297: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	209, // 298: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	210, // 299: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	211, // 300: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	212, // 301: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	213, // 302: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	214, // 303: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	215, // 304: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	216, // 305: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	217, // 306: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	218, // 307: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	219, // 308: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	220, // 309: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	221, // 310: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	222, // 311: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	222, // 312: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	222, // 313: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	222, // 314: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	222, // 315: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	223, // 316: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	224, // 317: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	225, // 318: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	83,  // 319: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	85,  // 320: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	87,  // 321: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	89,  // 322: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	226, // 323: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	227, // 324: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	228, // 325: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	229, // 326: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	230, // 327: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	231, // 328: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	232, // 329: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	233, // 330: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	234, // 331: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	235, // 332: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	236, // 333: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	237, // 334: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	238, // 335: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	239, // 336: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	240, // 337: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	241, // 338: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	242, // 339: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	243, // 340: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	244, // 341: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	245, // 342: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	246, // 343: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	247, // 344: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	247, // [247:345] is the sub-list for method output_type
+	149, // [149:247] is the sub-list for method input_type
 	149, // [149:149] is the sub-list for extension type_name
 	149, // [149:149] is the sub-list for extension extendee
 	0,   // [0:149] is the sub-list for field type_name
@@ -9101,6 +9111,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_machine_proto_init()
 	file_admin_v1_resync_proto_init()
 	file_admin_v1_enrol_proto_init()
+	file_admin_v1_signin_proto_init()
 	file_admin_v1_link_proto_init()
 	file_admin_v1_verify_proto_init()
 	file_admin_v1_states_proto_init()

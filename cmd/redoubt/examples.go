@@ -30,6 +30,8 @@ func examples() map[string]string {
 		"plan run":           "redoubt plan run shop --kind planned",
 		"host install":       "redoubt host install root@t2 root@t3 --role target\nredoubt host install root@host1 alice@host2 --protect /srv/images/data.img",
 		"token create":       "redoubt token create --uses 20 --approved --label env=prod\nredoubt token create --role operator --name alice",
+		"console":            "redoubt console --server https://t1.example.org:7700 --identity alice",
+		"console invite":     "redoubt console invite auditor --ttl 1d\nredoubt console invite alice --role operator",
 		"host revoke":        "redoubt host revoke host1\nredoubt host revoke operator/alice",
 		"ca issue":           "redoubt ca issue --ca ca --role target --name t1 --host t1.example.org --out t1\nredoubt ca issue --ca ca --role operator --name alice --out alice",
 	}

@@ -42,7 +42,7 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Day by day:", []*cobra.Command{statusCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a)}},
+		{"Day by day:", []*cobra.Command{statusCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a)}},
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
 		{"Both sites compared:", []*cobra.Command{verifyCommand(a), resyncCommand(a)}},

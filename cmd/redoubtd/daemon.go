@@ -250,13 +250,14 @@ func serveAdmin(n *node, svc *service.Service, may admin.AuthoriseFunc) (stop fu
 		return nil, err
 	}
 	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: may, Logger: n.log, Interceptors: []connect.Interceptor{svc.Router()}})
+	stopConsole := serveConsole(n, svc, srv)
 	go n.report("admin", func() error { return srv.Serve(local) })
 	remote := n.mux.Listener(netmux.ProtoAdmin)
 	go n.report("admin", func() error { return srv.Serve(remote) })
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 		defer cancel()
-		return srv.Shutdown(ctx)
+		return errors.Join(stopConsole(), srv.Shutdown(ctx))
 	}, nil
 }
 

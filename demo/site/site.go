@@ -27,6 +27,8 @@ type Options struct {
 	Parity  int    // m; 0: 1
 	Group   string // name of the protection group
 	Disks   []Disk
+	// Others are further groups of the source, as they stand in its configuration, each in one line.
+	Others []string
 	// JournalMax and Segment bound the source's journal; empty: the defaults
 	// of the product.
 	JournalMax, Segment string
@@ -73,6 +75,8 @@ type Node struct {
 	bin  string
 	in   []string // see Host
 	join string   // address of a member; empty: it is a founder
+
+	Console string // HOST:PORT; see ServeConsole
 }
 
 // New makes folders, certificates and configurations. It starts nothing.
@@ -272,6 +276,9 @@ func (s *Site) config(n *Node) error {
 	fmt.Fprintf(&b, "name: %s\ndata_dir: %s/data\nrun_dir: %s/run\nlisten: %q\nadvertise: %q\nidentity: %s/id\n",
 		n.Name, n.Dir, n.Dir, n.Addr, n.Addr, n.Dir)
 	b.WriteString("log: {level: info, format: text}\n")
+	if n.Console != "" {
+		fmt.Fprintf(&b, "console: {listen: %q}\n", n.Console)
+	}
 	switch {
 	case n.join != "":
 		fmt.Fprintf(&b, "target:\n  join: [%q]\n", n.join)
@@ -295,6 +302,9 @@ func (s *Site) config(n *Node) error {
 		}
 		if s.Hooks != "" {
 			fmt.Fprintf(&b, "      hooks: {scripts: %s}\n", s.Hooks)
+		}
+		for _, g := range s.Others {
+			fmt.Fprintf(&b, "    - %s\n", g)
 		}
 	}
 	if n != s.Source && s.Checks != "" {

@@ -11,7 +11,7 @@ func (s *Site) NewSource(ctx context.Context, name string, disks ...Disk) (*Node
 	}
 	n := s.node(name, ports[0])
 	its := *s
-	its.Source, its.Group, its.Disks = n, name, disks
+	its.Source, its.Group, its.Disks, its.Others = n, name, disks, nil
 	if err := its.certificate(ctx, n); err != nil {
 		return nil, err
 	}

@@ -45,6 +45,9 @@ func Check(c *Config) Faults {
 	if c.Target != nil {
 		k.target(c)
 	}
+	if c.Console != nil {
+		k.console(c)
+	}
 	return k.faults
 }
 

@@ -21,6 +21,8 @@ type Config struct {
 	Scripts   string  `yaml:"scripts"` // folder of the scripts that recovery plans may run here; empty: none
 	Source    *Source `yaml:"source"`
 	Target    *Target `yaml:"target"`
+
+	Console *Console `yaml:"console"` // nil: none is served
 }
 
 // Log says what is logged and how.

@@ -57,6 +57,9 @@ func (c *Config) derive() {
 	if c.Metrics.Listen == "" {
 		c.Metrics.Listen = "unix:" + filepath.Join(c.RunDir, "metrics.sock")
 	}
+	if c.Console != nil {
+		c.Console.derive(c.Advertise)
+	}
 	if c.Source == nil {
 		return
 	}
@@ -88,6 +91,9 @@ func (c *Config) Defaults() *Config {
 	if c.Target != nil {
 		d.Target = &Target{}
 		d.Target.preset()
+	}
+	if c.Console != nil {
+		d.Console = c.Console.defaults(c.Advertise)
 	}
 	return d
 }

@@ -220,6 +220,12 @@ const (
 	// AdminServiceRotateAuthorityProcedure is the fully-qualified name of the AdminService's
 	// RotateAuthority RPC.
 	AdminServiceRotateAuthorityProcedure = "/redoubt.admin.v1.AdminService/RotateAuthority"
+	// AdminServiceInviteToConsoleProcedure is the fully-qualified name of the AdminService's
+	// InviteToConsole RPC.
+	AdminServiceInviteToConsoleProcedure = "/redoubt.admin.v1.AdminService/InviteToConsole"
+	// AdminServiceSignOutOfConsoleProcedure is the fully-qualified name of the AdminService's
+	// SignOutOfConsole RPC.
+	AdminServiceSignOutOfConsoleProcedure = "/redoubt.admin.v1.AdminService/SignOutOfConsole"
 	// AdminServiceAddNodeProcedure is the fully-qualified name of the AdminService's AddNode RPC.
 	AdminServiceAddNodeProcedure = "/redoubt.admin.v1.AdminService/AddNode"
 	// AdminServiceDrainNodeProcedure is the fully-qualified name of the AdminService's DrainNode RPC.
@@ -437,6 +443,10 @@ type AdminServiceClient interface {
 	RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
 	// RotateAuthority begins to replace the site's authority (target).
 	RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error)
+	// InviteToConsole makes a link that signs in to this node's console once (target).
+	InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error)
+	// SignOutOfConsole ends a person's sessions and links at this node (target).
+	SignOutOfConsole(context.Context, *v1.SignOutOfConsoleRequest) (*v1.SignOutOfConsoleResponse, error)
 	// AddNode lets a new node join.
 	AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error)
 	// DrainNode has a node's shards and groups move to the others.
@@ -943,6 +953,18 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RotateAuthority")),
 			connect.WithClientOptions(opts...),
 		),
+		inviteToConsole: connect.NewClient[v1.InviteToConsoleRequest, v1.InviteToConsoleResponse](
+			httpClient,
+			baseURL+AdminServiceInviteToConsoleProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("InviteToConsole")),
+			connect.WithClientOptions(opts...),
+		),
+		signOutOfConsole: connect.NewClient[v1.SignOutOfConsoleRequest, v1.SignOutOfConsoleResponse](
+			httpClient,
+			baseURL+AdminServiceSignOutOfConsoleProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SignOutOfConsole")),
+			connect.WithClientOptions(opts...),
+		),
 		addNode: connect.NewClient[v1.AddNodeRequest, v1.AddNodeResponse](
 			httpClient,
 			baseURL+AdminServiceAddNodeProcedure,
@@ -1184,6 +1206,8 @@ type adminServiceClient struct {
 	revokeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
 	removeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
 	rotateAuthority     *connect.Client[v1.RotateAuthorityRequest, v1.RotateAuthorityResponse]
+	inviteToConsole     *connect.Client[v1.InviteToConsoleRequest, v1.InviteToConsoleResponse]
+	signOutOfConsole    *connect.Client[v1.SignOutOfConsoleRequest, v1.SignOutOfConsoleResponse]
 	addNode             *connect.Client[v1.AddNodeRequest, v1.AddNodeResponse]
 	drainNode           *connect.Client[v1.DrainNodeRequest, v1.DrainNodeResponse]
 	replaceNode         *connect.Client[v1.ReplaceNodeRequest, v1.ReplaceNodeResponse]
@@ -1822,6 +1846,24 @@ func (c *adminServiceClient) RotateAuthority(ctx context.Context, req *v1.Rotate
 	return nil, err
 }
 
+// InviteToConsole calls redoubt.admin.v1.AdminService.InviteToConsole.
+func (c *adminServiceClient) InviteToConsole(ctx context.Context, req *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error) {
+	response, err := c.inviteToConsole.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SignOutOfConsole calls redoubt.admin.v1.AdminService.SignOutOfConsole.
+func (c *adminServiceClient) SignOutOfConsole(ctx context.Context, req *v1.SignOutOfConsoleRequest) (*v1.SignOutOfConsoleResponse, error) {
+	response, err := c.signOutOfConsole.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // AddNode calls redoubt.admin.v1.AdminService.AddNode.
 func (c *adminServiceClient) AddNode(ctx context.Context, req *v1.AddNodeRequest) (*v1.AddNodeResponse, error) {
 	response, err := c.addNode.CallUnary(ctx, connect.NewRequest(req))
@@ -2205,6 +2247,10 @@ type AdminServiceHandler interface {
 	RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
 	// RotateAuthority begins to replace the site's authority (target).
 	RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error)
+	// InviteToConsole makes a link that signs in to this node's console once (target).
+	InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error)
+	// SignOutOfConsole ends a person's sessions and links at this node (target).
+	SignOutOfConsole(context.Context, *v1.SignOutOfConsoleRequest) (*v1.SignOutOfConsoleResponse, error)
 	// AddNode lets a new node join.
 	AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error)
 	// DrainNode has a node's shards and groups move to the others.
@@ -2707,6 +2753,18 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RotateAuthority")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceInviteToConsoleHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceInviteToConsoleProcedure,
+		svc.InviteToConsole,
+		connect.WithSchema(adminServiceMethods.ByName("InviteToConsole")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceSignOutOfConsoleHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSignOutOfConsoleProcedure,
+		svc.SignOutOfConsole,
+		connect.WithSchema(adminServiceMethods.ByName("SignOutOfConsole")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceAddNodeHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceAddNodeProcedure,
 		svc.AddNode,
@@ -3015,6 +3073,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRemoveHostHandler.ServeHTTP(w, r)
 		case AdminServiceRotateAuthorityProcedure:
 			adminServiceRotateAuthorityHandler.ServeHTTP(w, r)
+		case AdminServiceInviteToConsoleProcedure:
+			adminServiceInviteToConsoleHandler.ServeHTTP(w, r)
+		case AdminServiceSignOutOfConsoleProcedure:
+			adminServiceSignOutOfConsoleHandler.ServeHTTP(w, r)
 		case AdminServiceAddNodeProcedure:
 			adminServiceAddNodeHandler.ServeHTTP(w, r)
 		case AdminServiceDrainNodeProcedure:
@@ -3354,6 +3416,14 @@ func (UnimplementedAdminServiceHandler) RemoveHost(context.Context, *v1.HostRequ
 
 func (UnimplementedAdminServiceHandler) RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RotateAuthority is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.InviteToConsole is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SignOutOfConsole(context.Context, *v1.SignOutOfConsoleRequest) (*v1.SignOutOfConsoleResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SignOutOfConsole is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) AddNode(context.Context, *v1.AddNodeRequest) (*v1.AddNodeResponse, error) {

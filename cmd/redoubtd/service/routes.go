@@ -142,6 +142,9 @@ var routes = map[string]route{
 	"RemoveHost":      {masterTarget, "remove host", nil},
 	"RotateAuthority": {masterTarget, "rotate authority", nil},
 
+	"InviteToConsole":  {masterTarget, "invite", nil},
+	"SignOutOfConsole": {masterTarget, "sign out", nil},
+
 	"AddNode":     {masterTarget, "add node", nil},
 	"DrainNode":   {masterTarget, "drain node", nil},
 	"ReplaceNode": {masterTarget, "replace node", nil},

@@ -83,6 +83,7 @@ type Service struct {
 	*comparisons
 	*nodes
 	*enrolment
+	signIns
 	*plans
 	*scripts
 

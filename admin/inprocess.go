@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+
+	"connectrpc.com/connect"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+)
+
+// Client returns a client of s within this process. It has no rights of its own: each call
+// is authorised and recorded as one of the Peer of its context (WithPeer).
+func (s *Server) Client() *Client {
+	c := &Client{target: "this node", base: "http://localhost", tr: &http.Transport{}}
+	c.tr.RegisterProtocol("http", inProcess{s.http})
+	c.AdminServiceClient = adminv1connect.NewAdminServiceClient(&http.Client{Transport: c.tr}, c.base,
+		connect.WithInterceptors(outgoing{c}), connect.WithReadMaxBytes(maxMessage), connect.WithAcceptCompression("gzip", nil, nil))
+	return c
+}
+
+// inProcess gives each request a connection of its own, because a connection has one Peer.
+type inProcess struct{ server *http.Server }
+
+func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		peer, ok := PeerFrom(r.Context())
+		if !ok {
+			return nil, fmt.Errorf("unknown caller: %w", redoubt.ErrDenied)
+		}
+		ours, theirs := net.Pipe()
+		l := &oneConn{conn: peerConn{theirs, peer}}
+		if err := p.server.Serve(l); !l.accepted { // the connection outlives Serve
+			return nil, err
+		}
+		return ours, nil
+	}
+	return (&http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}).RoundTrip(r)
+}
+
+// peerConn is a connection whose other end this process vouches for.
+type peerConn struct {
+	net.Conn
+	peer Peer
+}
+
+// oneConn is a listener that accepts one connection.
+type oneConn struct {
+	conn     net.Conn
+	accepted bool
+}
+
+func (l *oneConn) Accept() (net.Conn, error) {
+	if l.accepted {
+		return nil, net.ErrClosed
+	}
+	l.accepted = true
+	return l.conn, nil
+}
+
+func (l *oneConn) Close() error   { return nil }
+func (l *oneConn) Addr() net.Addr { return l.conn.LocalAddr() }

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/console"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// localConsole is the console on an operator's machine: it asks a node with the rights of this command.
+type localConsole struct {
+	*app
+	port      uint16
+	noBrowser bool
+}
+
+func consoleCommand(a *app) *cobra.Command {
+	l := &localConsole{app: a}
+	c := &cobra.Command{
+		Use: "console", Short: "open the web console in a browser", Args: cobra.ArbitraryArgs,
+		Long: `console serves the web console at a loopback address, for you alone, until Ctrl-C. It asks a
+master target as every command does: by --server, with your certificate.`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return needsSubcommand(c, args)
+			}
+			return l.run(c.Context())
+		}),
+	}
+	l.flags(c)
+	c.AddCommand(consoleInvite(a), consoleSignOut(a))
+	return c
+}
+
+func (l *localConsole) flags(c *cobra.Command) {
+	c.Flags().Uint16Var(&l.port, "port", 0, "the console's port on 127.0.0.1, as for ssh -L; default: a free one")
+	c.Flags().BoolVar(&l.noBrowser, "no-browser", false, "only print the console's link")
+}
+
+func (l *localConsole) run(ctx context.Context) error {
+	if err := l.checkNode(ctx); err != nil {
+		return err
+	}
+	node, err := l.dial()
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+	who, err := l.person(node)
+	if err != nil {
+		return err
+	}
+	port, err := net.Listen("tcp4", fmt.Sprintf("127.0.0.1:%d", l.port))
+	if err != nil {
+		return &redoubt.Error{Op: "serve console", Err: err, Hint: "without --port a free one is taken"}
+	}
+	defer func() { _ = port.Close() }()
+	srv, err := console.New(console.Options{Console: config.Console{URL: "http://" + port.Addr().String()}, Admin: node, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = srv.Close() }()
+	failed := make(chan error, 1)
+	refused := func(why error) { fmt.Fprintln(l.err, "a connection was refused:", why) }
+	go func() { failed <- srv.Serve(console.OnlyUsers(port, ownUsers(), refused)) }()
+	for enter := enterKey(); ; {
+		if err := l.offer(srv, who); err != nil {
+			return err
+		}
+		select {
+		case <-enter:
+		case err := <-failed:
+			return err
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// checkNode fails in the terminal for what would be an empty page.
+func (l *localConsole) checkNode(ctx context.Context) error {
+	st, err := ask(ctx, l.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
+	if err == nil && !slices.Contains(st.GetNode().GetRoles(), "target") {
+		return &redoubt.Error{Op: "open console of", Object: st.GetNode().GetName(), Err: fmt.Errorf("this node is not a master target: %w", redoubt.ErrState),
+			Hint: "ask a node of the secondary site: --server https://HOST:PORT"}
+	}
+	return err
+}
+
+// person is whom the page shows as signed in. The node goes by the certificate or the socket.
+func (l *localConsole) person(node *admin.Client) (console.Person, error) {
+	if strings.HasPrefix(node.Target(), "unix:") {
+		return console.Person{Name: admin.Peer{Local: true, UID: os.Getuid()}.String(), Role: pki.RoleOperator}, nil
+	}
+	cred, err := pki.Load(l.identity)
+	if err != nil {
+		return console.Person{}, err
+	}
+	id := cred.Identity()
+	if id.Role == pki.RoleTarget {
+		id.Role = pki.RoleOperator
+	}
+	return console.Person{Name: id.Name, Role: id.Role}, nil
+}
+
+// offer prints a sign-in link, and opens it.
+func (l *localConsole) offer(srv *console.Server, who console.Person) error {
+	link, expires, err := srv.Invite(who, who.String(), 0)
+	if err != nil {
+		return err
+	}
+	if !l.noBrowser {
+		go func() {
+			if err := openBrowser(link); err != nil {
+				fmt.Fprintf(l.err, "no browser was opened (%v): open the link yourself\n", err)
+			}
+		}()
+	}
+	return l.show(&adminv1.InviteToConsoleResponse{Url: link, Expires: timestamppb.New(expires)}, func(w io.Writer) {
+		fmt.Fprintf(w, "%s\nThe link signs in once. Enter makes another one, Ctrl-C ends the console.\n", link)
+	})
+}
+
+func openBrowser(link string) error {
+	cmd := exec.Command("xdg-open", link)
+	if chosen, err := exec.LookPath(os.Getenv("BROWSER")); err == nil {
+		cmd = exec.Command(chosen, link)
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C is not for the browser
+	return cmd.Run()
+}
+
+// ownUsers are root, this user, and the one who became it by sudo or su.
+func ownUsers() []int {
+	uids := []int{0, os.Getuid()}
+	login, _ := os.ReadFile("/proc/self/loginuid") // not every kernel has it
+	for _, s := range []string{os.Getenv("SUDO_UID"), string(login)} {
+		if uid, err := strconv.Atoi(s); err == nil {
+			uids = append(uids, uid)
+		}
+	}
+	return uids
+}
+
+// enterKey tells of each line of the standard input.
+func enterKey() <-chan struct{} {
+	signal.Ignore(syscall.SIGTTIN) // reading shall not stop a job in the background
+	pressed := make(chan struct{})
+	go func() {
+		for in := bufio.NewScanner(os.Stdin); in.Scan(); {
+			pressed <- struct{}{}
+		}
+	}()
+	return pressed
+}

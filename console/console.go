@@ -1,0 +1,110 @@
+// Package console serves the web console: its pages, which are built from console/web, the
+// sign-in, and the admin RPC for those who have signed in. It decides who a person is; what a
+// person may do is decided by the admin service. See docs/CONSOLE.md.
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+	"github.com/redoubt-dr/redoubt/internal/complaint"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// maxConns is how many connections are served at once; more wait unaccepted.
+const maxConns = 1024
+
+// Options configure New.
+type Options struct {
+	config.Console // URL is required
+
+	Admin  *admin.Client    // called with the person as the context's admin.Peer
+	File   string           // keeps sessions over a restart; empty: none does
+	Trust  func() pki.Trust // says who is revoked; nil: no one
+	Now    func() time.Time // nil: time.Now
+	Logger *slog.Logger
+}
+
+// Server is one console. Its methods may be called concurrently.
+type Server struct {
+	o      Options
+	origin *url.URL
+	passes *passes
+	http   *http.Server
+
+	failures complaint.Account
+}
+
+// New returns a console that serves nothing yet.
+func New(o Options) (*Server, error) {
+	origin, err := config.ParseOrigin(o.URL)
+	if err != nil {
+		return nil, &redoubt.Error{Op: "serve console at", Object: o.URL, Err: err}
+	}
+	o.Session = cmp.Or(o.Session, config.DefaultSession)
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.Trust == nil {
+		o.Trust = func() pki.Trust { return pki.Trust{} }
+	}
+	s := &Server{o: o, origin: origin, passes: openPasses(o)}
+
+	mux := http.NewServeMux()
+	mux.Handle("GET /", pages())
+	mux.HandleFunc("GET /session", s.showSession)
+	mux.HandleFunc("POST /session", s.acceptInvitation)
+	mux.HandleFunc("DELETE /session", s.signOut)
+	if o.OIDC != nil {
+		mux.HandleFunc("GET "+oidcPath, s.beginOIDC)
+		mux.HandleFunc("GET "+callbackPath, s.finishOIDC)
+	}
+	mux.Handle("POST /"+adminv1connect.AdminServiceName+"/", s.signedIn(noCredentials(o.Admin.Proxy())))
+
+	s.http = &http.Server{Handler: s.sameOrigin(mux), ReadTimeout: 30 * time.Second, MaxHeaderBytes: 64 << 10,
+		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug)}
+	return s, nil
+}
+
+// Serve serves plain HTTP on l, which it owns, until Close, and returns nil then.
+func (s *Server) Serve(l net.Listener) error {
+	return served(s.http.Serve(netutil.LimitListener(l, maxConns)))
+}
+
+func served(err error) error {
+	if errors.Is(err, http.ErrServerClosed) {
+		return nil
+	}
+	return err
+}
+
+// Close closes the listener and all connections.
+func (s *Server) Close() error { return s.http.Close() }
+
+// noCredentials refuses the calls by which a session would outlive its end.
+func noCredentials(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case adminv1connect.AdminServiceInviteToConsoleProcedure, adminv1connect.AdminServiceCreateTokenProcedure:
+			admin.Refuse(w, r, denied("authorise", "the console makes no tokens or sign-in links", "use redoubt token create, or redoubt console invite"))
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+func denied(op, why, hint string) error {
+	return &redoubt.Error{Op: op, Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied), Hint: hint}
+}

@@ -1,0 +1,76 @@
+package console
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+const (
+	defaultInvitation = 15 * time.Minute
+	maxInvitation     = 7 * 24 * time.Hour
+	maxName           = 100 // bytes
+)
+
+// Person is who uses the console.
+type Person struct {
+	Name string   `json:"name"`
+	Role pki.Role `json:"role"` // viewer, keeper or operator
+}
+
+// String returns "ROLE/NAME", as actions are recorded.
+func (p Person) String() string { return string(p.Role) + "/" + p.Name }
+
+func (p Person) check() error {
+	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
+	switch {
+	case p.Role != pki.RoleViewer && p.Role != pki.RoleKeeper && p.Role != pki.RoleOperator:
+		return &redoubt.Error{Op: "check role", Object: string(p.Role), Err: redoubt.ErrInvalid, Hint: "a person is a viewer, a keeper or an operator"}
+	case p.Name == "" || len(p.Name) > maxName || p.Name != strings.TrimSpace(p.Name) || strings.ContainsFunc(p.Name, unprintable):
+		return &redoubt.Error{Op: "check name", Object: fmt.Sprintf("%.40q", p.Name), Err: redoubt.ErrInvalid,
+			Hint: fmt.Sprintf("a name has 1 to %d bytes of printable characters, and no space at its ends", maxName)}
+	}
+	return nil
+}
+
+// Invite returns a link that signs who in once, within life: up to a week, 15 minutes if it is
+// 0. by is who asks for it. The secret is in the link's fragment, which reaches no server's log.
+func (s *Server) Invite(who Person, by string, life time.Duration) (link string, expires time.Time, err error) {
+	if err := who.check(); err != nil {
+		return "", expires, err
+	}
+	if life < 0 || life > maxInvitation {
+		return "", expires, &redoubt.Error{Op: "invite for", Object: life.String(), Err: redoubt.ErrInvalid, Hint: "a link lasts 7 days at most"}
+	}
+	p := pass{Person: who, By: by}
+	secret, err := s.passes.issue(&p, cmp.Or(life, defaultInvitation))
+	if err != nil {
+		return "", expires, err
+	}
+	return s.origin.String() + "/#/signin/" + secret, p.Expires, nil
+}
+
+func (s *Server) acceptInvitation(w http.ResponseWriter, r *http.Request) {
+	var q struct{ Token string }
+	_ = json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&q) // no token is a wrong one
+	invitation, ok := s.passes.take(q.Token)
+	if !ok || invitation.Browser != "" {
+		s.unauthenticated(w, refusal{Message: "This link was used already, or has expired.",
+			Hint: "Ask for a new one (redoubt console invite), or press Enter where redoubt console runs."})
+		return
+	}
+	session, err := s.signIn(w, r, invitation.Person, invitation.By)
+	if err != nil {
+		s.unauthenticated(w, refusal{Message: err.Error(), Hint: redoubt.Hint(err)})
+		return
+	}
+	describe(w, session)
+}

@@ -1,0 +1,122 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/admin"
+)
+
+// signIn begins a session in the browser of r, in place of the one that it has.
+func (s *Server) signIn(w http.ResponseWriter, r *http.Request, who Person, by string) (pass, error) {
+	session := pass{Person: who, By: by, Browser: s.browser(r)}
+	secret, err := s.passes.issue(&session, time.Duration(s.o.Session))
+	if err != nil {
+		return pass{}, err
+	}
+	s.passes.take(s.cookie(r, sessionCookie))
+	s.setCookie(w, sessionCookie, secret)
+	s.o.Logger.Info("signed in to the console", "person", who.String(), "by", by, "from", r.RemoteAddr)
+	return session, nil
+}
+
+func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
+	if session, ok := s.passes.take(s.cookie(r, sessionCookie)); ok {
+		s.o.Logger.Info("signed out of the console", "person", session.Person.String())
+	}
+	s.setCookie(w, sessionCookie, "")
+	w.WriteHeader(http.StatusNoContent)
+}
+
+// SignOut ends the sessions and unused links of a name, and returns how many there were.
+func (s *Server) SignOut(name string) int { return s.passes.endAll(name) }
+
+// browser is what a session is bound to. Of an IPv6 address the network counts: hosts change the rest.
+func (s *Server) browser(r *http.Request) string {
+	var network netip.Prefix
+	if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil && !s.o.Roaming {
+		network, _ = from.Addr().Prefix(min(64, from.Addr().BitLen()))
+	}
+	return digest(s.origin.String() + " " + network.String() + " " + r.UserAgent())
+}
+
+func (s *Server) session(r *http.Request) (pass, bool) {
+	return s.passes.find(s.cookie(r, sessionCookie), s.browser(r))
+}
+
+// signedIn lets the requests of a session pass, with its person as their admin.Peer. A stream
+// of the RPC ends with the session; an action or a download that has begun is finished.
+func (s *Server) signedIn(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		session, ok := s.session(r)
+		if !ok {
+			s.unauthenticated(w, refusal{Message: "You are not signed in.", Hint: "Sign in at " + s.origin.String() + "."})
+			return
+		}
+		ctx, cancel := context.WithCancel(admin.WithPeer(r.Context(), admin.Peer{Role: session.Role, Name: session.Name}))
+		defer cancel()
+		if isStream(r) {
+			go s.endWithSession(ctx, cancel, s.cookie(r, sessionCookie), session.Browser)
+		}
+		next.ServeHTTP(w, r.WithContext(ctx))
+	})
+}
+
+func isStream(r *http.Request) bool {
+	kind := strings.ToLower(r.Header.Get("Content-Type"))
+	return strings.HasPrefix(kind, "application/connect") || strings.HasPrefix(kind, "application/grpc")
+}
+
+func (s *Server) endWithSession(ctx context.Context, end func(), secret, browser string) {
+	defer end()
+	for valid := true; valid; _, valid = s.passes.find(secret, browser) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func (s *Server) showSession(w http.ResponseWriter, r *http.Request) {
+	session, ok := s.session(r)
+	switch failure := s.cookie(r, failureCookie); {
+	case ok:
+		describe(w, session)
+	case failure != "":
+		s.setCookie(w, failureCookie, "")
+		message, hint, _ := strings.Cut(failure, "\n")
+		s.unauthenticated(w, refusal{Message: message, Hint: hint})
+	case s.cookie(r, sessionCookie) != "":
+		s.unauthenticated(w, refusal{Message: "Your session has ended, or was begun in another network.", Hint: "Sign in again."})
+	default:
+		s.unauthenticated(w, refusal{})
+	}
+}
+
+func describe(w http.ResponseWriter, session pass) {
+	reply(w, http.StatusOK, map[string]any{"name": session.Name, "role": session.Role, "expires": session.Expires})
+}
+
+// refusal is the answer without a session. A client of the RPC reads it as an error of Connect.
+type refusal struct {
+	Code    string `json:"code"`
+	Message string `json:"message,omitempty"`
+	Hint    string `json:"hint,omitempty"`
+	OIDC    bool   `json:"oidc"`
+}
+
+func (s *Server) unauthenticated(w http.ResponseWriter, why refusal) {
+	why.Code, why.OIDC = "unauthenticated", s.o.OIDC != nil
+	reply(w, http.StatusUnauthorized, why)
+}
+
+func reply(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // the browser may be gone
+}

@@ -1,0 +1,183 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
+)
+
+// Showcase is a running site to look at: groups under a light load, with bookmarks, a check,
+// a hold, a policy and a plan. Its first target serves the console.
+type Showcase struct {
+	*site.Site
+	temporary bool // the folder goes with Close
+	stop      context.CancelFunc
+	writers   sync.WaitGroup
+}
+
+const showcasePlan = `version: 1
+name: webshop
+description: The shop, behind the database that it needs
+stages:
+  - name: database
+    groups:
+      - name: billing
+  - name: front
+    groups:
+      - name: shop
+      - name: mail
+    post:
+      - name: customers-come-back
+        confirm: Does the shop answer? Then lead the customers here.
+`
+
+const showcasePolicy = `name: gold
+description: What the business stops without
+match:
+  groups: {service: billing}
+bookmark_every: 5m
+`
+
+// OpenShowcase starts the site. Of o it takes the folders, Keep and Seed. Close it after use.
+func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
+	dir, err := o.folder()
+	if err != nil {
+		return nil, err
+	}
+	load, stop := context.WithCancel(ctx)
+	s := &Showcase{Site: &site.Site{Options: site.Options{BinDir: o.BinDir, Dir: dir}}, temporary: o.WorkDir == "" && !o.Keep, stop: stop}
+	defer func() {
+		if err != nil {
+			s.Close()
+		}
+	}()
+	others := []string{"billing", "mail", "wiki"}
+	if err := s.start(ctx, others); err != nil {
+		return nil, err
+	}
+	for i, name := range append(others, group) {
+		if err := s.Replicated(ctx, name); err != nil {
+			return nil, err
+		}
+		s.writers.Go(func() { s.keepWriting(load, name, o.Seed+uint64(i)) })
+	}
+	return s, s.furnish(ctx)
+}
+
+func (s *Showcase) start(ctx context.Context, others []string) error {
+	image, err := s.makeDisk(ctx, group)
+	if err != nil {
+		return err
+	}
+	o := site.Options{BinDir: s.BinDir, Dir: s.Dir, Group: group, Disks: []site.Disk{{Name: showcaseDisk, Path: image}},
+		JournalMax: "256MiB", Segment: "4MiB", Checks: filepath.Join(s.Dir, "checks")}
+	for _, name := range others { // in the file: a command would leave a list outside of the folder
+		if image, err = s.makeDisk(ctx, name); err != nil {
+			return err
+		}
+		o.Others = append(o.Others, fmt.Sprintf("{name: %s, labels: {service: %[1]s}, journal: {max: %s, segment: %s}, disks: [{name: %s, path: %q}]}",
+			name, o.JournalMax, o.Segment, showcaseDisk, image))
+	}
+	made, err := site.New(ctx, o)
+	if err != nil {
+		return err
+	}
+	s.Site = made
+	if err := errors.Join(s.ServeConsole(s.Targets[0]), os.MkdirAll(s.Checks, 0o700)); err != nil {
+		return err
+	}
+	for _, n := range s.Nodes() {
+		if err := n.Start(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Protect makes a further group at the source, and waits for its first recovery point.
+func (s *Showcase) Protect(ctx context.Context, name string) error {
+	image, err := s.makeDisk(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := s.Call(ctx, s.Source, nil, "group", "create", name, showcaseDisk+"="+image, "--set", "journal.max="+s.JournalMax, "--set", "journal.segment="+s.Segment); err != nil {
+		return err
+	}
+	return s.Replicated(ctx, name)
+}
+
+// Replicated waits until what the source has written to a group so far is a recovery point.
+func (s *Showcase) Replicated(ctx context.Context, name string) error {
+	target, err := s.AnyTarget()
+	if err != nil {
+		return err
+	}
+	var head uint64
+	for _, n := range []*site.Node{s.Source, target} {
+		_, err := s.Wait(ctx, n, 4*patience, "the replication of "+name, func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
+			i := slices.IndexFunc(st.Groups, func(g *adminv1.Group) bool { return g.Id == name })
+			if i < 0 {
+				return errors.New("the group is not known")
+			}
+			g := st.Groups[i]
+			if g.BaselineLsn == 0 || g.GetCommitted().GetLsn() < max(head, g.BaselineLsn) {
+				return fmt.Errorf("state %s, replicated up to %d", g.State, g.GetCommitted().GetLsn())
+			}
+			head = g.GetHead().GetLsn()
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// furnish does what the operators of a site would have done by now.
+func (s *Showcase) furnish(ctx context.Context) error {
+	plan, policy := filepath.Join(s.Dir, "webshop.yaml"), filepath.Join(s.Dir, "gold.yaml")
+	if err := errors.Join(os.WriteFile(plan, []byte(showcasePlan), 0o600), os.WriteFile(policy, []byte(showcasePolicy), 0o600)); err != nil {
+		return err
+	}
+	host, node := s.Source, s.Targets[0]
+	for _, step := range []struct {
+		at   *site.Node
+		args []string
+	}{
+		{host, []string{"bookmark", group, "before-upgrade"}},
+		{node, []string{"policy", "put", policy}},
+		{node, []string{"check", "run", group}},
+		{node, []string{"plan", "put", plan}},
+		{node, []string{"retention", "hold", group, "audit", "--until", time.Now().AddDate(1, 0, 0).Format(time.DateOnly)}},
+		{host, []string{"bookmark", "billing", "month-end"}},
+		{host, []string{"bookmark", group, "after-upgrade"}},
+	} {
+		if err := s.Call(ctx, step.at, nil, step.args...); err != nil {
+			return err
+		}
+		if err := s.Write(ctx, group, 20); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close ends the load and the daemons.
+func (s *Showcase) Close() {
+	s.stop()
+	if s.Source != nil {
+		s.Site.Close()
+	}
+	s.writers.Wait()
+	if s.temporary {
+		os.RemoveAll(s.Dir)
+	}
+}
