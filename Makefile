@@ -7,7 +7,7 @@ LDFLAGS := -s -w
 FUZZTIME ?= 10s
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # Packages whose tests are about goroutines: they run under the race detector.
-RACE ?= ./internal/... ./journal/... ./blockdev/... ./ship/... ./cluster/... ./target/... ./source/... ./admin/... ./link/... ./policy/... ./cmd/redoubtd/groups
+RACE ?= ./internal/... ./journal/... ./blockdev/... ./ship/... ./cluster/... ./target/... ./source/... ./admin/... ./console ./link/... ./policy/... ./cmd/redoubtd/groups
 
 .PHONY: help
 help: ## list the targets
@@ -98,7 +98,7 @@ fuzz: ## each fuzz target for FUZZTIME (default 10s)
 	bash scripts/fuzz.sh $(FUZZTIME)
 
 .PHONY: lint
-lint: ## gofmt, vet, staticcheck, shell syntax, generated code
+lint: ## gofmt, vet, staticcheck, shell syntax, generated code, the console
 	bash scripts/lint.sh $(STATICCHECK)
 
 .PHONY: bench
@@ -126,6 +126,22 @@ bench-target: deps build ## ingest of one and eight groups beside nbdcopy, and a
 .PHONY: generate
 generate: ## the admin RPC's code from its schema
 	bash scripts/generate.sh
+
+.PHONY: console
+console: ## console/dist from console/web and the schema; commit it
+	bash scripts/console.sh build
+
+PLAYWRIGHT = $(GO) test -count=1 -v -timeout 30m ./systest -run '^TestConsole$$' -args -console.args='$(1)'
+
+.PHONY: console-test
+console-test: deps console ## the console in Chromium, on a real site: SPEC=timeline for one file
+	$(call PLAYWRIGHT,$(SPEC) --project=specs)
+
+.PHONY: screenshots
+screenshots: deps console ## docs/images, from a live demo
+	@bash scripts/deps.sh pngquant=pngquant
+	$(call PLAYWRIGHT,--project=screenshots)
+	pngquant --force --strip --nofs --ext .png docs/images/console-*.png
 
 .PHONY: package
 package: ## .deb and .rpm in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3

@@ -13,5 +13,6 @@ for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f"; done
 bash scripts/formats.sh --check
 bash scripts/words.sh
 bash scripts/generate.sh --check
+bash scripts/console.sh check
 bash scripts/apicheck.sh
 echo "lint: clean"
