@@ -46,6 +46,14 @@ match:
 bookmark_every: 5m
 `
 
+// showcaseCheck needs no NBD client. It finds the command in the site's folder.
+const showcaseCheck = `#!/bin/sh
+site=$(dirname "$0")/..
+"$site/command" --socket "$site/$REDOUBT_NODE/run/admin.sock" export --at "$REDOUBT_POINT" \
+	--to "$REDOUBT_SCRATCH/disk" "$REDOUBT_GROUP/$REDOUBT_DISK_1_NAME" >/dev/null || exit 75
+exec e2fsck -fn "$REDOUBT_SCRATCH/disk"
+`
+
 // OpenShowcase starts the site. Of o it takes the folders, Keep and Seed. Close it after use.
 func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
 	dir, err := o.folder()
@@ -144,7 +152,13 @@ func (s *Showcase) Replicated(ctx context.Context, name string) error {
 // furnish does what the operators of a site would have done by now.
 func (s *Showcase) furnish(ctx context.Context) error {
 	plan, policy := filepath.Join(s.Dir, "webshop.yaml"), filepath.Join(s.Dir, "gold.yaml")
-	if err := errors.Join(os.WriteFile(plan, []byte(showcasePlan), 0o600), os.WriteFile(policy, []byte(showcasePolicy), 0o600)); err != nil {
+	command, err := filepath.Abs(filepath.Join(s.BinDir, "redoubt"))
+	err = errors.Join(err,
+		os.Symlink(command, filepath.Join(s.Dir, "command")),
+		os.WriteFile(filepath.Join(s.Checks, "e2fsck"), []byte(showcaseCheck), 0o700),
+		os.WriteFile(plan, []byte(showcasePlan), 0o600),
+		os.WriteFile(policy, []byte(showcasePolicy), 0o600))
+	if err != nil {
 		return err
 	}
 	host, node := s.Source, s.Targets[0]
@@ -154,7 +168,7 @@ func (s *Showcase) furnish(ctx context.Context) error {
 	}{
 		{host, []string{"bookmark", group, "before-upgrade"}},
 		{node, []string{"policy", "put", policy}},
-		{node, []string{"check", "run", group}},
+		{node, []string{"check", "run", group, "--script", "e2fsck"}},
 		{node, []string{"plan", "put", plan}},
 		{node, []string{"retention", "hold", group, "audit", "--until", time.Now().AddDate(1, 0, 0).Format(time.DateOnly)}},
 		{host, []string{"bookmark", "billing", "month-end"}},
