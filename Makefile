@@ -69,6 +69,14 @@ databases: deps ## PostgreSQL and SQLite on a protected disk, checked at ROUNDS=
 chaos: deps ## nodes are killed, paused, wiped and cut off for SECONDS=600 under load: SEED=n; BROKEN=stale (root)
 	$(call JUDGE,-timeout 120m -run '^TestChaos$$',-judge.time=$(or $(SECONDS),600)s)
 
+.PHONY: vmcrash
+vmcrash: deps ## each process is killed at each step of vm protect and vm release; BROKEN=mirror (root)
+	$(call JUDGE,-timeout 120m -run '^TestMoveSurvivesKills$$',-move.all)
+
+.PHONY: vmlock
+vmlock: deps ## QEMU and Redoubt never have one image; BROKEN=lock (root)
+	$(call JUDGE,-run '^TestImageHasOneWriter$$')
+
 .PHONY: siteyear
 siteyear: deps ## what an administrator's year brings, in random order, 2 minutes each: ROUNDS=10 SEED=n
 	$(call JUDGE,-timeout 120m -run '^TestSiteYear$$',-judge.rounds=$(or $(ROUNDS),10))

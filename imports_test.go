@@ -44,6 +44,7 @@ var importTable = []importRule{
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/oracle", []string{"."}},
 	{"internal/vm", libraries},
+	{"internal/vm/move", with(libraries, "internal/vm", "admin")},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},
 	{"ship", with(libraries, "journal")},

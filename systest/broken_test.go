@@ -32,6 +32,10 @@ var breakages = map[string]breakage{
 	crashpoint.Here("target.delta.stored")`},
 	// A planned failover does not stop the writers.
 	"stop": {"source/stop.go", "sp.disks.SetReadOnly(sp.authority.stopError(s.Job))", "_ = sp.authority.stopError(s.Job)"},
+	// An image is opened without a lock, and whoever else has it.
+	"lock": {"blockdev/alone.go", "func (im *Image) alone(written bool) error {", "func (im *Image) alone(written bool) error {\n\treturn nil"},
+	// The copy of a machine's disk lags behind while the definition names it.
+	"mirror": {"internal/vm/move/protect.go", "m.transfer(ctx, connect)", "m.transfer(ctx, func(context.Context) error { return nil })"},
 	// The old source goes on writing.
 	"fence": {"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"},
 }

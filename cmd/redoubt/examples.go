@@ -11,6 +11,7 @@ func examples() map[string]string {
 	return map[string]string{
 		"status":             "redoubt status --watch",
 		"protect":            "redoubt protect /srv/images/data.img\nredoubt protect data=/dev/vg0/shop logs=/dev/vg0/wal --group shop --label tier=gold",
+		"vm protect":         "redoubt vm protect web\nredoubt vm protect db --to /srv/images --exclude vdc --set bookmark_every=1h",
 		"group set":          "redoubt group set shop journal.max=16GiB bookmark_every=1h\nredoubt group set shop --unset journal.max --label tier=silver",
 		"disk attach":        "redoubt disk attach shop data\nredoubt disk attach nbd://t1.example.org:10809/data",
 		"points":             "redoubt points shop\nredoubt points shop --around 2026-03-01T12:00:00Z",

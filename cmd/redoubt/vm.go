@@ -3,5 +3,5 @@ package main
 import "github.com/spf13/cobra"
 
 func vmCommand(a *app) *cobra.Command {
-	return parent("vm", "virtual machines of libvirt")
+	return parent("vm", "virtual machines of libvirt", vmListCommand(a), vmProtectCommand(a), vmReleaseCommand(a), vmStatusCommand(a))
 }

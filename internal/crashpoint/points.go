@@ -60,3 +60,22 @@ func GroupPoints() []string {
 		"source.delete.resigned", "source.delete.journal",
 	}
 }
+
+// MoveSteps are those of `redoubt vm protect` and `release`; their points are
+// vm.protect.STEP and vm.release.STEP.
+func MoveSteps() []string {
+	return []string{
+		"planned",  // the record has the plan
+		"made",     // one new image exists
+		"served",   // protect only: the group has the images
+		"begun",    // live only: one disk has a mirror
+		"copying",  // all have one; off-line, one disk is copied
+		"copied",   // all copies are complete
+		"ready",    // they outlive a restart of the daemon; or the group is no machine any more
+		"defined",  // the definition names the new disks
+		"pivoted",  // live only: one disk has left its original
+		"switched", // all have
+		"told",     // the group is a machine; or it is deleted
+		"finished", // only the record does not know
+	}
+}

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm/move"
+)
+
+func vmListCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "the machines of this host; at the secondary, those that it protects", Args: args(),
+		RunE: a.runE(func(c *cobra.Command, _ []string) error { return a.listVMs(c.Context()) }),
+	}
+}
+
+func vmStatusCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "status [NAME]", Short: "a machine: its protection, its disks and its old images", Args: args("[NAME]"),
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return a.listVMs(c.Context())
+			}
+			return a.showVM(c.Context(), args[0])
+		}),
+	}
+}
+
+// vmStatus is what libvirt and the machine's group say.
+type vmStatus struct {
+	move.Machine
+	Host       string   `json:"host"`
+	Protection string   `json:"protection"` // the state of the group
+	Lag        *float64 `json:"lag_seconds"`
+	Hint       string   `json:"hint"`
+}
+
+func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
+	st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	out := []vmStatus{}
+	if a.local() && slices.Contains(st.Node.GetRoles(), "source") {
+		err = a.atHypervisor(ctx, func(h *move.Host) error {
+			machines, err := h.Machines(ctx)
+			for _, m := range machines {
+				out = append(out, vmStatus{Machine: m, Host: st.Node.Name, Protection: "Unprotected"})
+			}
+			return err
+		})
+	}
+	for _, g := range st.Groups {
+		i := slices.IndexFunc(out, func(v vmStatus) bool { return v.Group == g.Id })
+		if i < 0 && g.Machine != nil {
+			i, out = len(out), append(out, vmOfGroup(g))
+		}
+		if i >= 0 {
+			v := &out[i]
+			v.Protection, v.Lag, v.Problem, v.Hint = g.State, g.LagSeconds, cmp.Or(v.Problem, g.Machine.GetProblem()), g.Machine.GetHint()
+		}
+	}
+	if err != nil && len(out) > 0 { // what the daemon knows is shown without libvirt
+		a.warn([]string{err.Error()})
+		err = nil
+	}
+	return out, err
+}
+
+func vmOfGroup(g *adminv1.Group) vmStatus {
+	m := move.Machine{Name: cmp.Or(g.Machine.Name, g.Id), State: g.Machine.State, Group: g.Id, Disks: []move.Disk{}, Originals: []string{}}
+	for _, d := range g.Machine.Disks {
+		m.Disks = append(m.Disks, move.Disk{Target: d.Target, Protected: d.Disk != ""})
+	}
+	return vmStatus{Machine: m, Host: g.Machine.Host}
+}
+
+func (a *app) listVMs(ctx context.Context) error {
+	all, err := a.vms(ctx)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return a.printJSON(map[string]any{"machines": all})
+	}
+	t := newTable(a.out, "MACHINE", "STATE", "HOST", "GROUP", "PROTECTION", "LAG")
+	for _, v := range all {
+		t.row(v.Name, v.State, v.Host, v.Group, v.Protection, v.lag())
+	}
+	t.flush()
+	for _, v := range all {
+		if trouble := cmp.Or(v.unfinished(), v.Problem); trouble != "" {
+			fmt.Fprintf(a.out, "%s: %s\n", v.Name, trouble)
+		}
+	}
+	return nil
+}
+
+// showVM shows the machine of a name, or else of a group.
+func (a *app) showVM(ctx context.Context, name string) error {
+	all, err := a.vms(ctx)
+	if err != nil {
+		return err
+	}
+	for _, meant := range []func(vmStatus) bool{
+		func(v vmStatus) bool { return v.Name == name && (v.Group == "" || v.Protection != "Unprotected") },
+		func(v vmStatus) bool { return v.Name == name || v.Group == name },
+	} {
+		if i := slices.IndexFunc(all, meant); i >= 0 && a.json {
+			return a.printJSON(all[i])
+		} else if i >= 0 {
+			all[i].print(a.out)
+			return nil
+		}
+	}
+	return &redoubt.Error{Op: "find machine", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt vm list names the machines"}
+}
+
+func (v vmStatus) lag() string {
+	if v.Group == "" {
+		return ""
+	}
+	return lag(v.Lag)
+}
+
+func (v vmStatus) unfinished() string {
+	if v.Move == "" {
+		return ""
+	}
+	return fmt.Sprintf("redoubt vm %s %s has not finished; if it has ended, run it again, or with --cancel", v.Move, move.Word(v.Name))
+}
+
+func (v vmStatus) print(w io.Writer) {
+	pairs := []string{"machine", v.Name, "state", v.State, "host", v.Host, "group", v.Group, "protection", v.Protection, "lag", v.lag()}
+	for _, d := range v.Disks {
+		text := "unprotected"
+		switch {
+		case d.Copied != nil:
+			text = fmt.Sprintf("%.0f %% copied", 100**d.Copied)
+		case d.Protected:
+			text = "protected"
+		case d.Excluded:
+			text = "excluded"
+		}
+		if !d.Protected && d.Source != "" {
+			text += ", " + d.Source
+		}
+		pairs = append(pairs, "disk "+d.Target, text)
+	}
+	fields(w, append(pairs, "move", v.unfinished(), "problem", v.Problem, "hint", v.Hint, "old images", strings.Join(v.Originals, ", "))...)
+	if len(v.Originals) > 0 && v.Move == "" {
+		again := "protect"
+		if v.Group == "" {
+			again = "release"
+		}
+		fmt.Fprintf(w, "\nthe old images are out of date; to delete them: redoubt vm %s %s --delete-originals\n", again, move.Word(v.Name))
+	}
+}

@@ -1,0 +1,91 @@
+package libvirt
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
+)
+
+// InspectAll returns the host's domains, by name.
+func (c *Conn) InspectAll(ctx context.Context) (out []*Domain, err error) {
+	err = c.call(ctx, "list", "machines", func(l *golibvirt.Libvirt) error {
+		all, _, err := l.ConnectListAllDomains(1, 0)
+		for _, d := range all {
+			if one, err := inspect(l, d); err == nil {
+				out = append(out, one)
+			} else if !hasCode(err, golibvirt.ErrNoDomain) {
+				return err
+			}
+		}
+		return err
+	})
+	slices.SortFunc(out, func(a, b *Domain) int { return strings.Compare(a.Name, b.Name) })
+	return out, err
+}
+
+// WholeXML is Domain.XML with passwords: what can be edited and defined again.
+func (c *Conn) WholeXML(ctx context.Context, name string) (text string, err error) {
+	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		text, err = l.DomainGetXMLDesc(d, golibvirt.DomainXMLInactive|golibvirt.DomainXMLSecure)
+		return err
+	})
+	return text, err
+}
+
+// History names a domain's snapshots, and the checkpoints of its incremental backups.
+func (c *Conn) History(ctx context.Context, name string) (snapshots, checkpoints []string, err error) {
+	err = c.onDomain(ctx, "list snapshots of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		ss, _, err := l.DomainListAllSnapshots(d, 1, 0)
+		if err != nil {
+			return err
+		}
+		for _, s := range ss {
+			snapshots = append(snapshots, s.Name)
+		}
+		cs, _, err := l.DomainListAllCheckpoints(d, 1, 0)
+		for _, k := range cs {
+			checkpoints = append(checkpoints, k.Name)
+		}
+		return err
+	})
+	return snapshots, checkpoints, err
+}
+
+// Capacity returns the bytes that the guest sees of a disk.
+func (c *Conn) Capacity(ctx context.Context, name, target string) (size uint64, err error) {
+	err = c.onDomain(ctx, "measure "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		_, size, _, err = l.DomainGetBlockInfo(d, target, 0)
+		return err
+	})
+	return size, err
+}
+
+// PathOf returns the file or device that s names, "" if it is neither.
+func (c *Conn) PathOf(ctx context.Context, s *libvirtxml.DomainDiskSource) (path string, err error) {
+	switch {
+	case s == nil:
+	case s.File != nil:
+		path = s.File.File
+	case s.Block != nil:
+		path = s.Block.Dev
+	case s.Volume != nil && s.Volume.Volume != "":
+		err = c.call(ctx, "find volume", s.Volume.Volume, func(l *golibvirt.Libvirt) error {
+			pool, err := l.StoragePoolLookupByName(s.Volume.Pool)
+			if err != nil {
+				return err
+			}
+			volume, err := l.StorageVolLookupByName(pool, s.Volume.Volume)
+			if err == nil {
+				path, err = l.StorageVolGetPath(volume)
+			}
+			return err
+		})
+	}
+	if !strings.HasPrefix(path, "/") { // a volume of a pool on the network
+		path = ""
+	}
+	return path, err
+}

@@ -1,0 +1,115 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Cancel gives up a machine's unfinished move, if there is one, and deletes what that has made.
+// It is refused once the machine uses one of the new disks.
+func (h *Host) Cancel(ctx context.Context, name string) error {
+	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
+		if m.Plan == nil {
+			m.report.Say("no move of %s is unfinished", name)
+			return nil
+		}
+		return m.cancel(ctx)
+	})
+}
+
+func (m *mover) cancel(ctx context.Context) error {
+	// The second look is for a machine that was started from the new disks just then.
+	for _, step := range []func(context.Context) error{m.reversible, m.fallBack, m.reversible} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	m.Plan.Cancelled = true
+	if err := m.save(); err != nil {
+		return err
+	}
+	if m.Plan.Direction == protect {
+		if err := m.withdraw(ctx); err != nil {
+			return err
+		}
+	}
+	for _, im := range m.Plan.newImages() {
+		if err := im.remove(ctx); err != nil {
+			return err
+		}
+	}
+	m.Plan = nil
+	return m.save()
+}
+
+func (m *mover) reversible(ctx context.Context) error {
+	d, err := m.settled(ctx)
+	if err != nil || !m.switched(d) {
+		return err
+	}
+	return refusal("finish the move: "+m.command()+"; then it can be moved back", "%s uses its new disks already, and the old ones are out of date", m.name)
+}
+
+// switched reports whether the machine uses one of the new disks.
+func (m *mover) switched(d *libvirt.Domain) bool {
+	return slices.ContainsFunc(m.Plan.Disks, func(k disk) bool { return uses(d.Live, m.goal(k)) })
+}
+
+// fallBack ends the copies, once the definition names the disks that the machine runs from.
+func (m *mover) fallBack(ctx context.Context) error {
+	d, err := m.align(ctx)
+	if err != nil {
+		return err
+	}
+	for _, k := range m.Plan.Disks {
+		if m.mirror(d, k) != nil {
+			err = errors.Join(err, m.virt.AbortCopy(ctx, m.name, k.Target))
+		}
+	}
+	if m.Plan.Socket != "" {
+		err = errors.Join(err, m.virt.KeepConnected(ctx, m.name, m.Plan.Socket))
+	}
+	if m.Plan.Direction == release && m.Plan.Definition != nil && !m.switched(d) {
+		err = errors.Join(err, m.setMachine(ctx, m.name))
+	}
+	return err
+}
+
+// withdraw takes the new images from the daemon.
+func (m *mover) withdraw(ctx context.Context) error {
+	c, err := ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: m.Plan.Group})
+	if errors.Is(err, redoubt.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var ours []string
+	for _, k := range c.Groups[0].Disks {
+		if slices.ContainsFunc(m.Plan.newImages(), func(im *image) bool { return im.Path == k.Path }) {
+			ours = append(ours, k.Name)
+		}
+	}
+	if len(ours) < len(c.Groups[0].Disks) {
+		return m.removeDisks(ctx, ours)
+	}
+	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: m.Plan.Group, Force: true})
+	m.report.Warn(r.GetWarnings()...)
+	if r.GetAgreed() {
+		m.report.Say("to free the group's name, at the secondary: redoubt group forget %s", m.Plan.Group)
+	}
+	return err
+}
+
+func (m *mover) removeDisks(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if _, err := ask(ctx, m.daemon.RemoveDisk, &adminv1.RemoveDiskRequest{Group: m.Plan.Group, Disk: name}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+// Package move takes the disks of a libvirt domain into a protection group, and out again.
+//
+// All disks are copied, and kept equal to their originals by synchronous writes. Then one change
+// of the persistent definition names all copies, and only after that the running machine lets
+// go of the originals. So the definition names disks with every acknowledged write at each moment.
+//
+// A record says what is to be moved where. How far that has come is read from libvirt and the
+// daemon, so each step can be repeated.
+package move
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	poll      = 200 * time.Millisecond
+	callLimit = 2 * time.Minute
+)
+
+// Reporter tells the operator what a move does.
+type Reporter interface {
+	Say(format string, v ...any)
+	Warn(warnings ...string)
+	Progress(what string, done, total uint64) // in bytes
+}
+
+// Host is the hypervisor host that this process runs on. It is for one goroutine.
+type Host struct {
+	daemon          *admin.Client
+	virt            *libvirt.Conn
+	report          Reporter
+	records, runDir string
+}
+
+// Open returns the host of a local daemon.
+func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, error) {
+	c, err := ask(ctx, daemon.GetConfig, &adminv1.GetConfigRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return &Host{
+		daemon: daemon, virt: libvirt.New(c.Node["libvirt.socket"].GetValue()), report: report,
+		records: filepath.Join(c.Node["data_dir"].GetValue(), "moves"), runDir: filepath.Clean(c.Node["run_dir"].GetValue()),
+	}, nil
+}
+
+// group returns the status of a group of this host, nil if there is none.
+func (h *Host) group(ctx context.Context, name string) (*adminv1.Group, error) {
+	st, err := ask(ctx, h.daemon.GetStatus, &adminv1.GetStatusRequest{})
+	for _, g := range st.GetGroups() {
+		if g.Id == name && g.Role == "source" {
+			return g, nil
+		}
+	}
+	return nil, err
+}
+
+// production is group for one whose disks must be served here, and be the newest.
+func (h *Host) production(ctx context.Context, name string) (*adminv1.Group, error) {
+	g, err := h.group(ctx, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case g == nil:
+		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt group list names the groups of this host"}
+	case g.Error != "":
+		return nil, refusal(g.Hint, "group %s is not served: %s", name, g.Error)
+	case g.ReadOnly:
+		return nil, refusal("bring production back first: redoubt failback "+name+", or redoubt failover cancel "+name, "the disks of group %s are not production (%s)", name, g.State)
+	}
+	return g, nil
+}
+
+// diskOf returns a disk of g, nil if either is not there.
+func diskOf(g *adminv1.Group, name string) *adminv1.Disk {
+	for _, d := range g.GetDisks() {
+		if d.Name == name {
+			return d
+		}
+	}
+	return nil
+}
+
+func ask[Req, Resp any](ctx context.Context, call func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
+	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	defer cancel()
+	return call(ctx, req)
+}
+
+// until polls until done returns true or an error.
+func until(ctx context.Context, done func() (bool, error)) error {
+	for {
+		if ok, err := done(); ok || err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(poll):
+		}
+	}
+}
+
+// obstacle is redoubt.ErrState without saying so.
+type obstacle string
+
+func (o obstacle) Error() string { return string(o) }
+func (obstacle) Unwrap() error   { return redoubt.ErrState }
+
+func refusal(hint, format string, v ...any) error {
+	return &redoubt.Error{Op: "move disks", Err: obstacle(fmt.Sprintf(format, v...)), Hint: hint}
+}
+
+// Word returns s as it is typed into a shell.
+func Word(s string) string {
+	if !notInNames.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

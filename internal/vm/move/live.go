@@ -1,0 +1,89 @@
+package move
+
+import (
+	"context"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// mirror returns the copy of a disk to its destination, nil if none is under way.
+func (m *mover) mirror(d *libvirt.Domain, k disk) *libvirtxml.DomainDiskMirror {
+	if mirror := attached(d.Live, k.Target).Mirror; mirror != nil && address(mirror.Source) == m.goal(k) {
+		return mirror
+	}
+	return nil
+}
+
+// mirrorAll has a running machine copy disks, and returns when it writes to both sides of each.
+// Copies that an earlier command has begun go on.
+func (m *mover) mirrorAll(ctx context.Context, d *libvirt.Domain, todo []disk) error {
+	for _, k := range todo {
+		if m.mirror(d, k) != nil {
+			continue
+		}
+		// Not interrupted: libvirt would begin it behind the back of the cancellation.
+		if err := m.virt.BeginCopy(context.WithoutCancel(ctx), m.name, k.Target, m.destination(k)); err != nil {
+			return blameAccess(err)
+		}
+		m.passed("begun")
+	}
+	if err := m.keepHoles(ctx, d, todo, true); err != nil {
+		return err
+	}
+	for _, k := range todo {
+		share := uint64(float64(m.options.Limit) * float64(k.Image.Size) / float64(sizeOf(todo)))
+		if err := m.virt.PaceCopy(ctx, m.name, k.Target, max(share, min(m.options.Limit, 1))); err != nil {
+			return err
+		}
+	}
+	m.passed("copying")
+	if err := until(ctx, func() (bool, error) { return m.mirrored(ctx, d, todo) }); err != nil {
+		return err
+	}
+	return m.keepHoles(ctx, d, todo, false)
+}
+
+func (m *mover) keepHoles(ctx context.Context, was *libvirt.Domain, todo []disk, keep bool) error {
+	d, err := m.watch(ctx, was, todo)
+	if err != nil {
+		return err
+	}
+	for _, k := range todo {
+		if err := m.virt.KeepHoles(ctx, m.name, attached(d.Live, k.Target), keep); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mirrored tells how far the copies are, and reports whether all are ready.
+func (m *mover) mirrored(ctx context.Context, was *libvirt.Domain, todo []disk) (bool, error) {
+	d, err := m.watch(ctx, was, todo)
+	if err != nil {
+		return false, err
+	}
+	ready, done := true, uint64(0)
+	for _, k := range todo {
+		part := 1.0
+		if m.mirror(d, k).Ready != "yes" {
+			ready = false
+			if part, err = m.virt.Copied(ctx, m.name, k.Target); err != nil {
+				return false, err
+			}
+		}
+		done += uint64(part * float64(k.Image.Size))
+	}
+	m.report.Progress("moving", done, sizeOf(todo))
+	return ready, nil
+}
+
+func blameAccess(err error) error {
+	if !strings.Contains(err.Error(), "Permission denied") {
+		return err
+	}
+	return &redoubt.Error{Op: "as QEMU's user", Err: err, Hint: "it must be able to enter each folder on that path; for the socket's group, AppArmor and SELinux see docs/HYPERVISORS.md"}
+}

@@ -1,0 +1,87 @@
+package move
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+)
+
+// volumeGroup is one of LVM. Sizes are bytes.
+type volumeGroup struct {
+	Name    string `json:"vg_name"`
+	Free    uint64 `json:"vg_free,string"`
+	Extent  uint64 `json:"vg_extent_size,string"`
+	volumes []string
+}
+
+func readVolumeGroup(ctx context.Context, name string) (*volumeGroup, error) {
+	var answer struct {
+		Report []struct {
+			VG []volumeGroup
+			LV []struct {
+				Name string `json:"lv_name"`
+			}
+		}
+	}
+	if err := askTool(ctx, &answer, "lvm", "fullreport", "--reportformat=json", "--units=b", "--nosuffix", "--", name); err != nil {
+		return nil, err
+	}
+	if len(answer.Report) != 1 || len(answer.Report[0].VG) != 1 {
+		return nil, &redoubt.Error{Op: "find volume group", Object: name, Err: redoubt.ErrNotFound, Hint: "vgs names them"}
+	}
+	g := &answer.Report[0].VG[0]
+	for _, v := range answer.Report[0].LV {
+		g.volumes = append(g.volumes, v.Name)
+	}
+	return g, nil
+}
+
+func (g *volumeGroup) has(volume string) bool { return slices.Contains(g.volumes, volume) }
+
+// placeInVolumeGroup gives each disk a logical volume.
+func (m *mover) placeInVolumeGroup(ctx context.Context, p *plan) error {
+	g, err := readVolumeGroup(ctx, m.options.VolumeGroup)
+	if err != nil {
+		return err
+	}
+	if need := sizeOf(p.Disks); need > g.Free {
+		return refusal("extend it, or name a folder: --to DIR", "%s are needed in volume group %s, and %s are free", admin.FormatSize(need), g.Name, admin.FormatSize(g.Free))
+	}
+	for i := range p.Disks {
+		k := &p.Disks[i]
+		if odd := k.Image.Size % g.Extent; odd != 0 {
+			grow := fmt.Sprintf("virsh blockresize %s %s %dB", Word(m.name), k.Target, k.Image.Size-odd+g.Extent)
+			if p.Direction == release {
+				grow = "redoubt disk grow"
+			}
+			return refusal("name a folder: --to DIR; or grow the disk: "+grow, "the size of %s is no multiple of the extents of %s (%s)", k.Target, g.Name, admin.FormatSize(g.Extent))
+		}
+		k.Image.Path, k.Image.Volume = filepath.Join("/dev", g.Name, unused(m.stem(p, k.Target), g.has)), true
+		m.announce(k, k.Image.Size, g.Free)
+	}
+	return nil
+}
+
+func (im image) volume() (group, name string) {
+	return filepath.Base(filepath.Dir(im.Path)), filepath.Base(im.Path)
+}
+
+func createVolume(ctx context.Context, im image) error {
+	group, name := im.volume()
+	if g, err := readVolumeGroup(ctx, group); err != nil || g.has(name) {
+		return err
+	}
+	return runTool(ctx, nil, "lvm", "lvcreate", "--yes", "--name", name, "--size", fmt.Sprintf("%db", im.Size), group)
+}
+
+func removeVolume(ctx context.Context, im image) error {
+	group, name := im.volume()
+	if g, err := readVolumeGroup(ctx, group); err != nil || !g.has(name) {
+		return err
+	}
+	return runTool(ctx, nil, "lvm", "lvremove", "--yes", group+"/"+name)
+}

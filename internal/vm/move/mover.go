@@ -1,0 +1,148 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Options are the operator's wishes. A move that is resumed keeps all but Limit.
+type Options struct {
+	Dir, VolumeGroup string // for the new images; neither: beside the old ones
+	Limit            uint64 // bytes a second; 0: none
+	DryRun           bool   // only say what would be done
+
+	// For Protect:
+	Group            string   // empty: named as the machine
+	Exclude          []string // targets that stay unprotected; nil: as before
+	Labels, Settings map[string]string
+}
+
+// mover has a machine to itself.
+type mover struct {
+	*Host
+	record
+	name, path string
+	options    Options
+}
+
+// with locks a machine's record for do.
+func (h *Host) with(ctx context.Context, name string, o Options, do func(*mover, *libvirt.Domain) error) error {
+	d, err := h.find(ctx, name)
+	if err != nil {
+		return err
+	}
+	m := &mover{Host: h, name: name, path: h.recordPath(d), options: o}
+	if err := vfs.MakeDir(vfs.OS, h.records, 1); err != nil {
+		return err
+	}
+	lock, err := vfs.OS.(vfs.Locker).Lock(m.path + ".lock")
+	if errors.Is(err, redoubt.ErrState) {
+		return refusal("wait for it, or cancel it with Ctrl-C; redoubt vm status "+Word(name)+" says how far it is", "another command is moving %s", name)
+	} else if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if m.record, err = readRecord(m.path); err != nil {
+		return err
+	}
+	if d, err = h.find(ctx, name); err != nil { // as the lock's last holder has left it
+		return err
+	}
+	return do(m, d)
+}
+
+func (h *Host) find(ctx context.Context, name string) (*libvirt.Domain, error) {
+	d, err := h.virt.Inspect(ctx, name)
+	if errors.Is(err, redoubt.ErrNotFound) {
+		err = &redoubt.Error{Op: "find machine", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt vm list names the machines of this host"}
+	}
+	return d, err
+}
+
+func (m *mover) save() error { return vfs.WriteAtomic(vfs.OS, m.path, m.encode()) }
+
+func (m *mover) passed(step string) { crashpoint.Here("vm." + string(m.Plan.Direction) + "." + step) }
+
+// command is what the operator has typed.
+func (m *mover) command() string {
+	return fmt.Sprintf("redoubt vm %s %s", m.Plan.Direction, Word(m.name))
+}
+
+// Protect moves a machine's disks into a group, or those that its group lacks, or resumes that.
+// When ctx ends before the switch the move is cancelled; after an error it can be resumed.
+func (h *Host) Protect(ctx context.Context, name string, o Options) error {
+	return h.with(ctx, name, o, func(m *mover, d *libvirt.Domain) error { return m.run(ctx, d, protect) })
+}
+
+// Release moves a machine's disks onto plain images and deletes its group, in the way of
+// Protect. A machine that is not protected is left as it is.
+func (h *Host) Release(ctx context.Context, name string, o Options) error {
+	return h.with(ctx, name, o, func(m *mover, d *libvirt.Domain) error { return m.run(ctx, d, release) })
+}
+
+func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err error) {
+	draft, carryOut := m.planProtection, m.protect
+	if way == release {
+		draft, carryOut = m.planRelease, m.release
+	}
+	switch {
+	case m.Plan == nil:
+		if m.Plan, err = draft(ctx, d); err != nil || m.Plan == nil {
+			return err
+		}
+	case m.Plan.Cancelled:
+		return refusal("finish that: "+m.command()+" --cancel", "an earlier move of %s is half cancelled", m.name)
+	case m.Plan.Direction != way:
+		return refusal("finish it: "+m.command()+"; or add --cancel to that", "an earlier move of %s is unfinished", m.name)
+	default:
+		m.report.Say("going on with the unfinished move of %s, as it was planned", m.name)
+	}
+	if m.options.DryRun {
+		return nil
+	}
+	if err := m.save(); err != nil {
+		return err
+	}
+	m.passed("planned")
+	if err = m.makeImages(ctx); err == nil {
+		err = carryOut(ctx)
+	}
+	if err != nil {
+		return m.failed(ctx, err)
+	}
+	m.passed("finished")
+	m.keepOriginals()
+	m.Plan = nil
+	return m.save()
+}
+
+// failed cancels a move that was interrupted or refused, and leaves others to be resumed.
+func (m *mover) failed(ctx context.Context, cause error) error {
+	interrupted := ctx.Err() != nil
+	ctx = context.WithoutCancel(ctx)
+	out := &redoubt.Error{Op: string(m.Plan.Direction), Object: m.name, Err: cause}
+	if interrupted {
+		out.Err = context.Canceled
+	} else if hint := redoubt.Hint(cause); hint != "" {
+		out.Hint = hint + "; "
+	}
+	retreat := m.fallBack
+	if interrupted || !m.Plan.Made || m.Plan.Socket == "" && !errors.Is(cause, redoubt.ErrUnavailable) {
+		retreat = m.cancel
+	}
+	if err := retreat(ctx); err != nil {
+		m.report.Warn(err.Error())
+	}
+	if m.Plan == nil {
+		out.Hint += "the machine is as it was"
+	} else {
+		out.Hint += m.command() + " goes on, and with --cancel gives up"
+	}
+	return out
+}

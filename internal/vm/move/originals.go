@@ -1,0 +1,122 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// original is an image or a device that a machine has left.
+type original struct {
+	Path     string `json:"path"`
+	Modified int64  `json:"modified"` // Unix nanoseconds, when it was left
+}
+
+func (m *mover) keepOriginals() {
+	for _, k := range m.Plan.Disks {
+		m.Originals = slices.DeleteFunc(m.Originals, func(o original) bool { return o.Path == k.Original || o.Path == k.Image.Path })
+		if st, err := os.Stat(k.Original); err == nil {
+			m.Originals = append(m.Originals, original{k.Original, st.ModTime().UnixNano()})
+		}
+	}
+}
+
+// DeleteOriginals deletes the images that a machine has left. It warns of those that it spares:
+// devices, and files that were changed since or that something on this host needs.
+func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
+	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
+		needed, err := h.neededFiles(ctx)
+		if err != nil {
+			return err
+		}
+		m.Originals = slices.DeleteFunc(m.Originals, func(o original) bool {
+			err := o.vet(needed)
+			if errors.Is(err, fs.ErrNotExist) {
+				return true
+			} else if err == nil {
+				err = image{Path: o.Path}.remove(ctx)
+			}
+			if err != nil {
+				m.report.Warn(fmt.Sprintf("%s is not deleted: %v", o.Path, err))
+				return false
+			}
+			m.report.Say("deleted %s", o.Path)
+			return true
+		})
+		return m.save()
+	})
+}
+
+// vet returns why an original must stay.
+func (o original) vet(needed map[string]string) error {
+	f, err := os.Open(o.Path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	st, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	for path, machine := range needed {
+		if other, err := os.Stat(path); err == nil && os.SameFile(st, other) {
+			return fmt.Errorf("machine %s uses it", machine)
+		}
+	}
+	lock := unix.Flock_t{Type: unix.F_WRLCK}
+	switch {
+	case !st.Mode().IsRegular():
+		return errors.New("it is a device; lvremove deletes a logical volume")
+	case st.ModTime().UnixNano() != o.Modified:
+		return errors.New("it was changed after the machine had left it")
+	case unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK:
+		return errors.New("a program has locked it")
+	}
+	return nil
+}
+
+// neededFiles returns the images of the host's machines, each with a machine that uses it.
+func (h *Host) neededFiles(ctx context.Context) (map[string]string, error) {
+	all, err := h.virt.InspectAll(ctx)
+	needed := map[string]string{}
+	for _, d := range all {
+		for _, k := range everyDisk(d) {
+			files, err := h.filesOf(ctx, k)
+			if err != nil {
+				return nil, fmt.Errorf("nothing is deleted, because the images of machine %s are not known: %w", d.Name, err)
+			}
+			for _, path := range files {
+				needed[path] = d.Name
+			}
+		}
+	}
+	return needed, err
+}
+
+// filesOf returns a disk's image and backing files. libvirt may not know the latter.
+func (h *Host) filesOf(ctx context.Context, k libvirtxml.DomainDisk) (files []string, _ error) {
+	for _, s := range layers(k) {
+		path, err := h.virt.PathOf(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, path)
+	}
+	if _, err := os.Stat(files[0]); err != nil || k.Driver.Type == "raw" {
+		return files, nil
+	}
+	var chain []struct{ Filename string }
+	err := askTool(ctx, &chain, "qemu-img", "info", "--force-share", "--backing-chain", "--output=json", "-f", k.Driver.Type, files[0])
+	for _, layer := range chain {
+		files = append(files, layer.Filename)
+	}
+	return files, err
+}

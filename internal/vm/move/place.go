@@ -1,0 +1,148 @@
+package move
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const defaultPool = "/var/lib/libvirt/images"
+
+var (
+	notInNames = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
+	// noFolder matches devices, and what the daemon's unit has read-only.
+	noFolder = regexp.MustCompile(`^(/(dev|home|root)/|$)`)
+)
+
+// place says where the plan's new images lie, and tells the operator.
+func (m *mover) place(ctx context.Context, d *libvirt.Domain, p *plan) (err error) {
+	taken := room{}
+	if m.options.VolumeGroup != "" {
+		err = m.placeInVolumeGroup(ctx, p)
+	} else {
+		err = m.placeInFolders(ctx, d, p, taken)
+	}
+	if err != nil || p.Direction != protect || p.Definition == nil {
+		return err
+	}
+	beside := ""
+	if len(p.Disks) > 0 {
+		beside = p.Disks[0].Image.Path
+	}
+	dir, _, err := taken.find(m.folders(beside), "the definition", 0)
+	p.Definition.Path = unusedFile(dir, m.stem(p, "definition"))
+	return err
+}
+
+func (m *mover) placeInFolders(ctx context.Context, d *libvirt.Domain, p *plan, taken room) error {
+	holes, err := m.virt.CanKeepHoles(ctx)
+	if err != nil {
+		return err
+	}
+	for i := range p.Disks {
+		k := &p.Disks[i]
+		need := k.Image.Size
+		if driver := attached(d.Live, k.Target).Driver; holes || d.State == libvirt.Off || driver.Discard == "unmap" {
+			need = allocated(ctx, k.Original, driver.Type, need)
+		}
+		dir, free, err := taken.find(m.folders(k.Original), k.Target, need)
+		if err != nil {
+			return err
+		}
+		k.Image.Path = unusedFile(dir, m.stem(p, k.Target))
+		m.announce(k, need, free)
+	}
+	return nil
+}
+
+func (m *mover) announce(k *disk, need, free uint64) {
+	m.report.Say("%s: %s -> %s (%s; needs %s, %s free)", k.Target, cmp.Or(k.Original, k.From), k.Image.Path,
+		admin.FormatSize(k.Image.Size), admin.FormatSize(need), admin.FormatSize(free))
+}
+
+// folders returns where an image may lie, the best place first.
+func (m *mover) folders(beside string) []string {
+	switch dir := filepath.Dir(beside); {
+	case m.options.Dir != "":
+		return []string{m.options.Dir}
+	case noFolder.MatchString(beside), dir == defaultPool:
+		return []string{defaultPool}
+	default:
+		return []string{dir, defaultPool}
+	}
+}
+
+// allocated returns the bytes that a sparse copy of an image takes; its size if that is not known.
+func allocated(ctx context.Context, path, format string, size uint64) uint64 {
+	var m struct{ Required uint64 } // asked of qcow2: for raw the answer is always the size
+	if askTool(ctx, &m, "qemu-img", "measure", "--force-share", "--output=json", "-O", "qcow2", "-f", format, path) != nil {
+		return size
+	}
+	return min(m.Required, size)
+}
+
+// room counts the bytes that a plan takes of each file system.
+type room map[uint64]uint64
+
+// find returns the first folder that has so many bytes, and how many it had.
+func (r room) find(dirs []string, what string, need uint64) (string, uint64, error) {
+	var lacks []string
+	for _, dir := range dirs {
+		var st unix.Stat_t
+		free, _, err := vfs.Space(dir)
+		if err = cmp.Or(unix.Stat(dir+"/", &st), err); err != nil {
+			lacks = append(lacks, fmt.Sprintf("%s: %v", dir, err))
+			continue
+		}
+		device := uint64(st.Dev)
+		if free -= min(free, r[device]); need <= free {
+			r[device] += need
+			return dir, free, nil
+		}
+		lacks = append(lacks, fmt.Sprintf("%s has %s left", dir, admin.FormatSize(free)))
+	}
+	return "", 0, refusal("name a place with room: --to DIR, or --volume-group NAME", "%s needs %s; %s", what, admin.FormatSize(need), strings.Join(lacks, "; "))
+}
+
+// plainName makes a group's name of a machine's.
+func plainName(machine string) string {
+	return cmp.Or(redoubt.Clip(strings.Trim(notInNames.ReplaceAllString(machine, "-"), ".-"), 58), "machine")
+}
+
+func (m *mover) stem(p *plan, target string) string {
+	stem := plainName(m.name)
+	if stem != m.name { // another machine's may be the same
+		stem += "-" + redoubt.Clip(filepath.Base(m.path), 8)
+	}
+	if p.Direction == protect {
+		target += "-protected"
+	}
+	return stem + "-" + target
+}
+
+// unused returns name, or name-2 if that is taken, and so on.
+func unused(name string, taken func(string) bool) string {
+	next := name
+	for n := 2; taken(next); n++ {
+		next = fmt.Sprintf("%s-%d", name, n)
+	}
+	return next
+}
+
+func unusedFile(dir, stem string) string {
+	return unused(filepath.Join(dir, stem), func(path string) bool {
+		_, err := os.Lstat(path + ".img")
+		return err == nil
+	}) + ".img"
+}

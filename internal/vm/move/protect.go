@@ -1,0 +1,196 @@
+package move
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	// firstCopy is put off during the move: half a disk is no recovery point, and a slow link
+	// would let the journal overflow.
+	firstCopy = "link.first_copy"
+	// maxNames is how many names are tried for a group.
+	maxNames = 100
+)
+
+func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, error) {
+	o := m.options
+	g, err := m.ownGroup(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	p := &plan{Direction: protect, Group: cmp.Or(g.GetId(), o.Group, plainName(m.name)), NewGroup: g == nil, AnyName: o.Group == "", Labels: o.Labels, Settings: o.Settings}
+	if err := cmp.Or(redoubt.ValidName("group", p.Group), m.exclude(d)); err != nil {
+		return nil, err
+	}
+	p.Disks, err = m.choose(ctx, d, func(k libvirtxml.DomainDisk) bool {
+		return writable(k) && m.servedBy(k.Source) == "" && !slices.Contains(m.Excluded, k.Target.Dev)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if p.NewGroup && len(p.Disks) == 0 {
+		return nil, refusal("virsh domblklist "+Word(m.name)+" names its disks; those that are read-only or excluded stay where they are", "%s has no disk to protect", m.name)
+	}
+	for i := range p.Disks {
+		k := &p.Disks[i]
+		k.Export = unused(k.Target, func(name string) bool { return diskOf(g, name) != nil })
+		if err := m.survey(ctx, d, k); err != nil {
+			return nil, err
+		}
+	}
+	if diskOf(g, vm.DefinitionDisk) == nil {
+		p.Definition = &image{Size: vm.DefinitionSize}
+	}
+	return p, m.place(ctx, d, p)
+}
+
+// ownGroup returns the group that has disks of the machine, nil if none has.
+func (m *mover) ownGroup(ctx context.Context, d *libvirt.Domain) (*adminv1.Group, error) {
+	name, err := m.groupOf(d)
+	if err != nil || name == "" {
+		return nil, err
+	}
+	if cmp.Or(m.options.Group, name) != name {
+		return nil, refusal("leave --group out, or release the machine first", "%s is in group %s", m.name, name)
+	}
+	g, err := m.production(ctx, name)
+	if other := g.GetMachine(); cmp.Or(other.GetName(), m.name) != m.name && other.State != "missing" { // missing: it was renamed
+		return nil, refusal("take them from it: virsh edit "+Word(m.name), "%s has disks of group %s, which is machine %s", m.name, name, other.Name)
+	}
+	return g, err
+}
+
+// exclude notes which disks the operator leaves unprotected.
+func (m *mover) exclude(d *libvirt.Domain) error {
+	if m.options.Exclude == nil {
+		return nil
+	}
+	m.Excluded = slices.DeleteFunc(slices.Clone(m.options.Exclude), func(target string) bool { return target == "none" })
+	for _, target := range m.Excluded {
+		switch s := cmp.Or(attached(d.Live, target).Source, attached(d.Config, target).Source); {
+		case s == nil:
+			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "virsh domblklist " + Word(m.name) + " names the targets"}
+		case m.servedBy(s) != "":
+			return refusal("release the machine, and protect it without that disk", "%s is protected already", target)
+		}
+	}
+	return nil
+}
+
+// survey notes what a disk is before its protection.
+func (m *mover) survey(ctx context.Context, d *libvirt.Domain, k *disk) (err error) {
+	old := attached(d.Config, k.Target)
+	if m.Policies == nil {
+		m.Policies = map[string]errorPolicy{}
+	}
+	m.Policies[k.Target] = errorPolicy{old.Driver.ErrorPolicy, old.Driver.RErrorPolicy}
+	if k.Original, err = m.virt.PathOf(ctx, old.Source); err == nil && d.State == libvirt.Off {
+		err = m.vetOffline(old, k.Original)
+	}
+	if err != nil {
+		return err
+	}
+	size, err := m.virt.Capacity(ctx, m.name, k.Target)
+	k.Image.Size = (size + 511) &^ 511 // as QEMU rounds a raw file
+	return err
+}
+
+func (m *mover) protect(ctx context.Context) error {
+	p := m.Plan
+	if p.Socket == "" {
+		if err := m.serve(context.WithoutCancel(ctx)); err != nil {
+			return err
+		}
+	}
+	// From this call on the guest waits for a daemon that is away, so no copy falls behind.
+	connect := func(ctx context.Context) error { return m.virt.KeepConnected(ctx, m.name, p.Socket) }
+	if err := m.transfer(ctx, connect); err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx)
+	if err := connect(ctx); err != nil { // QEMU may be a new one
+		return err
+	}
+	if err := m.setMachine(ctx, m.name); err != nil || !p.NewGroup {
+		return err
+	}
+	m.passed("told")
+	begin := &adminv1.ChangeGroupRequest{Group: p.Group, Settings: p.Settings}
+	if _, said := p.Settings[firstCopy]; !said {
+		begin.Unset = []string{firstCopy}
+	}
+	_, err := ask(ctx, m.daemon.ChangeGroup, begin)
+	return err
+}
+
+func (m *mover) setMachine(ctx context.Context, name string) error {
+	_, err := ask(ctx, m.daemon.SetMachine, &adminv1.SetMachineRequest{Group: m.Plan.Group, Name: name, Excluded: m.Excluded})
+	return err
+}
+
+// serve gives the new images to the daemon.
+func (m *mover) serve(ctx context.Context) error {
+	p := m.Plan
+	err := m.createGroup(ctx)
+	taken := err
+	for n := 2; errors.Is(err, redoubt.ErrExists) && p.NewGroup && p.AnyName && n <= maxNames; n++ {
+		p.Group = fmt.Sprintf("%s-%d", plainName(m.name), n)
+		if err = m.save(); err == nil {
+			err = m.createGroup(ctx)
+		}
+	}
+	if errors.Is(err, redoubt.ErrExists) && !p.AnyName {
+		return &redoubt.Error{Op: "use --group", Err: err, Hint: fmt.Sprintf("choose another name, or leave it out; that of a released machine is freed at the secondary: "+
+			"redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s", p.Group)}
+	} else if err != nil {
+		return err
+	}
+	if taken != nil {
+		m.report.Warn(fmt.Sprintf("the group is called %s (%v)", p.Group, taken))
+	}
+	m.passed("served")
+	g, err := m.production(ctx, p.Group)
+	if err != nil {
+		return err
+	}
+	p.Socket = diskOf(g, vm.DefinitionDisk).GetSocket()
+	return m.save()
+}
+
+// createGroup makes the plan's group, or gives it what it lacks.
+func (m *mover) createGroup(ctx context.Context) error {
+	p := m.Plan
+	r := &adminv1.CreateGroupRequest{Group: p.Group, Labels: p.Labels, Settings: map[string]string{}, OrChange: true}
+	maps.Copy(r.Settings, p.Settings)
+	for _, k := range p.Disks {
+		r.Disks = append(r.Disks, &adminv1.ConfiguredDisk{Name: k.Export, Path: k.Image.Path, Format: "raw"})
+	}
+	if p.Definition != nil {
+		r.Disks = append(r.Disks, &adminv1.ConfiguredDisk{Name: vm.DefinitionDisk, Path: p.Definition.Path, Format: "raw"})
+	}
+	if p.NewGroup {
+		g, err := m.group(ctx, p.Group)
+		if err != nil {
+			return err
+		}
+		r.OrChange = diskOf(g, vm.DefinitionDisk).GetPath() == p.Definition.Path // an earlier attempt has made it
+		if cmp.Or(r.Settings[firstCopy], "now") == "now" {
+			r.Settings[firstCopy] = "seed"
+		}
+	}
+	made, err := ask(ctx, m.daemon.CreateGroup, r)
+	m.report.Warn(made.GetWarnings()...)
+	return err
+}

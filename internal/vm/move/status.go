@@ -1,0 +1,128 @@
+package move
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"slices"
+	"time"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Machine is a domain of this host. Its JSON is what `redoubt vm` prints.
+type Machine struct {
+	Name      string   `json:"name"`
+	State     string   `json:"state"`
+	Group     string   `json:"group"` // empty: none
+	Move      string   `json:"move"`  // "protect" or "release" while that is unfinished
+	Disks     []Disk   `json:"disks"`
+	Originals []string `json:"originals"`
+	Problem   string   `json:"problem"`
+}
+
+// Disk is one that a machine can write to.
+type Disk struct {
+	Target    string   `json:"target"`
+	Source    string   `json:"source"`
+	Protected bool     `json:"protected"`
+	Excluded  bool     `json:"excluded"`
+	Copied    *float64 `json:"copied"` // 0 to 1 while the machine copies it
+}
+
+// Machines returns the host's machines, by name.
+func (h *Host) Machines(ctx context.Context) (out []Machine, _ error) {
+	all, err := h.virt.InspectAll(ctx)
+	for _, d := range all {
+		out = append(out, h.describe(ctx, d))
+	}
+	return out, err
+}
+
+func (h *Host) describe(ctx context.Context, d *libvirt.Domain) Machine {
+	out := Machine{Name: d.Name, State: string(d.State), Disks: []Disk{}, Originals: []string{}}
+	r, err := readRecord(h.recordPath(d))
+	if err != nil {
+		out.Problem = err.Error()
+	}
+	if r.Plan != nil {
+		out.Group, out.Move = r.Plan.Group, string(r.Plan.Direction)
+	}
+	for _, o := range r.Originals {
+		if _, err := os.Stat(o.Path); err == nil {
+			out.Originals = append(out.Originals, o.Path)
+		}
+	}
+	for _, k := range d.Live.Devices.Disks {
+		if !writable(k) {
+			continue
+		}
+		group := h.servedBy(k.Source)
+		one := Disk{Target: k.Target.Dev, Source: address(k.Source), Protected: group != "", Excluded: slices.Contains(r.Excluded, k.Target.Dev)}
+		if k.Mirror != nil {
+			if part, err := h.virt.Copied(ctx, d.Name, one.Target); err == nil { // else it has just ended
+				one.Copied = &part
+			}
+		}
+		out.Group, out.Disks = cmp.Or(out.Group, group), append(out.Disks, one)
+	}
+	return out
+}
+
+// absence is how long AwaitPoint waits for a secondary that does not answer.
+const absence = 10 * time.Second
+
+// AwaitPoint waits until a recovery point has the machine as it is now. Where none is on its
+// way, it warns and returns.
+func (h *Host) AwaitPoint(ctx context.Context, name string) error {
+	d, err := h.find(ctx, name)
+	if err != nil {
+		return err
+	}
+	group := h.describe(ctx, d).Group
+	var head *adminv1.Position
+	underWay := time.Now()
+	return until(ctx, func() (bool, error) {
+		g, err := h.production(ctx, group)
+		if err != nil {
+			return false, err
+		}
+		done, total, joining := g.Copy.GetDoneBytes(), g.Copy.GetTotalBytes(), false
+		for _, k := range g.Disks {
+			if j := k.Joining; j != nil && !joining {
+				done, total, joining = j.DoneBytes, j.TotalBytes, true
+			}
+		}
+		if head == nil || joining {
+			head = g.Head
+		}
+		if g.State == "Protected" && !joining && g.Committed.GetLsn() >= head.GetLsn() {
+			return true, nil
+		}
+		h.report.Progress("first copy", done, total)
+		if why := holdUp(g); why == "" {
+			underWay = time.Now()
+		} else if time.Since(underWay) > absence {
+			h.report.Warn("no recovery point has the machine as it is now: " + why + "; redoubt status " + group + " tells more")
+			return true, nil
+		}
+		return false, nil
+	})
+}
+
+// holdUp says why a group ships nothing, "" if it does.
+func holdUp(g *adminv1.Group) string {
+	for _, r := range g.Health.GetReasons() {
+		if r.Code == "first-copy-waits" {
+			return r.Text
+		}
+	}
+	switch {
+	case !slices.Contains([]string{"InitialSync", "Resyncing", "Protected"}, g.State):
+		return "the group is " + g.State
+	case !g.Link.GetConnected():
+		return "the secondary does not answer"
+	}
+	return ""
+}

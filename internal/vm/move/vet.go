@@ -1,0 +1,107 @@
+package move
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// groupOf names the one group that has disks of the machine, "" if none has.
+func (m *mover) groupOf(d *libvirt.Domain) (group string, _ error) {
+	for _, k := range everyDisk(d) {
+		for depth, s := range layers(k) {
+			switch g := m.servedBy(s); {
+			case g == "":
+			case depth > 0:
+				return "", refusal(fmt.Sprintf("merge it: virsh blockcommit %s %s --active --pivot", Word(m.name), k.Target.Dev), "%s is an overlay on a disk of group %s", k.Target.Dev, g)
+			case group != "" && g != group:
+				return "", refusal("a machine is one group: redoubt disk remove takes a disk out of one, redoubt disk add puts it into the other", "%s has disks of the groups %s and %s", m.name, group, g)
+			default:
+				group = g
+			}
+		}
+	}
+	return group, nil
+}
+
+// vetMachine refuses a machine that could come back with its old disks after the move.
+func (m *mover) vetMachine(ctx context.Context, d *libvirt.Domain) error {
+	name := Word(m.name)
+	each := func(command string, items []string) string {
+		var lines []string
+		for _, item := range items {
+			lines = append(lines, fmt.Sprintf("virsh %s %s %s --metadata", command, name, Word(item)))
+		}
+		return "have libvirt forget them, which changes no image: " + strings.Join(lines, " && ")
+	}
+	snapshots, checkpoints, err := m.virt.History(ctx, m.name)
+	switch {
+	case err != nil:
+		return err
+	case !d.Persistent:
+		return refusal("define it: virsh dumpxml --inactive --security-info "+name+" | virsh define /dev/stdin", "%s is transient: what has started it would start it from its old disks", m.name)
+	case d.Saved:
+		return refusal("wake it first: virsh start "+name, "%s has saved memory, which names its old disks", m.name)
+	case len(snapshots) > 0:
+		return refusal(each("snapshot-delete", snapshots), "%s has snapshots, which lead back to its old disks", m.name)
+	case len(checkpoints) > 0:
+		return refusal(each("checkpoint-delete", checkpoints), "%s has checkpoints of incremental backups, which raw disks cannot hold", m.name)
+	}
+	return nil
+}
+
+// choose returns the machine's disks that are wanted, if all of them can be moved.
+func (m *mover) choose(ctx context.Context, d *libvirt.Domain, wanted func(libvirtxml.DomainDisk) bool) (out []disk, _ error) {
+	def, err := m.definition(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range everyDisk(d) {
+		target := k.Target.Dev
+		if !wanted(k) || slices.ContainsFunc(out, func(o disk) bool { return o.Target == target }) {
+			continue
+		}
+		if err := m.vetDisk(d, k); err != nil {
+			return nil, err
+		}
+		out = append(out, disk{Target: target, From: address(k.Source), XML: def.disk(target)})
+	}
+	if len(out) == 0 {
+		return nil, nil
+	}
+	return out, m.vetMachine(ctx, d)
+}
+
+func (m *mover) vetDisk(d *libvirt.Domain, k libvirtxml.DomainDisk) error {
+	target := k.Target.Dev
+	without := "protect the machine without it: --exclude " + target
+	encrypted := func(s *libvirtxml.DomainDiskSource) bool { return s != nil && s.Encryption != nil }
+	switch {
+	case address(attached(d.Live, target).Source) != address(attached(d.Config, target).Source):
+		return refusal("make them agree: virsh edit "+Word(m.name)+"; or shut it down and start it", "%s of the running machine is not the one in its definition", target)
+	case k.Mirror != nil:
+		return refusal(fmt.Sprintf("wait for it, or end it: virsh blockjob %s %s --abort", Word(m.name), target), "%s has a block job", target)
+	case k.Shareable != nil:
+		return refusal(without, "%s is shared with other machines", target)
+	case k.Transient != nil:
+		return refusal(without, "%s is transient", target)
+	case k.Device == "lun", address(k.Source) == "":
+		return refusal(without, "%s is passed through to the guest", target)
+	case k.Encryption != nil, slices.ContainsFunc(layers(k), encrypted):
+		return refusal("encrypt within the guest, or "+without, "QEMU encrypts %s, and its copy would be plain", target)
+	}
+	return nil
+}
+
+// vetOffline refuses a disk that qemu-img cannot read as libvirt has QEMU read it.
+func (m *mover) vetOffline(k *libvirtxml.DomainDisk, path string) error {
+	if path == "" || k.Source.Slices != nil {
+		return refusal("start the machine, paused if you like: virsh start --paused "+Word(m.name), "only a running QEMU can read %s", k.Target.Dev)
+	}
+	return nil
+}
