@@ -56,6 +56,9 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	}
 	h.broken()
 	h.state()
+	if m := g.GetMachine(); m.GetProblem() != "" {
+		h.add(m.Critical, "machine", m.Hint, "%s", m.Problem)
+	}
 	h.stream()
 	h.journal()
 	h.gap()

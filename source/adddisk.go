@@ -147,5 +147,6 @@ func (g *Group) serveAdded(d newDisk) error {
 	cfg.Disks = append(slices.DeleteFunc(slices.Clone(cfg.Disks), func(k DiskConfig) bool { return k.Name == d.Name }), d.DiskConfig)
 	g.enforce(cfg)
 	v, _ := g.disks.Volume(d.Name)
+	g.tenant().Changed()
 	return errors.Join(g.bookmarks.freezer.SetOptions(g.bookmarks.hooks(&cfg)), g.exports.server.Add(g.exports.export(v)))
 }

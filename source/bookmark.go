@@ -164,7 +164,7 @@ func (bm *bookmarks) hooks(cfg *GroupConfig) freeze.Options {
 	o := freeze.Options{
 		Group: string(cfg.Name), Mounts: cfg.Hooks.Mounts, Scripts: cfg.Hooks.Scripts, Step: cfg.Hooks.Time, Hold: cfg.Hooks.Hold,
 		Note: filepath.Join(bm.folder(), "frozen.json"), Own: []string{bm.host.DataDir, bm.host.RunDir, bm.journalDir()}, Logger: bm.log,
-		Env: []string{"REDOUBT_HOST=" + bm.host.Name},
+		Env: []string{"REDOUBT_HOST=" + bm.host.Name}, Guest: bm.tenant(),
 	}
 	for _, d := range cfg.Disks {
 		o.Own = append(o.Own, d.Path)

@@ -49,6 +49,9 @@ type Config struct {
 	// Link is the share of a limit for several hosts. Nil: such a limit is ignored.
 	Link SharedLink
 
+	// Tenant makes the Tenant of a group that is about to be opened. It may be nil.
+	Tenant func(redoubt.GroupID, Premises) Tenant
+
 	Logger *slog.Logger
 	Now    func() time.Time
 

@@ -28,6 +28,8 @@ type core struct {
 	// cursor is that of what the secondary has in the journal; nil while the group is
 	// unprotected.
 	cursor atomic.Pointer[journal.Cursor]
+
+	lodger Tenant // see tenant
 }
 
 // cursorName is the journal's cursor of the stream to the secondary site.

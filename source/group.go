@@ -78,6 +78,7 @@ func (g *Group) run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { g.outlook.watch(ctx) })
 	wg.Go(func() { g.tuner.retry(ctx) })
+	wg.Go(func() { g.tenant().Run(ctx) })
 	for ctx.Err() == nil {
 		if err := g.writer().beginDecided(); err != nil {
 			g.complain("the group could not begin its new history", "err", err, "hint", redoubt.Hint(err))
@@ -85,6 +86,7 @@ func (g *Group) run(ctx context.Context) {
 			continue
 		}
 		role, changed := g.authority.currentRole()
+		g.tenant().Changed()
 		mctx, cancel := context.WithCancel(ctx)
 		go func() {
 			select {

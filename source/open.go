@@ -41,6 +41,9 @@ func openGroup(host *Config, cfg GroupConfig) (*Group, error) {
 		cfg.PollInterval = time.Second
 	}
 	g := newGroup(host, cfg)
+	if host.Tenant != nil {
+		g.lodger = host.Tenant(cfg.Name, Premises{g})
+	}
 	o := g.opening()
 	if err := g.open(o); err != nil {
 		for _, im := range o.images {
@@ -48,6 +51,7 @@ func openGroup(host *Config, cfg GroupConfig) (*Group, error) {
 		}
 		return nil, errors.Join(err, g.close())
 	}
+	g.tenant().Changed()
 	return g, nil
 }
 

@@ -35,12 +35,13 @@ const (
 // connection that stays.
 type planned struct {
 	*stopper
-	obey   func(ship.Welcome) (changed bool) // what names a later epoch
-	report *ship.JobReport                   // what the next probe says
-	job    uint64                            // that is being shipped for, and since when
-	since  time.Time
-	warned time.Time
-	again  *time.Timer // asks for news without a notice
+	obey    func(ship.Welcome) (changed bool) // what names a later epoch
+	report  *ship.JobReport                   // what the next probe says
+	job     uint64                            // that is being shipped for, and since when
+	since   time.Time
+	leaving uint64 // the job for which the tenant was asked to leave
+	warned  time.Time
+	again   *time.Timer // asks for news without a notice
 }
 
 // run follows orders until ctx is done.
@@ -115,6 +116,9 @@ func forceHint(id redoubt.GroupID) string {
 // act carries out an order; o is nil if there is none.
 func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	s, held := p.authority.stopped()
+	if o == nil || o.Step == "resume" {
+		p.tenant().Stay()
+	}
 	switch {
 	case held && (o == nil || o.ID != s.Job):
 		return p.resume(s)
@@ -174,9 +178,17 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		if time.Since(p.since) > catchUpPatience {
 			lag = closeLagMost
 		}
-		if p.closeBehind(lag) {
-			r.What = ship.JobReady
-			break
+		// A machine runs until the link has caught up; what its shutdown writes is shipped, too.
+		if p.leaving == o.ID || p.closeBehind(lag) {
+			p.leaving = o.ID
+			gone, err := p.tenant().Leave(o.ID)
+			if err != nil {
+				return p.refuse(o.ID, err.Error(), redoubt.Hint(err))
+			}
+			if gone && p.closeBehind(lag) {
+				r.What = ship.JobReady
+				break
+			}
 		}
 		pause(ctx, lookAgain)
 	}
@@ -201,6 +213,11 @@ func (p *planned) stop(ctx context.Context, o *ship.JobOrder, held bool) time.Du
 		if err == nil {
 			return lookAgain
 		}
+	} else if gone, refusal := p.tenant().Leave(o.ID); refusal != nil {
+		err = refusal
+	} else if !gone { // it was started again, or this daemon was
+		p.noteNews()
+		return stopPoll
 	} else if p.report, err = p.stopper.stop(ctx, o); err == nil {
 		return 0
 	}

@@ -141,6 +141,7 @@ func (sp *stopper) resume(job uint64, forced bool) error {
 		return err
 	}
 	crashpoint.Here("source.resume.open")
+	sp.tenant().Stay()
 	sp.thaw()
 	return nil
 }

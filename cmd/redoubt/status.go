@@ -88,6 +88,11 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	var out []string
 	add := func(format string, v ...any) { out = append(out, fmt.Sprintf(format, v...)) }
 	out = append(append(out, worries(n, g)...), standing(g)...)
+	if m := g.GetMachine(); m.GetName() != "" && m.Host != "" {
+		add("machine %s at %s: %s", m.Name, m.Host, m.State)
+	} else if m.GetName() != "" {
+		add("machine %s", m.Name)
+	}
 	if g.Error != "" {
 		add("FAILED: %s", g.Error)
 		if g.Hint != "" {

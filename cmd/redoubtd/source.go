@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -35,6 +36,7 @@ func openSource(n *node) (*sourceRole, error) {
 	share, renew := newShare(n, sc.TargetsNow)
 	sc.Link, sc.KeepTrying = share, true
 	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
+	sc.Tenant = home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}.Tenant
 	policies := followPolicies(n, site)
 	sc.Dial = policies.onContact(sc.Dial)
 	registry, err := groups.Open(n.cfg, sc, policies.atStart())

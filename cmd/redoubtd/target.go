@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -125,6 +126,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.hosts = rpc.NewServer(n.log)
 	t.undo.add(t.hosts.Close)
 	t.lendShares(n)
+	home.ServeReports(t.hosts, t.node)
 	t.keepPolicies(n, policy)
 	t.enrolHosts(n)
 	return t, nil

@@ -57,6 +57,12 @@ func Read(disk io.ReaderAt) (*Definition, error) {
 	return d, nil
 }
 
+// Blank reports whether Read would find ErrNoDefinition. It reads the headers only.
+func Blank(disk io.ReaderAt) bool {
+	_, h, err := newest(disk)
+	return err == nil && h.Index == 0
+}
+
 func read(disk io.ReaderAt) (*Definition, error) {
 	slot, h, err := newest(disk)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package freeze brings applications and file systems to rest for a moment, so that what
 // lies on the disks is as after a clean stop, and always lets them go on again.
 //
-// The order is: the freeze scripts by name, then the mount points as they are listed
+// The order is: the freeze scripts by name, a Guest, then the mount points as they are listed
 // (FIFREEZE: the file system writes everything out and takes no further write); then
 // whatever is to happen at rest; then the mount points and the scripts in the opposite
 // order. Every step has a time limit, all of it has another, at whose end everything is

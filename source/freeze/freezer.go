@@ -67,7 +67,10 @@ func (f *Freezer) SetOptions(o Options) error {
 }
 
 // Empty reports whether there is nothing to freeze.
-func (f *Freezer) Empty() bool { return f.o.Load().Empty() }
+func (f *Freezer) Empty() bool {
+	o := f.o.Load()
+	return o.Empty() && !o.guestAnswers()
+}
 
 // Freeze brings everything to rest. name is told to the scripts. If it returns
 // an error everything is thawed again; the report says how the steps went. One
@@ -117,8 +120,9 @@ func (f *Freezer) freeze(ctx context.Context, o *Options, name string, mounts []
 // begin checks what can be checked, writes the note and starts the watchdog.
 func (f *Freezer) begin(o *Options, name string, mounts []string) (*Frozen, error) {
 	fail := func(err error) (*Frozen, error) { return nil, err }
-	if o.Empty() {
-		return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: fmt.Errorf("it has no freeze hooks: %w", redoubt.ErrState), Hint: "source.groups[].hooks in the configuration of its host"})
+	guest := o.guestAnswers()
+	if o.Empty() && !guest {
+		return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: fmt.Errorf("it has no freeze hooks: %w", redoubt.ErrState), Hint: "source.groups[].hooks in the configuration of its host; a virtual machine needs qemu-guest-agent running"})
 	}
 	var scripts []hook.Script
 	if o.Scripts != "" {
@@ -126,7 +130,7 @@ func (f *Freezer) begin(o *Options, name string, mounts []string) (*Frozen, erro
 		if scripts, err = o.Scripts.All(); err != nil {
 			return fail(err)
 		}
-		if len(scripts) == 0 && len(o.Mounts) == 0 {
+		if len(scripts) == 0 && len(o.Mounts) == 0 && !guest {
 			return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: redoubt.ErrState, Hint: "there is no script in " + string(o.Scripts)})
 		}
 	}
@@ -139,7 +143,7 @@ func (f *Freezer) begin(o *Options, name string, mounts []string) (*Frozen, erro
 	for _, s := range scripts {
 		n.Scripts = append(n.Scripts, s.Name)
 	}
-	z := &Frozen{f: f, o: o, name: name, todo: scripts, toFreeze: mounts}
+	z := &Frozen{f: f, o: o, name: name, todo: scripts, guest: guest, toFreeze: mounts}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {

@@ -22,6 +22,7 @@ type Frozen struct {
 	began    time.Time
 	watchdog *time.Timer
 	todo     []hook.Script // to be run by freeze
+	guest    bool          // is frozen next
 	toFreeze []string      // mount points, then
 
 	mu      sync.Mutex
@@ -72,6 +73,9 @@ func (z *Frozen) freeze(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+	}
+	if err := z.freezeGuest(ctx); err != nil {
+		return err
 	}
 	for _, m := range z.toFreeze {
 		if err := z.begun(func() { z.mounts = append(z.mounts, m) }); err != nil {
@@ -281,6 +285,9 @@ func (z *Frozen) thawAll(scripts []hook.Script, mounts []string, why string) (fa
 	}
 	for i := len(mounts) - 1; i >= 0; i-- {
 		again("mount "+mounts[i], func() error { return z.thawMount(mounts[i]) })
+	}
+	if z.guest {
+		again("guest", z.thawGuest)
 	}
 	for i := len(scripts) - 1; i >= 0; i-- {
 		again("script "+scripts[i].Name, func() error { return z.script(context.Background(), scripts[i], "thaw", why) })

@@ -14,6 +14,7 @@ type Options struct {
 	Group   string
 	Mounts  []string      // mount points, in the order in which they are frozen
 	Scripts hook.Dir      // folder of scripts; empty: none
+	Guest   Guest         // frozen after the scripts, if it answers; may be nil
 	Step    time.Duration // limit of each script and each mount point
 	Hold    time.Duration // from the first step on: at its end everything is thawed
 	Note    string        // path of the note; its folder exists
@@ -24,7 +25,7 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Empty reports whether there is nothing to freeze.
+// Empty reports whether there is nothing to freeze, the Guest aside.
 func (o *Options) Empty() bool { return len(o.Mounts) == 0 && o.Scripts == "" }
 
 func (o *Options) validate() error {

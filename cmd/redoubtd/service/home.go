@@ -7,24 +7,35 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
+	"github.com/redoubt-dr/redoubt/source"
 )
 
-// Home looks after the virtual machines whose disks this host protects.
-type Home interface {
-	Set(ctx context.Context, group redoubt.GroupID, name string, excluded []string) (redoubt.Position, error)
-}
-
 // hypervisor answers the requests about the machines of a protected host.
-type hypervisor struct{ home Home }
+type hypervisor struct{ source Source }
 
-func (h *hypervisor) SetMachine(ctx context.Context, req *adminv1.SetMachineRequest) (*adminv1.SetMachineResponse, error) {
-	if p, _ := admin.PeerFrom(ctx); !p.Local || h.home == nil {
-		return nil, &redoubt.Error{Op: "set machine of group", Object: req.GetGroup(), Hint: "run `redoubt vm protect` or `redoubt vm release` at the machine's host",
+// SetMachine puts a domain in the daemon's care, or takes it out.
+func (h *hypervisor) SetMachine(ctx context.Context, r *adminv1.SetMachineRequest) (*adminv1.SetMachineResponse, error) {
+	g, err := h.source.Group(redoubt.GroupID(r.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	keeper, ok := g.Tenant().(*home.Keeper)
+	if p, _ := admin.PeerFrom(ctx); !p.Local || !ok {
+		return nil, &redoubt.Error{Op: "set machine of group", Object: r.GetGroup(), Hint: "run `redoubt vm protect` or `redoubt vm release` at the machine's host",
 			Err: fmt.Errorf("only the host's administrator gives the daemon power over a machine: %w", redoubt.ErrDenied)}
 	}
-	at, err := h.home.Set(ctx, redoubt.GroupID(req.GetGroup()), req.GetName(), req.GetExcluded())
+	at, err := keeper.Set(ctx, r.GetName(), r.GetExcluded())
 	if err != nil {
 		return nil, err
 	}
 	return &adminv1.SetMachineResponse{Epoch: uint64(at.Epoch), Lsn: uint64(at.LSN)}, nil
+}
+
+// machineAtHome returns nil for a group that is no machine.
+func machineAtHome(g *source.Group) *adminv1.Machine {
+	if keeper, ok := g.Tenant().(*home.Keeper); ok {
+		return keeper.Status()
+	}
+	return nil
 }

@@ -30,7 +30,9 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 	var out []*adminv1.Group
 	for _, g := range s.source.Groups() {
 		if st := g.Status(); want == "" || st.ID == want {
-			out = append(out, s.group(st))
+			group := s.group(st)
+			group.Machine = machineAtHome(g)
+			out = append(out, group)
 		}
 	}
 	for _, f := range s.source.Failures() {
@@ -237,6 +239,7 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 		disks := s.disks(st)
 		for _, d := range disks {
 			u, unfrozen := g.Users(d.Name)
+			unfrozen = unfrozen && machineAtHome(g).GetName() == "" // a guest is shut down
 			d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), unfrozen
 		}
 		out = append(out, &adminv1.Export{Id: string(st.ID), Group: string(st.ID), Kind: "production", Socket: st.Socket,

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -27,7 +28,11 @@ func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
 	var out []*adminv1.Group
 	for _, g := range s.target.Node.Catalog().Groups() {
 		if want == "" || g.ID == want {
-			out = append(out, s.group(g))
+			group := s.group(g)
+			if group.Machine == nil {
+				group.Machine = home.Reported(s.target.Node.Catalog(), group)
+			}
+			out = append(out, group)
 		}
 	}
 	return out

@@ -37,7 +37,6 @@ type Node struct {
 
 	Config *config.Config
 	Groups *registry.Registry // nil without the role source
-	Home   Home               // the same
 }
 
 // Source is what a Service asks of the role source.
@@ -112,7 +111,7 @@ func New(n Node, src Source, t *Target) *Service {
 		lags:        newLags(),
 		health:      h,
 		groups:      &groups{node: n, source: src, target: t},
-		hypervisor:  &hypervisor{n.Home},
+		hypervisor:  &hypervisor{src},
 		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
 		points:      ps,
 		files:       &files{past: ps, slots: make(chan struct{}, fileReaders)},

@@ -1,0 +1,106 @@
+package home
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// evict ends this host's copy of a machine that another site has taken over, with all that would
+// bring it back. A domain that its administrator has given other disks is not the keeper's to end.
+func (k *Keeper) evict(ctx context.Context, d *libvirt.Domain) error {
+	k.Stay()
+	ours := k.uses(d.Config)
+	// A journal that has failed must not keep the machine alive.
+	err := k.records.change(func(r *record) {
+		r.Autostart = r.Autostart || ours && d.Autostart
+		r.Idle = r.Idle && (r.Evicted || d.State == libvirt.Off)
+	})
+	if ours && d.Autostart {
+		err = errors.Join(err, k.libvirt.SetAutostart(ctx, d.Name, false))
+	}
+	crashpoint.Here("home.evict.autostart")
+	if ours && d.Saved {
+		err = errors.Join(err, k.libvirt.DropSave(ctx, d.Name))
+	}
+	if d.State != libvirt.Off && k.uses(d.Live) {
+		k.log.Warn("the machine is turned off: another site has taken over", "machine", d.Name)
+		if failed := k.libvirt.Destroy(ctx, d.Name); failed != nil {
+			return errors.Join(err, failed)
+		}
+		d.State, d.Live = libvirt.Off, d.Config
+	}
+	if err != nil {
+		return err
+	}
+	return k.records.change(func(r *record) { r.Evicted, r.Start, r.Stopping = true, false, 0 })
+}
+
+// welcome prepares the machine's start after a failback, or a failover that was cancelled.
+func (k *Keeper) welcome(ctx context.Context, d *libvirt.Domain, role source.Role) (err error) {
+	if !k.records.now().Evicted { // libvirt did not answer in all that time
+		if err := k.evict(ctx, d); err != nil {
+			return err
+		}
+	}
+	r, ours := k.records.now(), k.uses(d.Config)
+	start := !r.Idle
+	// The history of a cancelled failover goes on from this host's own.
+	if fork, _ := role.Lineage.Find(role.Epoch); fork.Parent != r.Epoch && ours && d.State == libvirt.Off {
+		if start, err = k.takeBack(d); err != nil {
+			return &redoubt.Error{Op: "take back the firmware variables of machine", Object: d.Name, Err: err, Hint: "virsh start runs it with those that it had here"}
+		}
+	}
+	crashpoint.Here("home.welcome.state")
+	if r.Autostart {
+		if err := k.libvirt.SetAutostart(ctx, d.Name, true); err != nil {
+			return err
+		}
+	}
+	err = k.records.change(func(r *record) {
+		r.Tenure, r.Epoch, r.Start, r.Idle, r.Evicted, r.Autostart = tenure(role), role.Epoch, start && ours, !start, false, false
+	})
+	if err == nil {
+		k.published = ""
+		k.due.ring()
+	}
+	return err
+}
+
+// takeBack stores the state that belongs to the disks as they have come back. Nothing else of
+// the definition is taken: the other site does not decide what runs on this host.
+func (k *Keeper) takeBack(d *libvirt.Domain) (start bool, err error) {
+	def, err := k.read()
+	if errors.Is(err, vm.ErrNoDefinition) {
+		k.log.Warn("the machine is not started: its disks go on from a point at which they were being moved", "machine", d.Name)
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	paths := k.statePaths(d)
+	if own, err := paths.Load(); err == nil && own.Equal(def.State) {
+		return !def.StayOff, nil
+	}
+	return !def.StayOff, paths.Store(def.State)
+}
+
+// inherit is takeBack for a host that has lost its record, or was installed anew, while the
+// machine was away: its own state is older than the disks, or gone.
+func (k *Keeper) inherit(d *libvirt.Domain) error {
+	if k.records.now().Name != "" || d.State != libvirt.Off {
+		return nil
+	}
+	def, _ := k.read() // none, or a damaged one, is replaced
+	if def == nil || !strings.Contains(def.XML, "<uuid>"+d.Config.UUID+"</uuid>") {
+		return nil
+	}
+	_, err := k.takeBack(d)
+	return err
+}

@@ -1,0 +1,93 @@
+package home
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// agentPatience bounds the calls that no hook's limit does.
+const agentPatience = 20 * time.Second
+
+// frost tells a guest that is frozen for a bookmark from one that was left so.
+type frost struct {
+	sync.Mutex // held while the agent is asked
+	wanted     bool
+}
+
+// Answers implements freeze.Guest.
+func (k *Keeper) Answers() bool {
+	r := k.records.now()
+	if r.Name == "" || !k.isMachine() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), agentPatience)
+	defer cancel()
+	d, err := k.libvirt.Find(ctx, r.UUID)
+	return err == nil && d.State == libvirt.Running && d.HasAgent() && k.uses(d.Live)
+}
+
+// Freeze implements freeze.Guest.
+func (k *Keeper) Freeze(ctx context.Context) error {
+	k.frost.Lock()
+	defer k.frost.Unlock()
+	if err := k.thaw(ctx); err != nil {
+		return err
+	}
+	if err := k.setFrozen(true); err != nil {
+		return err
+	}
+	k.frost.wanted = true
+	_, err := k.libvirt.Freeze(ctx, k.records.now().Name)
+	crashpoint.Here("home.guest.frozen")
+	if err != nil && strings.Contains(err.Error(), "has been disabled") { // not ours to thaw
+		return &redoubt.Error{Op: "ask the guest agent", Err: errors.Join(err, k.setFrozen(false)),
+			Hint: "another program has frozen the guest (virsh domfsthaw ends that), or the agent's configuration forbids it"}
+	}
+	return err
+}
+
+// Thaw implements freeze.Guest. If it fails, each round tries again.
+func (k *Keeper) Thaw(ctx context.Context) error {
+	k.frost.Lock()
+	defer k.frost.Unlock()
+	k.frost.wanted = false
+	return k.thaw(ctx)
+}
+
+// thawLeftover thaws a guest that a crash, or a libvirt that was away, has left frozen.
+func (k *Keeper) thawLeftover(ctx context.Context) error {
+	if !k.frost.TryLock() {
+		return nil
+	}
+	defer k.frost.Unlock()
+	if k.frost.wanted {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, agentPatience)
+	defer cancel()
+	return k.thaw(ctx)
+}
+
+func (k *Keeper) thaw(ctx context.Context) error {
+	r := k.records.now()
+	if !r.Frozen {
+		return nil
+	}
+	if _, err := k.libvirt.Thaw(ctx, r.Name); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
+		if state, _ := k.libvirt.State(ctx, r.Name); state != libvirt.Off {
+			return &redoubt.Error{Op: "the guest may still be frozen", Err: err, Hint: "it is thawed as soon as libvirt and its agent answer"}
+		}
+	}
+	return k.setFrozen(false)
+}
+
+func (k *Keeper) setFrozen(frozen bool) error {
+	return k.records.change(func(r *record) { r.Frozen = frozen })
+}

@@ -1,0 +1,260 @@
+// Package home looks after a protected virtual machine at its own host: it keeps the definition
+// on the group's disk up to date, freezes the guest for bookmarks, and stops and starts the
+// machine as production leaves and returns.
+//
+// Each round compares libvirt's domain with the group's role and a durable record, and does what
+// is missing. What is to be undone is recorded before it is done, so a kill at any moment only
+// repeats a step. No rule of safety depends on it: fenced disks take no writes in any case.
+package home
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// The time between two rounds: as a rule, and while a planned failover waits for the guest.
+const (
+	roundEvery = 2 * time.Second
+	hurryEvery = 200 * time.Millisecond
+)
+
+// Host is what the keepers of a host share.
+type Host struct {
+	Config *config.Config
+	Call   func(ctx context.Context, method string, question, answer any) error // the secondary site
+	Logger *slog.Logger
+	Now    func() time.Time
+}
+
+// Keeper is the source.Tenant of a group. That of a group without a definition disk sleeps.
+// It is safe for concurrent use.
+type Keeper struct {
+	host    Host
+	id      redoubt.GroupID
+	group   source.Premises
+	socket  string
+	libvirt *libvirt.Conn
+	log     *slog.Logger
+
+	due, news bell // a round; a report to the secondary
+	status    atomic.Pointer[adminv1.Machine]
+	records   records
+	departure departure
+	frost     frost
+
+	turn      sync.Mutex // held for a round; guards what follows
+	published string     // fingerprint of the definition on the disk
+	connected string     // of the disks that KeepConnected has seen
+	asked     time.Time  // when the guest was last asked to shut down
+}
+
+// bell wakes one goroutine, now or when it next waits.
+type bell chan struct{}
+
+func (b bell) ring() {
+	select {
+	case b <- struct{}{}:
+	default:
+	}
+}
+
+// Tenant is source.Config.Tenant.
+func (h Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
+	k := &Keeper{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
+		log: h.Logger.With("group", string(id)), due: make(bell, 1), news: make(bell, 1), records: records{group: g}}
+	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
+	return k
+}
+
+func (k *Keeper) isMachine() bool {
+	_, ok := k.group.Volume(vm.DefinitionDisk)
+	return ok
+}
+
+// Changed implements source.Tenant.
+func (k *Keeper) Changed() {
+	if k.isMachine() {
+		_ = k.admit() // at once, for libvirt's autostart; the round reports a failure
+		k.due.ring()
+	}
+}
+
+func (k *Keeper) admit() error {
+	return libvirt.Admit(k.host.Config.Libvirt.Group, k.host.Config.RunDir, k.socket)
+}
+
+// Run implements source.Tenant.
+func (k *Keeper) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { k.report(ctx) })
+	for next := (<-chan time.Time)(nil); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.due:
+		case <-next:
+		}
+		if !k.isMachine() {
+			k.show(nil)
+			continue
+		}
+		k.turn.Lock()
+		_ = k.round(ctx) // the status has it
+		k.turn.Unlock()
+		next = time.After(roundEvery)
+		if _, leaving := k.departure.underWay(k.host.Now()); leaving && k.records.now().Start {
+			next = time.After(hurryEvery)
+		}
+	}
+}
+
+// round does what is due, and shows how that went. The caller holds turn.
+func (k *Keeper) round(ctx context.Context) error {
+	job, _ := k.departure.underWay(k.host.Now())
+	var d *libvirt.Domain
+	r, err := k.records.load()
+	if err == nil && r.Name != "" {
+		d, err = k.libvirt.Find(ctx, r.UUID)
+	}
+	if d == nil || d.State == libvirt.Off {
+		k.connected = ""
+	}
+	switch {
+	case d != nil:
+		err = errors.Join(k.tend(ctx, d, job), k.thawLeftover(ctx))
+	case err == nil:
+		err = k.unnamed()
+	}
+	if d == nil {
+		k.leaveUnseen(job, err)
+	}
+	err = errors.Join(err, k.admit())
+	if ctx.Err() == nil {
+		k.show(k.describe(d, err))
+	}
+	return err
+}
+
+// tend brings the domain to where the group is. job is the planned failover that waits, or 0.
+func (k *Keeper) tend(ctx context.Context, d *libvirt.Domain, job uint64) error {
+	role := k.group.Role()
+	switch {
+	case role.Mode != source.ModeWriter:
+		return k.evict(ctx, d)
+	case k.group.MayWrite() != nil:
+		return nil
+	case tenure(role) != k.records.now().Tenure:
+		return k.welcome(ctx, d, role)
+	}
+	err := k.records.change(func(r *record) {
+		r.Name, r.Epoch = d.Name, role.Epoch
+		r.Idle = d.State == libvirt.Off && !r.Start && (r.Idle || d.ShutDown || d.Destroyed)
+	})
+	err = errors.Join(err, k.publish(ctx, d))
+	if job != 0 {
+		return errors.Join(err, k.keepConnected(ctx, d), k.leave(ctx, d, job, err))
+	}
+	return errors.Join(err, k.keepConnected(ctx, d), k.restart(ctx, d))
+}
+
+// keepConnected has QEMU wait for this daemon when it restarts, and resumes a guest that was
+// paused because it did not.
+func (k *Keeper) keepConnected(ctx context.Context, d *libvirt.Domain) (err error) {
+	if d.State == libvirt.Off || !k.uses(d.Live) {
+		return nil
+	}
+	disks := fmt.Sprint(d.Run)
+	for _, disk := range d.Live.Devices.Disks {
+		if _, ok := libvirt.ExportOf(disk.Source, k.socket); ok {
+			disks += fmt.Sprint(" ", disk.Source.Index)
+		}
+	}
+	if disks != k.connected {
+		if err = k.libvirt.KeepConnected(ctx, d.Name, k.socket); err == nil {
+			k.connected = disks
+		}
+	}
+	if d.State == libvirt.Stalled {
+		err = errors.Join(err, k.libvirt.Resume(ctx, d.Name))
+	}
+	if errors.Is(err, redoubt.ErrState) {
+		return nil // it has just stopped
+	}
+	return err
+}
+
+// Set puts the domain of that name in the keeper's care, or none. From the position that it
+// returns on, points have the domain's definition, or none. excluded are the targets of disks
+// that are unprotected on purpose.
+func (k *Keeper) Set(ctx context.Context, name string, excluded []string) (_ redoubt.Position, err error) {
+	k.turn.Lock()
+	defer k.turn.Unlock()
+	k.published = ""
+	if name == "" {
+		err = k.release(ctx)
+	} else {
+		err = k.adopt(ctx, name, excluded)
+	}
+	if err != nil {
+		return redoubt.Position{}, err
+	}
+	return k.group.Status().Head, nil
+}
+
+func (k *Keeper) adopt(ctx context.Context, name string, excluded []string) error {
+	if err := k.group.MayWrite(); err != nil {
+		return &redoubt.Error{Op: "protect machine", Object: name, Err: err, Hint: "`redoubt status` says why its group takes no writes here"}
+	}
+	d, err := k.libvirt.Inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	if !k.isMachine() || !k.uses(d.Config) {
+		return &redoubt.Error{Op: "protect machine", Object: name, Err: fmt.Errorf("group %s does not have its disks: %w", k.id, redoubt.ErrState), Hint: "`redoubt vm protect` moves them"}
+	}
+	id, err := uuid.Parse(d.Config.UUID)
+	if err != nil {
+		return err
+	}
+	if err := k.inherit(d); err != nil {
+		return err
+	}
+	err = k.records.change(func(r *record) {
+		if r.UUID != id {
+			*r = record{UUID: id, Tenure: tenure(k.group.Role()), Idle: d.State == libvirt.Off}
+		}
+		r.Name, r.Excluded = name, excluded
+	})
+	if err != nil {
+		return err
+	}
+	return k.round(ctx)
+}
+
+func (k *Keeper) release(ctx context.Context) error {
+	if err := k.Thaw(ctx); err != nil {
+		return err
+	}
+	if k.isMachine() && k.group.Role().Mode == source.ModeWriter {
+		if err := k.write(ctx, nil); err != nil {
+			return err
+		}
+	}
+	k.due.ring()
+	return k.records.change(func(r *record) { *r = record{} })
+}

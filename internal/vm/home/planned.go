@@ -1,0 +1,134 @@
+package home
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	// silence is after how long without a word of a planned failover the machine is started
+	// again, if its disks still take writes: then the secondary cannot have taken over.
+	silence = 30 * time.Second
+	// askEvery is how often a guest is asked to shut down: one that boots does not listen yet.
+	askEvery = 5 * time.Second
+)
+
+// departure is what a planned failover and the rounds tell each other.
+type departure struct {
+	mu           sync.Mutex
+	job          uint64
+	began, heard time.Time
+	gone         bool
+	refusal      error
+}
+
+// Leave implements source.Tenant.
+func (k *Keeper) Leave(job uint64) (gone bool, err error) {
+	if !k.isMachine() {
+		return true, nil
+	}
+	p, now := &k.departure, k.host.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.job != job || now.Sub(p.heard) >= silence {
+		p.job, p.began, p.gone, p.refusal = job, now, false, nil
+		k.due.ring()
+	}
+	p.heard = now
+	if limit := k.host.Config.Libvirt.ShutdownTimeout(); !p.gone && p.refusal == nil && now.Sub(p.began) > limit {
+		p.refusal = &redoubt.Error{Op: "shut down machine", Object: k.records.now().Name, Err: fmt.Errorf("it still runs after %s", limit),
+			Hint: "install qemu-guest-agent or acpid in the guest, or turn it off before the failover; libvirt.shutdown_timeout at its host gives it more time"}
+	}
+	return p.gone, p.refusal
+}
+
+// Stay implements source.Tenant.
+func (k *Keeper) Stay() {
+	p := &k.departure
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.heard.IsZero() {
+		p.job, p.heard = 0, time.Time{}
+		k.due.ring()
+	}
+}
+
+// underWay reports whether a failover may be; job is 0 if none has spoken yet.
+func (p *departure) underWay(now time.Time) (job uint64, maybe bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now.Sub(p.heard) >= silence {
+		return 0, false
+	}
+	return p.job, true
+}
+
+func (p *departure) answer(job uint64, gone bool, refusal error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.job == job && p.refusal == nil {
+		p.gone, p.refusal = gone && refusal == nil, refusal
+	}
+}
+
+// leave has the guest shut down, unless the other site would not get all of the machine.
+// unpublished is why its definition is out of date, if so.
+func (k *Keeper) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpublished error) error {
+	refusal := cmp.Or(k.astray(d), unpublished)
+	if refusal == nil && (d.Saved || d.State == libvirt.Paused && k.records.now().Stopping != d.Run) {
+		refusal = &redoubt.Error{Op: "shut down machine", Object: d.Name, Err: errors.New("it is paused or saved, and what it has in memory would be lost"),
+			Hint: "let it run first: virsh resume, or virsh start"}
+	}
+	k.departure.answer(job, d.State == libvirt.Off, refusal)
+	if refusal != nil || d.State != libvirt.Running || k.records.now().Stopping == d.Run && k.host.Now().Sub(k.asked) < askEvery {
+		return nil
+	}
+	if err := k.records.change(func(r *record) { r.Start, r.Stopping = true, d.Run }); err != nil {
+		return err
+	}
+	k.asked = k.host.Now()
+	if err := k.libvirt.AskShutdown(ctx, d.Name); err != nil { // also if the agent was gone before its answer
+		k.log.Debug("the guest may not have heard that it shall shut down", "err", err)
+	}
+	crashpoint.Here("home.shutdown.asked")
+	return nil
+}
+
+// leaveUnseen answers a failover for a domain that cannot be looked at, and why not.
+func (k *Keeper) leaveUnseen(job uint64, why error) {
+	switch {
+	case !k.group.InUse():
+		k.departure.answer(job, true, nil)
+	case !k.records.now().Start: // a guest that is going down has its time
+		k.departure.answer(job, false, why)
+	}
+}
+
+// restart starts a machine that the keeper has stopped. A guest that was asked to shut down
+// cannot be told to stay: it is watched for as long again as it had.
+func (k *Keeper) restart(ctx context.Context, d *libvirt.Domain) error {
+	r, now := k.records.now(), k.host.Now()
+	if _, leaving := k.departure.underWay(now); !r.Start || leaving && r.Stopping != 0 {
+		return nil
+	}
+	k.asked = cmp.Or(k.asked, now)
+	switch {
+	case d.State != libvirt.Off && d.Run == r.Stopping && now.Sub(k.asked) < k.host.Config.Libvirt.ShutdownTimeout():
+		return nil
+	case d.State == libvirt.Off && !(d.Destroyed && r.Stopping != 0):
+		if err := k.libvirt.Start(ctx, d.Name); err != nil {
+			return err
+		}
+		k.log.Info("the machine was started: production is here", "machine", d.Name)
+		k.due.ring()
+	}
+	return k.records.change(func(r *record) { r.Start, r.Stopping = false, 0 })
+}

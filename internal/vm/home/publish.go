@@ -1,0 +1,107 @@
+package home
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// refreshEvery is how often a definition is compared with its disk, and a status is reported,
+// although nothing seems to have changed.
+const refreshEvery = 10 * time.Minute
+
+// publish writes the domain's definition if it has changed. That of a domain which has left the
+// group's disks is not theirs: they keep the last one.
+func (k *Keeper) publish(ctx context.Context, d *libvirt.Domain) (err error) {
+	def := &vm.Definition{Name: d.Name, XML: d.XML}
+	for _, disk := range d.Config.Devices.Disks {
+		name, _ := libvirt.ExportOf(disk.Source, k.socket)
+		if slices.ContainsFunc(k.group.Members(), func(m redoubt.Disk) bool { return m.Name == name }) {
+			def.Disks = append(def.Disks, vm.Disk{Name: name, Target: disk.Target.Dev})
+		}
+	}
+	boot, state := d.Config.OS, k.statePaths(d)
+	mark := fingerprint(def, append(slices.Sorted(maps.Values(state.Files())), boot.Kernel, boot.Initrd, boot.DTB), k.host.Now())
+	if len(def.Disks) == 0 || mark == k.published {
+		return nil
+	}
+	def.State, err = state.Load()
+	for into, path := range map[*[]byte]string{&def.Kernel: boot.Kernel, &def.Initrd: boot.Initrd, &def.DTB: boot.DTB} {
+		if path != "" && err == nil {
+			*into, err = os.ReadFile(path)
+		}
+	}
+	if err != nil {
+		return &redoubt.Error{Op: "copy the definition of machine", Object: d.Name, Err: err,
+			Hint: "points keep the last definition until the daemon can read the file; its unit hides /tmp and /var/tmp from it"}
+	}
+	if err := k.write(ctx, def); err != nil {
+		return err
+	}
+	k.published = mark
+	return nil
+}
+
+// fingerprint changes when def or one of the files does, without reading them.
+func fingerprint(def *vm.Definition, files []string, now time.Time) string {
+	mark := fmt.Sprint(now.Truncate(refreshEvery).Unix(), def.Disks, def.XML)
+	for _, path := range files {
+		if st, err := os.Stat(path); err == nil {
+			mark += fmt.Sprint(path, st.Size(), st.ModTime().UnixNano())
+			if now.Sub(st.ModTime()).Abs() < time.Second { // another write may get the same time
+				mark += now.String()
+			}
+		}
+	}
+	return mark
+}
+
+func (k *Keeper) statePaths(d *libvirt.Domain) (p vm.StatePaths) {
+	if n := d.Config.OS.NVRam; n != nil {
+		if p.NVRAM = strings.TrimSpace(n.NVRam); n.Source != nil && n.Source.File != nil {
+			p.NVRAM = n.Source.File.File
+		}
+	}
+	if len(d.Config.Devices.TPMs) > 0 {
+		p.TPM = filepath.Join(k.host.Config.Libvirt.TPMDir(), d.Config.UUID)
+	}
+	return p
+}
+
+func (k *Keeper) read() (*vm.Definition, error) {
+	v, ok := k.group.Volume(vm.DefinitionDisk)
+	if !ok {
+		return nil, vm.ErrNoDefinition
+	}
+	return vm.Read(device{v})
+}
+
+func (k *Keeper) write(ctx context.Context, def *vm.Definition) error {
+	v, ok := k.group.Volume(vm.DefinitionDisk)
+	if !ok {
+		return fmt.Errorf("disk %s: %w", vm.DefinitionDisk, redoubt.ErrNotFound)
+	}
+	if err := vm.Write(device{v}, def); err != nil {
+		return err
+	}
+	return v.Flush(ctx)
+}
+
+// device is a volume as a vm.Device.
+type device struct{ v *blockdev.Volume }
+
+func (d device) ReadAt(p []byte, off int64) (int, error) { return len(p), d.v.ReadAt(p, uint64(off)) }
+
+func (d device) WriteAt(p []byte, off int64) (int, error) {
+	return len(p), d.v.Write(p, uint64(off), false)
+}

@@ -1,0 +1,102 @@
+package home
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+)
+
+const (
+	reportMethod = "machine.home"
+	reportKind   = "machine-home" // of the catalog's documents, named after their groups
+	maxReport    = 16 << 10       // bytes
+)
+
+// report is what the secondary site knows of a machine at home.
+type report struct {
+	Group   redoubt.GroupID  `json:"group"`
+	UUID    string           `json:"uuid"` // of the group
+	Machine *adminv1.Machine `json:"machine"`
+}
+
+// report tells the secondary of each change of the status, until ctx ends.
+func (k *Keeper) report(ctx context.Context) {
+	for again := (<-chan time.Time)(nil); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.news:
+		case <-again:
+		}
+		again = time.After(refreshEvery)
+		// That the site is away is told by the group's link.
+		if k.host.Call(ctx, reportMethod, report{k.id, k.group.Status().UUID, k.status.Load()}, new(any)) != nil {
+			again = time.After(roundEvery)
+		}
+	}
+}
+
+// ServeReports has a master target keep what hosts say of their own machines.
+func ServeReports(hosts *rpc.Server, node *cluster.Node) {
+	rpc.HandleJSON(hosts, reportMethod, func(ctx context.Context, peer pki.Identity, r report) (any, error) {
+		return nil, node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return r.file(c, peer) })
+	})
+}
+
+// file returns the documents that a report changes. Those of forgotten groups go with it.
+func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document, error) {
+	if g, ok := c.Group(r.Group); !ok || g.UUID != r.UUID || g.Source != from.Name || from.Role != pki.RoleSource && from.Role != pki.RoleTarget {
+		return nil, fmt.Errorf("%s is not the source of that group: %w", from, redoubt.ErrDenied)
+	}
+	body, err := json.Marshal(r)
+	if err != nil || len(body) > maxReport {
+		return nil, fmt.Errorf("a report of more than %d bytes: %w", maxReport, redoubt.ErrInvalid)
+	}
+	doc := c.Document(reportKind, string(r.Group))
+	if bytes.Equal(doc.Body, body) {
+		return nil, nil
+	}
+	doc.Body = body
+	docs := []catalog.Document{doc}
+	for _, old := range c.Documents(reportKind) {
+		if _, ok := c.Group(redoubt.GroupID(old.Name)); !ok {
+			old.Body = nil
+			docs = append(docs, old)
+		}
+	}
+	return docs, nil
+}
+
+// Reported returns what the source of g said last of its machine, fit for a terminal; nil if
+// there is none.
+func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
+	var r report
+	if body := c.Document(reportKind, g.GetId()).Body; body == nil || json.Unmarshal(body, &r) != nil || r.UUID != g.GetUuid() || r.Machine == nil {
+		return nil
+	}
+	m := r.Machine
+	out := &adminv1.Machine{Name: plain(m.Name), State: plain(m.State), Host: g.GetSource(), Problem: plain(m.Problem), Hint: plain(m.Hint), Critical: m.Critical, Agent: m.Agent}
+	for _, d := range m.Disks {
+		out.Disks = append(out.Disks, &adminv1.MachineDisk{Target: plain(d.GetTarget()), Disk: plain(d.GetDisk())})
+	}
+	switch l := g.GetLink(); {
+	case g.GetWriter() != catalog.SourceWriter(g.GetSource()), g.GetState() == catalog.StateUnprotected.String():
+		return &adminv1.Machine{Name: out.Name, State: "unknown"}
+	case l != nil && !l.Connected:
+		out.State, out.Agent = "unknown", false
+	}
+	return out
+}
+
+func plain(s string) string { return strings.Join(strings.FieldsFunc(s, unicode.IsControl), " ") }

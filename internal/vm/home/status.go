@@ -1,0 +1,122 @@
+package home
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+var errMoving = errors.New("its disks are being moved, and a failover would start no machine")
+
+// Status returns the machine as the last round saw it; nil if the group is none.
+func (k *Keeper) Status() *adminv1.Machine {
+	m := k.status.Load()
+	if m == nil && k.isMachine() {
+		return k.describe(nil, nil)
+	}
+	return proto.CloneOf(m)
+}
+
+func (k *Keeper) show(m *adminv1.Machine) {
+	before := k.status.Swap(m)
+	if proto.Equal(before, m) {
+		return
+	}
+	k.news.ring()
+	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != "moving" {
+		k.log.Warn("the machine has a problem", "problem", p, "hint", m.GetHint())
+	}
+}
+
+// describe makes a status of a round's domain and error. Both may be nil.
+func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
+	r := k.records.now()
+	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: "unknown"}
+	switch {
+	case d != nil:
+		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
+		if r.Start && r.Stopping == d.Run {
+			m.State = "stopping"
+		} else if r.Start && r.Stopping == 0 && d.State == libvirt.Off {
+			m.State = "starting"
+		}
+		if err := k.astray(d); err != nil {
+			problem, m.Critical = err, true
+		} else if d.State == libvirt.Stalled && problem == nil {
+			problem = trouble(d.Name, "it goes on by itself when its disks take writes", "it is paused by an I/O error")
+		}
+	case errors.Is(problem, errMoving):
+		m.State = "moving"
+	case errors.Is(problem, redoubt.ErrNotFound):
+		m.State, m.Critical = "missing", k.group.Role().Mode == source.ModeWriter
+		problem = trouble(r.Name, "`redoubt vm definition` prints it for virsh define; if it has left for good: redoubt group delete "+string(k.id),
+			"libvirt at %s does not have it any more", m.Host)
+	}
+	if problem != nil {
+		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)
+	}
+	return m
+}
+
+func trouble(machine, hint, format string, v ...any) error {
+	return &redoubt.Error{Op: "machine", Object: machine, Err: fmt.Errorf(format, v...), Hint: hint}
+}
+
+// unnamed says why no domain is in the keeper's care.
+func (k *Keeper) unnamed() error {
+	if v, ok := k.group.Volume(vm.DefinitionDisk); ok && vm.Blank(device{v}) && k.group.Role().Mode == source.ModeWriter {
+		return trouble("of group "+string(k.id), "if `redoubt vm protect` or `redoubt vm release` was interrupted, run it again", "%w", errMoving)
+	}
+	return trouble("of group "+string(k.id), "run `redoubt vm protect` there, when it has production",
+		"%s has no record of it, and neither stops nor starts it nor copies its definition", k.host.Config.Name)
+}
+
+// astray says what the machine writes to, now or after its next start, that no point has.
+func (k *Keeper) astray(d *libvirt.Domain) error {
+	const back = "`redoubt vm definition` prints the definition that has them"
+	switch {
+	case !k.uses(d.Live) && d.State != libvirt.Off:
+		return trouble(d.Name, back, "it runs from other disks than those of group %s", k.id)
+	case !k.uses(d.Config):
+		return trouble(d.Name, back, "it would start from other disks than those of group %s", k.id)
+	}
+	excluded := k.records.now().Excluded
+	for _, disk := range slices.Concat(k.disks(d.Live), k.disks(d.Config)) {
+		if disk.Disk == "" && !slices.Contains(excluded, disk.Target) {
+			return trouble(d.Name, "at "+k.host.Config.Name+": redoubt vm protect "+d.Name, "its disk %s is not protected", disk.Target)
+		}
+	}
+	return nil
+}
+
+// disks returns those that a domain can write to.
+func (k *Keeper) disks(d *libvirtxml.Domain) (out []*adminv1.MachineDisk) {
+	for _, disk := range d.Devices.Disks {
+		if name, ours := libvirt.ExportOf(disk.Source, k.socket); ours || disk.ReadOnly == nil && (disk.Device == "disk" || disk.Device == "lun") {
+			out = append(out, &adminv1.MachineDisk{Target: disk.Target.Dev, Disk: name})
+		}
+	}
+	return out
+}
+
+// uses reports whether a domain has a disk of the group, be it below the overlay of a snapshot.
+func (k *Keeper) uses(d *libvirtxml.Domain) bool {
+	for _, disk := range d.Devices.Disks {
+		for layer := (&libvirtxml.DomainDiskBackingStore{Source: disk.Source, BackingStore: disk.BackingStore}); layer != nil; layer = layer.BackingStore {
+			if _, ok := libvirt.ExportOf(layer.Source, k.socket); ok {
+				return true
+			}
+		}
+	}
+	return false
+}
