@@ -123,6 +123,10 @@ bench-compare: deps ## redoubt of the revision BASE against the working tree, li
 rto: build ## time to the first request on a point: 10^3 to 10^6 segments, disks to 16 TiB; RTO="-history 1000", or RTO="-cost 1,10,100": cost per byte by the length of the history (10 minutes, 5 GiB)
 	$(GO) run ./bench/rto $(RTO)
 
+.PHONY: console-year
+console-year: deps build ## time until the console shows a group with a year of history in 10^6 segments; RTO="-history 10000" (5 GiB)
+	$(GO) run ./bench/rto -page -history 1000000 -disk-gib 1024 $(RTO)
+
 .PHONY: rto-failover
 rto-failover: build ## RTO of test, planned and unplanned failover, and the writer's pause, over disk sizes and lags; RTO="-disk-gib 1" (6 minutes)
 	$(GO) run ./bench/failover $(RTO)

@@ -16,6 +16,9 @@
 // With -ages it opens points of several ages, each after a start with an empty page cache,
 // and fails if one is read at less than half the speed of the newest.
 //
+// With -page the history is spread over a year, and Chromium opens the group's page of the
+// console; it fails if that takes a second.
+//
 // With -cost it measures what a byte of payload costs beside itself, by the length of the
 // history. The segments are stand-ins: head, index entries and manifest have their real
 // size and go through the real index, shard log and three Raft nodes, but the shards hold

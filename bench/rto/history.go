@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
@@ -29,8 +30,9 @@ const (
 // compress.
 type history struct {
 	segments uint64
-	size     uint64 // of the disk
-	start    int64  // time of the first write
+	size     uint64        // of the disk
+	start    int64         // time of the first write
+	span     time.Duration // over which the segments are spread; 0: half of generated
 }
 
 func newHistory(segments, size uint64) *history {
@@ -40,7 +42,7 @@ func newHistory(segments, size uint64) *history {
 func big(ordinal uint64) bool { return ordinal%bigEvery == 0 }
 
 func (h *history) time(ordinal uint64) int64 {
-	return h.start + int64(ordinal)*(int64(generated/2)/int64(h.segments))
+	return h.start + int64(ordinal)*(int64(cmp.Or(h.span, generated/2))/int64(h.segments))
 }
 
 func lastLSN(ordinal uint64) redoubt.LSN { return redoubt.LSN((ordinal + 1) * perDelta) }

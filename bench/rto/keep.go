@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -16,6 +17,7 @@ type kept struct {
 	Segments, Size uint64
 	Start          int64
 	Ports          []int
+	Span           time.Duration
 }
 
 // prepare makes a site in dir, or finds the one that was made there before.
@@ -29,7 +31,10 @@ func prepare(ctx context.Context, o options, dir string, segments, size uint64) 
 			return nil, nil, err
 		}
 		h := newHistory(segments, size)
-		if b, err = json.Marshal(kept{segments, size, h.start, s.Ports}); err != nil {
+		if o.page {
+			h.start, h.span = time.Now().Add(-year).UnixNano(), year
+		}
+		if b, err = json.Marshal(kept{segments, size, h.start, s.Ports, h.span}); err != nil {
 			return nil, nil, err
 		}
 		return s, h, os.WriteFile(name, b, 0o600)
@@ -45,5 +50,5 @@ func prepare(ctx context.Context, o options, dir string, segments, size uint64) 
 		return nil, nil, fmt.Errorf("%s holds a history of %d segments of a disk of %d GiB", dir, k.Segments, k.Size>>30)
 	}
 	s, err := site.Again(so, k.Ports)
-	return s, &history{segments: segments, size: size, start: k.Start}, err
+	return s, &history{segments: segments, size: size, start: k.Start, span: k.Span}, err
 }

@@ -39,7 +39,7 @@ func run(ctx context.Context, o options) error {
 		return costs(ctx, o, os.Stdout)
 	}
 	var all []result
-	if o.ages == 0 {
+	if o.ages == 0 && !o.page {
 		printHead(os.Stdout)
 	}
 	for _, segments := range o.histories {
@@ -48,7 +48,7 @@ func run(ctx context.Context, o options) error {
 			if err != nil {
 				return fmt.Errorf("history of %d segments, disk of %d GiB: %w", segments, size>>30, err)
 			}
-			if o.ages > 0 {
+			if o.ages > 0 || o.page {
 				continue // printed
 			}
 			printRow(os.Stdout, r)
@@ -97,6 +97,8 @@ func one(ctx context.Context, o options, segments, size uint64) (r result, err e
 		return r, err
 	}
 	switch {
+	case o.page:
+		return r, measurePage(ctx, s)
 	case o.ages > 0:
 		return r, measureAges(ctx, s, h, o.ages, os.Stdout)
 	case o.opens > 0:

@@ -19,6 +19,7 @@ type options struct {
 	opens         int
 	ages          int      // reads at each age
 	cost          []uint64 // GB
+	page          bool
 }
 
 func parse(args []string) (options, error) {
@@ -34,6 +35,7 @@ func parse(args []string) (options, error) {
 	fs.StringVar(&disks, "disk-gib", "1,1024,16384", "sizes of the disk in GiB")
 	fs.IntVar(&o.opens, "opens", 20, "points that are opened, half of them read first and half written first; 0 with -keep: generate only")
 	fs.IntVar(&o.ages, "ages", 0, "instead: the latency of so many 4 KiB reads at points of several ages")
+	fs.BoolVar(&o.page, "page", false, "instead: the history is of a year, and Chromium opens its page of the console")
 	fs.StringVar(&cost, "cost", "", "instead: what a byte costs beside itself in histories of so many GB, such as 1,10,100")
 	if err := fs.Parse(args); err != nil {
 		return o, err
