@@ -71,6 +71,7 @@ func New(o Options) (*Server, error) {
 		mux.HandleFunc("GET "+oidcPath, s.beginOIDC)
 		mux.HandleFunc("GET "+callbackPath, s.finishOIDC)
 	}
+	mux.Handle("GET /download/", s.signedIn(downloads(o.Admin)))
 	mux.Handle("POST /"+adminv1connect.AdminServiceName+"/", s.signedIn(noCredentials(o.Admin.Proxy())))
 
 	s.http = &http.Server{Handler: s.sameOrigin(mux), ReadTimeout: 30 * time.Second, MaxHeaderBytes: 64 << 10,

@@ -1,11 +1,128 @@
-import { position } from "../format";
-import { Card, Facts } from "../ui/layout";
+// The files of a recovery point. A name need not be UTF-8, so paths stay percent-encoded here.
+import { api } from "../api";
+import { bytes, sentence } from "../format";
+import type { FileEntry, ListFilesResponse } from "../gen/admin/v1/files_pb";
+import { useLoad } from "../load";
+import { go, href } from "../router";
+import { may } from "../session";
+import { Card, Table } from "../ui/layout";
+import { Answer, Empty, Notice } from "../ui/notice";
+import { Time } from "../ui/time";
 import type { GroupProps } from "./group";
+import { GoTo } from "./timeline/point";
 
-export function Files({ group }: GroupProps) {
+const encode = (name: Uint8Array) =>
+  String.fromCharCode(...name).replace(/[^\w.:-]/g, (c) => `%${c.charCodeAt(0).toString(16).padStart(2, "0")}`);
+const decode = (path: string) =>
+  Uint8Array.from(path.match(/%[\da-f]{2}|./gi) ?? [], (c) =>
+    c.length > 1 ? parseInt(c.slice(1), 16) : c.charCodeAt(0),
+  );
+const text = (name: Uint8Array) => new TextDecoder().decode(name);
+
+export function Files(props: GroupProps) {
+  if (may("operate")) return <Browser {...props} />;
   return (
     <Card title="Files">
-      <Facts of={{ "Newest point": position(group.committed) }} />
+      <Empty>Files are the protected data itself. To see them needs the role operator.</Empty>
+    </Card>
+  );
+}
+
+function Browser({ group: { id: group }, query }: GroupProps) {
+  const [at, after] = [query.get("at") || "latest", query.get("after") ?? ""];
+  const parts = (query.get("path") ?? "")
+    .split("/")
+    .filter(Boolean)
+    .map((part) => encode(decode(part)));
+  const path = parts.join("/");
+  const listing = useLoad(
+    (options) => api.listFiles({ group, point: at, path: decode(path), after: decode(after) }, options),
+    [group, at, path, after],
+  );
+  // Links name the position: one walk stays in one point.
+  const link = (change: Record<string, string>) =>
+    href(["groups", group, "files"], { at: listing.value?.point ?? at, path, ...change });
+
+  function name(entry: FileEntry, { point, directory }: ListFilesResponse) {
+    const own = directory ? [...parts, encode(entry.name)].join("/") : path;
+    const shown = <bdi>{text(entry.name)}</bdi>;
+    if (entry.problem)
+      return (
+        <>
+          {shown}
+          <small>{sentence(entry.problem)}. Open the point as a test to mount it.</small>
+        </>
+      );
+    if (entry.kind === "link")
+      return (
+        <>
+          {shown} → <bdi>{text(entry.target)}</bdi>
+        </>
+      );
+    if (entry.kind === "file")
+      return (
+        <a download href={`/download/file?${new URLSearchParams({ group, at: point })}&path=${own}`}>
+          {shown}
+        </a>
+      );
+    return entry.kind === "special" ? (
+      shown
+    ) : (
+      <a href={link({ path: own })}>
+        <strong>{shown}/</strong>
+      </a>
+    );
+  }
+
+  const last = listing.value?.truncated && listing.value.entries.at(-1);
+  return (
+    <Card title="Files" actions={<GoTo choose={(point) => go(link({ at: point }))} />}>
+      <nav class="row" aria-label="Path">
+        <a href={link({ path: "" })}>Volumes</a>
+        {parts.map((part, i) => (
+          <span key={i}>
+            / <a href={link({ path: parts.slice(0, i + 1).join("/") })}>{text(decode(part))}</a>
+          </span>
+        ))}
+      </nav>
+      <Answer of={listing}>
+        {(value) => (
+          <>
+            <p class="muted">
+              The state of <Time at={value.time} exact />, last write{" "}
+              <a href={href(["groups", group], { at: value.point })}>{value.point}</a>
+            </p>
+            {value.warnings.map((warning) => (
+              <Notice key={warning} tone="warn">
+                {sentence(warning)}
+              </Notice>
+            ))}
+            <Table
+              rows={value.entries}
+              id={(entry) => encode(entry.name)}
+              empty="This directory is empty."
+              columns={{
+                Name: (entry) => name(entry, value),
+                Kind: (entry) => entry.format || sentence(entry.kind),
+                Size: (entry) => ["file", "volume"].includes(entry.kind) && bytes(entry.size),
+                Modified: (entry) => <Time at={entry.modified} />,
+              }}
+            />
+          </>
+        )}
+      </Answer>
+      <div class="row">
+        {after && (
+          <a class="button" href={link({})}>
+            First page
+          </a>
+        )}
+        {last && (
+          <a class="button" href={link({ after: encode(last.name) })}>
+            Next page
+          </a>
+        )}
+      </div>
     </Card>
   );
 }

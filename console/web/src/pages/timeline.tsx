@@ -1,11 +1,156 @@
-import { position } from "../format";
-import { Card, Facts } from "../ui/layout";
+// All of a group's past, from years down to single writes.
+import { useLayoutEffect, useState } from "preact/hooks";
+import { api } from "../api";
+import { now } from "../clock";
+import { dateTime, duration, plural, zone } from "../format";
+import type { GetTimelineResponse } from "../gen/admin/v1/timeline_pb";
+import { every } from "../live";
+import { useLoad } from "../load";
+import { href, replace } from "../router";
+import { Card } from "../ui/layout";
+import { Answer, Empty, Notice } from "../ui/notice";
 import type { GroupProps } from "./group";
+import { Chart } from "./timeline/chart";
+import { Events } from "./timeline/events";
+import { focus } from "./timeline/gestures";
+import { GoTo, Point, timeOf } from "./timeline/point";
+import {
+  around,
+  day,
+  hour,
+  instant,
+  length,
+  minute,
+  month,
+  type Range,
+  second,
+  timestamp,
+  within,
+  year,
+  zoom,
+} from "./timeline/scale";
+import "./timeline/timeline.css";
 
-export function Timeline({ group }: GroupProps) {
+const spans = { Year: year, Month: month, Day: day, Hour: hour, Minute: minute, Second: second };
+
+/** What is shown. Without an end it follows the present. */
+interface View {
+  span: number;
+  end?: number;
+}
+
+export function Timeline({ group, query }: GroupProps) {
+  const at = query.get("at") || "latest";
+  const [view, setView] = useState<View>(); // none: everything
+  const past = useLoad(
+    (options) => {
+      const end = view?.end ?? now();
+      const range = view && { from: timestamp(Math.max(0, end - view.span)), to: timestamp(end) };
+      return api.getTimeline({ group: group.id, buckets: innerWidth < 700 ? 60 : 160, ...range }, options);
+    },
+    [group.id],
+    [view, group, every(2)],
+  );
+  const chosen = useLoad(
+    async (options) => ({ at, point: await api.resolvePoint({ group: group.id, point: at }, options) }),
+    [group.id],
+    [at, group],
+  );
+
+  const to = view?.end ?? instant(past.value?.to);
+  const range = { from: view ? to - view.span : instant(past.value?.from), to };
+  const resolved = chosen.value && chosen.value.at !== "latest" ? instant(chosen.value.point.time) : undefined;
+  const cursor = timeOf(at) ?? resolved;
+  const choose = (point: string) => replace(href(["groups", group.id], point === "latest" ? {} : { at: point }));
+  const show = (next: Range) =>
+    setView({
+      span: length(next),
+      end: Math.max(1, Math.min(next.to, Math.max(now(), instant(past.value?.latest)) + length(next) / 2)),
+    });
+  const scale = (factor: number) => show(zoom(range, factor, focus(range, cursor)));
+  useLayoutEffect(() => {
+    if (view && cursor && !within(range, cursor)) show(around(cursor, view.span));
+  }, [cursor]);
+
+  if (past.value && !past.value.earliest)
+    return (
+      <Card title="Timeline">
+        <Empty>There is no recovery point. The first comes when the disks have been copied.</Empty>
+      </Card>
+    );
+
+  const controls = (
+    <fieldset class="zoom" aria-label="Zoom" disabled={!past.value && !past.error}>
+      <button type="button" aria-pressed={!view} onClick={() => setView(undefined)}>
+        All
+      </button>
+      {Object.entries(spans).map(([name, span]) => (
+        <button
+          key={name}
+          type="button"
+          aria-pressed={Math.round(view?.span ?? 0) === span}
+          onClick={() => (cursor ? show(around(cursor, span)) : setView({ span }))}
+        >
+          {name}
+        </button>
+      ))}
+      <button type="button" aria-label="Zoom out" onClick={() => scale(3)}>
+        −
+      </button>
+      <button type="button" aria-label="Zoom in" onClick={() => scale(1 / 3)}>
+        +
+      </button>
+    </fieldset>
+  );
   return (
-    <Card title="Timeline">
-      <Facts of={{ "Newest point": position(group.committed) }} />
-    </Card>
+    <>
+      <Card title="Timeline" actions={controls}>
+        <Answer of={past}>
+          {(value) => (
+            <>
+              {value.noLeader && <Notice tone="warn">The site has no leader: the newest points may be missing.</Notice>}
+              <Summary past={value} />
+              <Chart
+                past={value}
+                range={range}
+                cursor={cursor}
+                point={chosen.value?.point.point}
+                show={show}
+                choose={choose}
+              />
+              <Legend />
+            </>
+          )}
+        </Answer>
+      </Card>
+      <Card title="Recovery point" actions={<GoTo choose={choose} />}>
+        <Answer of={chosen}>{(value) => <Point group={group.id} choose={choose} {...value} />}</Answer>
+      </Card>
+      {past.value && <Events group={group.id} events={past.value.events} choose={choose} />}
+    </>
+  );
+}
+
+function Summary({ past }: { past: GetTimelineResponse }) {
+  const [from, span] = [instant(past.from), Math.round(instant(past.to) - instant(past.from))];
+  const [writes = 0n, points = 0n] = [past.writes, past.points].map((list) => list.reduce((sum, n) => sum + n, 0n));
+  return (
+    <p class="muted">
+      {plural(writes, "write")} and {plural(points, "recovery point")} in {duration(span / second)} from{" "}
+      {dateTime(from, span < minute)} {zone(from)}
+    </p>
+  );
+}
+
+function Legend() {
+  return (
+    <div class="heading">
+      <div class="row timeline-legend">
+        <small class="every">Every write is a point</small>
+        <small class="thinned">Some are</small>
+        <small class="gone">None is</small>
+      </div>
+      <small id="timeline-help">Click or ← → to choose · scroll or + − to zoom · drag or Page Up, Down to move</small>
+    </div>
   );
 }

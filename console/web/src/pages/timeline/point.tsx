@@ -1,0 +1,147 @@
+// The chosen point, and what can be done with it.
+import { api } from "../../api";
+import { now } from "../../clock";
+import { bytes, dateTime, plural, zone } from "../../format";
+import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
+import { pointSpec } from "../../point";
+import { go, href } from "../../router";
+import { may } from "../../session";
+import { Action } from "../../ui/action";
+import { Badge } from "../../ui/notice";
+import { Time } from "../../ui/time";
+import { day, instant, timestamp } from "./scale";
+
+/** The time that a point was asked for by, if it was; without a zone, of the browser's. */
+export const timeOf = (at: string) =>
+  (/^\d{4}-\d\d-\d\d[T ]\d/.test(at) && Date.parse(at.replace(" ", "T"))) || undefined;
+
+export function GoTo({ choose }: { choose: (at: string) => void }) {
+  function submit(event: SubmitEvent & { currentTarget: HTMLFormElement }) {
+    event.preventDefault();
+    const text = (new FormData(event.currentTarget).get("at") as string).trim();
+    const ms = !/(Z|[+-]\d\d:\d\d)$/.test(text) && timeOf(text);
+    choose(ms ? new Date(ms).toISOString() : text || "latest");
+  }
+  return (
+    <form class="row" onSubmit={submit}>
+      <input
+        name="at"
+        aria-label="Time, position or bookmark:NAME"
+        placeholder="YYYY-MM-DD hh:mm:ss"
+        autocomplete="off"
+        required
+      />
+      <button type="submit">Go</button>
+      <button type="button" onClick={() => choose("latest")}>
+        Newest
+      </button>
+    </form>
+  );
+}
+
+interface Props {
+  group: string;
+  at: string;
+  point: ResolvePointResponse;
+  choose: (at: string) => void;
+}
+
+export function Point({ group, at, point, choose }: Props) {
+  const { bookmark, check, laterWrites } = point;
+  const ms = timeOf(at) ?? instant(point.time);
+  const page = (name: string) => href(["groups", group, name], { at: point.point });
+  const request = { group, point: pointSpec(point.point) };
+  const state = (
+    <p class="chosen">
+      The state of{" "}
+      <strong>
+        {dateTime(ms, true)} {zone(ms)}
+      </strong>
+      , last write <strong>{point.point}</strong>
+    </p>
+  );
+  const name = (
+    <label class="field">
+      Name
+      <input name="name" required autocomplete="off" />
+    </label>
+  );
+  return (
+    <>
+      <div aria-live={at === "latest" ? "off" : "polite"}>{state}</div>
+      <div class="row muted">
+        <span>
+          Written <Time at={point.time} exact />;{" "}
+          {laterWrites ? `it lacks ${plural(laterWrites, "later write")}` : "the site has no later write"}.
+        </span>
+        <Badge tone={bookmark?.appConsistent ? "good" : "plain"}>
+          {bookmark?.appConsistent ? "App" : "Crash"}-consistent
+        </Badge>
+        {bookmark && (
+          <span>
+            Bookmark <strong>{bookmark.name}</strong>
+          </span>
+        )}
+        {check && !check.notRun && (
+          <Badge tone={check.passed ? "good" : "bad"}>Check {check.passed ? "passed" : "failed"}</Badge>
+        )}
+        {point.onBranch && <Badge tone="warn">On a branch</Badge>}
+      </div>
+      {/* The newest point stands still once it is acted on. */}
+      <div class="row" onClickCapture={() => at === "latest" && choose(point.point)}>
+        <Action
+          label="Open as a test"
+          kind="primary"
+          run={() => api.testFailover(request).then(() => go(href(["groups", group, "failover"])))}
+        >
+          {state}
+          <p>It opens as writable disks at the secondary site. Production and replication go on.</p>
+        </Action>
+        <Action label="Fail over to it" run={async () => go(page("failover"))} />
+        <Action label="Pin" run={(fields) => api.pinPoint({ ...request, name: fields.get("name") as string })}>
+          {state}
+          <p>Retention keeps it until it is unpinned.</p>
+          {name}
+        </Action>
+        <Action
+          label="Hold"
+          right="hold"
+          name={group}
+          run={(fields) =>
+            api.holdPoint({
+              ...request,
+              name: fields.get("name") as string,
+              until: timestamp(Date.parse(`${fields.get("until") as string}T23:59:59`)),
+            })
+          }
+        >
+          {state}
+          <p>
+            It is kept through the day that you choose. <strong>No one can end or shorten a hold.</strong>
+          </p>
+          {name}
+          <label class="field">
+            Last day
+            <input name="until" type="date" required min={dateTime(now() + day).slice(0, 10)} max="2200-01-01" />
+          </label>
+        </Action>
+        {may("operate") && (
+          <a class="button" href={page("files")}>
+            Browse files
+          </a>
+        )}
+        {may("operate") &&
+          point.disks.map((disk) => (
+            <a
+              key={disk.id}
+              class="button"
+              download
+              href={`/download/disk?${new URLSearchParams({ group, disk: disk.name, at: point.point })}`}
+            >
+              Download {disk.name} ({bytes(disk.size)})
+            </a>
+          ))}
+      </div>
+    </>
+  );
+}
