@@ -73,6 +73,8 @@ var importTable = []importRule{
 	{"target/gc", with(libraries, "cluster/catalog", "target/pace", "target/segment")},
 	{"target/scrub", with(libraries, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
 	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
+	{"internal/vm/runner", with(libraries, "timeline", "blockdev", "internal/vm")},
+	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline")},
 	{"console", with(libraries, "admin", "internal/config")},
 	{"crashtest", []string{".", "internal/vfs", "journal", "blockdev"}},

@@ -33,6 +33,8 @@ type Group struct {
 	Name    string `yaml:"name"`
 	Node    string `yaml:"node"` // the master target that opens it; default: the plan's, else the one that owns its stream
 	Hydrate bool   `yaml:"hydrate"`
+	// NoMachine opens the disks of a machine, and does not start it.
+	NoMachine bool `yaml:"no_machine"`
 }
 
 // Action is a script or a confirmation.

@@ -36,6 +36,7 @@ type Move struct {
 	Point     string         // as package admin reads it
 	Node      redoubt.NodeID // that opens it; empty for a failback
 	Hydrate   bool
+	NoMachine bool
 	Before    redoubt.Epoch // the group's epoch before the first attempt
 	Attempt   uint64        // how often it was begun, at Node the last time
 	By        string        // who started the run

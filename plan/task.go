@@ -114,7 +114,7 @@ func (w *work) place(s Step, g *catalog.Group, st *catalog.RunStep) string {
 }
 
 func moveOf(s Step, r *catalog.Run) Move {
-	m := Move{Run: r.ID(), Group: redoubt.GroupID(s.Group.Name), Kind: r.Kind, Direction: r.Direction, Point: r.Point, Node: redoubt.NodeID(s.Node), Hydrate: s.Group.Hydrate, By: r.By}
+	m := Move{Run: r.ID(), Group: redoubt.GroupID(s.Group.Name), Kind: r.Kind, Direction: r.Direction, Point: r.Point, Node: redoubt.NodeID(s.Node), Hydrate: s.Group.Hydrate, NoMachine: s.Group.NoMachine, By: r.By}
 	if st := r.Step(s.Stage + "/group/" + s.Group.Name); st != nil {
 		m.Before, m.Attempt = redoubt.Epoch(st.Mark), st.Attempt
 		if s.Undoing() {

@@ -981,6 +981,7 @@ type Group struct {
 	Verify            *VerifyStatus          `protobuf:"bytes,70,opt,name=verify,proto3" json:"verify,omitempty"`                                 // unset if the sites were never compared
 	Job               *Job                   `protobuf:"bytes,61,opt,name=job,proto3" json:"job,omitempty"`                                       // under way, at a target; at a source only its id, while its writers are stopped for it
 	Health            *Health                `protobuf:"bytes,65,opt,name=health,proto3" json:"health,omitempty"`
+	Placements        []*Placement           `protobuf:"bytes,130,rep,name=placements,proto3" json:"placements,omitempty"`               // at a target: the machines of its failover and test failovers
 	Delays            *Delays                `protobuf:"bytes,110,opt,name=delays,proto3" json:"delays,omitempty"`                       // unset if there are none
 	Standing          *Standing              `protobuf:"bytes,66,opt,name=standing,proto3" json:"standing,omitempty"`                    // unset if there is nothing to say
 	Overflow          *Overflow              `protobuf:"bytes,75,opt,name=overflow,proto3" json:"overflow,omitempty"`                    // set at a source whose journal gave up what was not shipped
@@ -1284,6 +1285,13 @@ func (x *Group) GetJob() *Job {
 func (x *Group) GetHealth() *Health {
 	if x != nil {
 		return x.Health
+	}
+	return nil
+}
+
+func (x *Group) GetPlacements() []*Placement {
+	if x != nil {
+		return x.Placements
 	}
 	return nil
 }
@@ -5299,6 +5307,7 @@ type Export struct {
 	OverlayBytes  uint64                 `protobuf:"varint,10,opt,name=overlay_bytes,json=overlayBytes,proto3" json:"overlay_bytes,omitempty"` // written since it was opened, and hydrated
 	Hydration     *Hydration             `protobuf:"bytes,11,opt,name=hydration,proto3" json:"hydration,omitempty"`                            // unset if the point is not copied to the node
 	Label         string                 `protobuf:"bytes,85,opt,name=label,proto3" json:"label,omitempty"`                                    // the run of a recovery plan that opened it
+	Placement     *Placement             `protobuf:"bytes,120,opt,name=placement,proto3" json:"placement,omitempty"`                           // unset if no machine is to run on it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5415,6 +5424,13 @@ func (x *Export) GetLabel() string {
 		return x.Label
 	}
 	return ""
+}
+
+func (x *Export) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
 }
 
 // Hydration is the copy of an exported point to the exporting node.
@@ -5845,6 +5861,7 @@ type TestFailoverRequest struct {
 	// Of a run of a recovery plan: what has this label is opened only once, and
 	// the same call again returns it.
 	Label         string `protobuf:"bytes,85,opt,name=label,proto3" json:"label,omitempty"`
+	NoMachine     bool   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5919,6 +5936,13 @@ func (x *TestFailoverRequest) GetLabel() string {
 		return x.Label
 	}
 	return ""
+}
+
+func (x *TestFailoverRequest) GetNoMachine() bool {
+	if x != nil {
+		return x.NoMachine
+	}
+	return false
 }
 
 type TestFailoverResponse struct {
@@ -6089,8 +6113,9 @@ type UnplannedFailoverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Point         *PointSpec             `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`        // the node to export on; empty: the node that is asked
-	Hydrate       bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"` // copy the disks to that node in the background
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`                              // the node to export on; empty: the node that is asked
+	Hydrate       bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                       // copy the disks to that node in the background
+	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6149,6 +6174,13 @@ func (x *UnplannedFailoverRequest) GetNode() string {
 func (x *UnplannedFailoverRequest) GetHydrate() bool {
 	if x != nil {
 		return x.Hydrate
+	}
+	return false
+}
+
+func (x *UnplannedFailoverRequest) GetNoMachine() bool {
+	if x != nil {
+		return x.NoMachine
 	}
 	return false
 }
@@ -6225,7 +6257,8 @@ type ChangeRecoveryPointRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Point         *PointSpec             `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
-	Hydrate       bool                   `protobuf:"varint,3,opt,name=hydrate,proto3" json:"hydrate,omitempty"` // copy the disks to the exporting node in the background
+	Hydrate       bool                   `protobuf:"varint,3,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                       // copy the disks to the exporting node in the background
+	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6277,6 +6310,13 @@ func (x *ChangeRecoveryPointRequest) GetPoint() *PointSpec {
 func (x *ChangeRecoveryPointRequest) GetHydrate() bool {
 	if x != nil {
 		return x.Hydrate
+	}
+	return false
+}
+
+func (x *ChangeRecoveryPointRequest) GetNoMachine() bool {
+	if x != nil {
+		return x.NoMachine
 	}
 	return false
 }
@@ -6690,6 +6730,7 @@ func (x *ReverseReplicateResponse) GetCompares() bool {
 type FailbackRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: do not shut it down here; it loses its disks as by a power cut
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6729,6 +6770,13 @@ func (x *FailbackRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *FailbackRequest) GetNoMachine() bool {
+	if x != nil {
+		return x.NoMachine
+	}
+	return false
 }
 
 type FailbackResponse struct {
@@ -7686,7 +7734,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -7756,7 +7804,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x8f\x0f\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xcd\x0f\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -7801,7 +7849,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\rresync_reason\x18G \x01(\tR\fresyncReason\x126\n" +
 	"\x06verify\x18F \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06verify\x12'\n" +
 	"\x03job\x18= \x01(\v2\x15.redoubt.admin.v1.JobR\x03job\x120\n" +
-	"\x06health\x18A \x01(\v2\x18.redoubt.admin.v1.HealthR\x06health\x120\n" +
+	"\x06health\x18A \x01(\v2\x18.redoubt.admin.v1.HealthR\x06health\x12<\n" +
+	"\n" +
+	"placements\x18\x82\x01 \x03(\v2\x1b.redoubt.admin.v1.PlacementR\n" +
+	"placements\x120\n" +
 	"\x06delays\x18n \x01(\v2\x18.redoubt.admin.v1.DelaysR\x06delays\x126\n" +
 	"\bstanding\x18B \x01(\v2\x1a.redoubt.admin.v1.StandingR\bstanding\x126\n" +
 	"\boverflow\x18K \x01(\v2\x1a.redoubt.admin.v1.OverflowR\boverflow\x12'\n" +
@@ -8193,7 +8244,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x12ListExportsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"I\n" +
 	"\x13ListExportsResponse\x122\n" +
-	"\aexports\x18\x01 \x03(\v2\x18.redoubt.admin.v1.ExportR\aexports\"\xb0\x03\n" +
+	"\aexports\x18\x01 \x03(\v2\x18.redoubt.admin.v1.ExportR\aexports\"\xeb\x03\n" +
 	"\x06Export\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
@@ -8207,7 +8258,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\roverlay_bytes\x18\n" +
 	" \x01(\x04R\foverlayBytes\x129\n" +
 	"\thydration\x18\v \x01(\v2\x1b.redoubt.admin.v1.HydrationR\thydration\x12\x14\n" +
-	"\x05label\x18U \x01(\tR\x05label\"\x91\x01\n" +
+	"\x05label\x18U \x01(\tR\x05label\x129\n" +
+	"\tplacement\x18x \x01(\v2\x1b.redoubt.admin.v1.PlacementR\tplacement\"\x91\x01\n" +
 	"\tHydration\x12\x1d\n" +
 	"\n" +
 	"done_bytes\x18\x01 \x01(\x04R\tdoneBytes\x12\x1f\n" +
@@ -8237,14 +8289,17 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\")\n" +
 	"\bPointEnd\x12\x1d\n" +
 	"\n" +
-	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\"\xba\x01\n" +
+	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\"\xd9\x01\n" +
 	"\x13TestFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x18\n" +
 	"\ahydrate\x18\x04 \x01(\bR\ahydrate\x12\x16\n" +
 	"\x06branch\x18Z \x01(\tR\x06branch\x12\x14\n" +
-	"\x05label\x18U \x01(\tR\x05label\"a\n" +
+	"\x05label\x18U \x01(\tR\x05label\x12\x1d\n" +
+	"\n" +
+	"no_machine\x18\n" +
+	" \x01(\bR\tnoMachine\"a\n" +
 	"\x14TestFailoverResponse\x120\n" +
 	"\x06export\x18\x01 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
 	"\atook_ms\x18\x02 \x01(\x04R\x06tookMs\"P\n" +
@@ -8255,21 +8310,27 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x13CleanupTestResponse\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x1f\n" +
 	"\vfreed_bytes\x18\x02 \x01(\x04R\n" +
-	"freedBytes\"\x91\x01\n" +
+	"freedBytes\"\xb0\x01\n" +
 	"\x18UnplannedFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x18\n" +
-	"\ahydrate\x18\x04 \x01(\bR\ahydrate\"\xbd\x01\n" +
+	"\ahydrate\x18\x04 \x01(\bR\ahydrate\x12\x1d\n" +
+	"\n" +
+	"no_machine\x18\n" +
+	" \x01(\bR\tnoMachine\"\xbd\x01\n" +
 	"\x19UnplannedFailoverResponse\x129\n" +
 	"\tpromotion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x120\n" +
 	"\x06export\x18\x02 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x04R\x06tookMs\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x7f\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x9e\x01\n" +
 	"\x1aChangeRecoveryPointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x18\n" +
-	"\ahydrate\x18\x03 \x01(\bR\ahydrate\"\xa3\x01\n" +
+	"\ahydrate\x18\x03 \x01(\bR\ahydrate\x12\x1d\n" +
+	"\n" +
+	"no_machine\x18\n" +
+	" \x01(\bR\tnoMachine\"\xa3\x01\n" +
 	"\x1bChangeRecoveryPointResponse\x129\n" +
 	"\tpromotion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x120\n" +
 	"\x06export\x18\x02 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
@@ -8296,9 +8357,12 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05disks\x18\x04 \x03(\v2\x1d.redoubt.admin.v1.DiskExtentsR\x05disks\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x12\n" +
 	"\x04peer\x18\x06 \x01(\tR\x04peer\x12\x1a\n" +
-	"\bcompares\x18\x14 \x01(\bR\bcompares\"'\n" +
+	"\bcompares\x18\x14 \x01(\bR\bcompares\"F\n" +
 	"\x0fFailbackRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xb1\x01\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
+	"\n" +
+	"no_machine\x18\n" +
+	" \x01(\bR\tnoMachine\"\xb1\x01\n" +
 	"\x10FailbackResponse\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1b\n" +
@@ -8367,7 +8431,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\x93G\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xf9K\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8379,7 +8443,13 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tListFiles\x12\".redoubt.admin.v1.ListFilesRequest\x1a#.redoubt.admin.v1.ListFilesResponse\x12T\n" +
 	"\bReadFile\x12!.redoubt.admin.v1.ReadFileRequest\x1a#.redoubt.admin.v1.ReadPointResponse0\x01\x12_\n" +
 	"\vListExports\x12$.redoubt.admin.v1.ListExportsRequest\x1a%.redoubt.admin.v1.ListExportsResponse\"\x03\x90\x02\x01\x12h\n" +
-	"\x0eGetLossReceipt\x12'.redoubt.admin.v1.GetLossReceiptRequest\x1a(.redoubt.admin.v1.GetLossReceiptResponse\"\x03\x90\x02\x01\x12Z\n" +
+	"\x0eGetLossReceipt\x12'.redoubt.admin.v1.GetLossReceiptRequest\x1a(.redoubt.admin.v1.GetLossReceiptResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\fStartMachine\x12%.redoubt.admin.v1.StartMachineRequest\x1a&.redoubt.admin.v1.StartMachineResponse\x12b\n" +
+	"\fGetPlacement\x12%.redoubt.admin.v1.GetPlacementRequest\x1a&.redoubt.admin.v1.GetPlacementResponse\"\x03\x90\x02\x01\x12e\n" +
+	"\rGetScreenshot\x12&.redoubt.admin.v1.GetScreenshotRequest\x1a'.redoubt.admin.v1.GetScreenshotResponse\"\x03\x90\x02\x01\x12Z\n" +
+	"\vMapMachines\x12$.redoubt.admin.v1.MapMachinesRequest\x1a%.redoubt.admin.v1.MapMachinesResponse\x12w\n" +
+	"\x13ListMachineMappings\x12,.redoubt.admin.v1.ListMachineMappingsRequest\x1a-.redoubt.admin.v1.ListMachineMappingsResponse\"\x03\x90\x02\x01\x12e\n" +
+	"\rCheckMachines\x12&.redoubt.admin.v1.CheckMachinesRequest\x1a'.redoubt.admin.v1.CheckMachinesResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vAddBookmark\x12$.redoubt.admin.v1.AddBookmarkRequest\x1a%.redoubt.admin.v1.AddBookmarkResponse\x12c\n" +
 	"\x0eAddBookmarkSet\x12'.redoubt.admin.v1.AddBookmarkSetRequest\x1a(.redoubt.admin.v1.AddBookmarkSetResponse\x12N\n" +
 	"\aBarrier\x12 .redoubt.admin.v1.BarrierRequest\x1a!.redoubt.admin.v1.BarrierResponse\x12e\n" +
@@ -8601,152 +8671,165 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*Health)(nil),                      // 99: redoubt.admin.v1.Health
 	(*VerifyStatus)(nil),                // 100: redoubt.admin.v1.VerifyStatus
 	(*Job)(nil),                         // 101: redoubt.admin.v1.Job
-	(*Delays)(nil),                      // 102: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 103: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 104: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 105: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 106: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 107: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 108: redoubt.admin.v1.Machine
-	(*PointDisk)(nil),                   // 109: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 110: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 111: google.protobuf.Duration
-	(*HookStep)(nil),                    // 112: redoubt.admin.v1.HookStep
-	(*GetLagHistoryRequest)(nil),        // 113: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetTimelineRequest)(nil),          // 114: redoubt.admin.v1.GetTimelineRequest
-	(*ResolvePointRequest)(nil),         // 115: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 116: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 117: redoubt.admin.v1.ReadFileRequest
-	(*AddBookmarkSetRequest)(nil),       // 118: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 119: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 120: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 121: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 122: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 123: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 124: redoubt.admin.v1.ListLinksRequest
-	(*ExportSeedRequest)(nil),           // 125: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 126: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 127: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 128: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 129: redoubt.admin.v1.PlannedFailoverRequest
-	(*ListJobsRequest)(nil),             // 130: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 131: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 132: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 133: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 134: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 135: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 136: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 137: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 138: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 139: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 140: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 141: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 142: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 143: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 144: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 145: redoubt.admin.v1.SetMachineRequest
-	(*CreateGroupRequest)(nil),          // 146: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 147: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 148: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 149: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 150: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 151: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 152: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 153: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 154: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 155: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 156: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 157: redoubt.admin.v1.RotateAuthorityRequest
-	(*InviteToConsoleRequest)(nil),      // 158: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 159: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 160: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 161: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 162: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 163: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 164: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 165: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 166: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 167: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 168: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 169: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 170: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 171: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 172: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 173: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 174: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 175: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 176: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 177: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 178: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 179: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 180: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 181: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 182: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetTimelineResponse)(nil),         // 183: redoubt.admin.v1.GetTimelineResponse
-	(*ResolvePointResponse)(nil),        // 184: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 185: redoubt.admin.v1.ListFilesResponse
-	(*AddBookmarkSetResponse)(nil),      // 186: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 187: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 188: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 189: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 190: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 191: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 192: redoubt.admin.v1.ListLinksResponse
-	(*ExportSeedResponse)(nil),          // 193: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 194: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 195: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 196: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 197: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 198: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 199: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 200: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 201: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 202: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 203: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 204: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 205: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 206: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 207: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 208: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 209: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 210: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 211: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 212: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 213: redoubt.admin.v1.SetMachineResponse
-	(*CreateGroupResponse)(nil),         // 214: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 215: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 216: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 217: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 218: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 219: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 220: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 221: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 222: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 223: redoubt.admin.v1.RotateAuthorityResponse
-	(*InviteToConsoleResponse)(nil),     // 224: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 225: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 226: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 227: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 228: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 229: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 230: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 231: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 232: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 233: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 234: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 235: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 236: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 237: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 238: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 239: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 240: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 241: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 242: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 243: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 244: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 245: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 246: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 247: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Placement)(nil),                   // 102: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 103: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 104: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 105: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 106: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 107: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 108: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 109: redoubt.admin.v1.Machine
+	(*PointDisk)(nil),                   // 110: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 111: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 112: google.protobuf.Duration
+	(*HookStep)(nil),                    // 113: redoubt.admin.v1.HookStep
+	(*GetLagHistoryRequest)(nil),        // 114: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetTimelineRequest)(nil),          // 115: redoubt.admin.v1.GetTimelineRequest
+	(*ResolvePointRequest)(nil),         // 116: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 117: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 118: redoubt.admin.v1.ReadFileRequest
+	(*StartMachineRequest)(nil),         // 119: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 120: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 121: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 122: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 123: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 124: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 125: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 126: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 127: redoubt.admin.v1.ListBookmarksRequest
+	(*ResynchroniseRequest)(nil),        // 128: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 129: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 130: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 131: redoubt.admin.v1.ListLinksRequest
+	(*ExportSeedRequest)(nil),           // 132: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 133: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 134: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 135: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 136: redoubt.admin.v1.PlannedFailoverRequest
+	(*ListJobsRequest)(nil),             // 137: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 138: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 139: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 140: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 141: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 142: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 143: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 144: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 145: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 146: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 147: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 148: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 149: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 150: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 151: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 152: redoubt.admin.v1.SetMachineRequest
+	(*CreateGroupRequest)(nil),          // 153: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 154: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 155: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 156: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 157: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 158: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 159: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 160: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 161: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 162: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 163: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 164: redoubt.admin.v1.RotateAuthorityRequest
+	(*InviteToConsoleRequest)(nil),      // 165: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 166: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 167: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 168: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 169: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 170: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 171: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 172: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 173: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 174: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 175: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 176: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 177: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 178: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 179: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 180: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 181: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 182: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 183: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 184: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 185: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 186: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 187: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 188: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 189: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetTimelineResponse)(nil),         // 190: redoubt.admin.v1.GetTimelineResponse
+	(*ResolvePointResponse)(nil),        // 191: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 192: redoubt.admin.v1.ListFilesResponse
+	(*StartMachineResponse)(nil),        // 193: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 194: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 195: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 196: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 197: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 198: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 199: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 200: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 201: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 202: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 203: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 204: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 205: redoubt.admin.v1.ListLinksResponse
+	(*ExportSeedResponse)(nil),          // 206: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 207: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 208: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 209: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 210: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 211: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 212: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 213: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 214: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 215: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 216: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 217: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 218: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 219: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 220: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 221: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 222: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 223: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 224: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 225: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 226: redoubt.admin.v1.SetMachineResponse
+	(*CreateGroupResponse)(nil),         // 227: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 228: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 229: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 230: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 231: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 232: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 233: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 234: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 235: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 236: redoubt.admin.v1.RotateAuthorityResponse
+	(*InviteToConsoleResponse)(nil),     // 237: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 238: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 239: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 240: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 241: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 242: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 243: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 244: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 245: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 246: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 247: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 248: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 249: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 250: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 251: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 252: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 253: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 254: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 255: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 256: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 257: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 258: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 259: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 260: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	96,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8783,322 +8866,336 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	100, // 31: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
 	101, // 32: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
 	99,  // 33: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	102, // 34: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	103, // 35: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	104, // 36: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	105, // 37: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	106, // 38: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	107, // 39: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	108, // 40: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	31,  // 41: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	96,  // 42: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 43: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 44: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 45: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	96,  // 46: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	96,  // 47: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	96,  // 48: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 49: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 50: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 51: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 52: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 53: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	96,  // 54: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	96,  // 55: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	96,  // 56: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	96,  // 57: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 58: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 59: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	96,  // 60: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 61: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 62: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 63: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 64: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 65: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 66: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 67: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 68: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 69: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 70: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	96,  // 71: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 72: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 73: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 74: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 75: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	105, // 76: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	0,   // 77: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	96,  // 78: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	96,  // 79: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	109, // 80: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	110, // 81: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 82: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	96,  // 83: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	111, // 84: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	112, // 85: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	96,  // 86: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	96,  // 87: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 88: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	96,  // 89: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	96,  // 90: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	96,  // 91: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 92: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 93: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	96,  // 94: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	96,  // 95: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	96,  // 96: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 97: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 98: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 99: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	96,  // 100: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 101: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	96,  // 102: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 103: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 104: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	96,  // 105: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 106: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	96,  // 107: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	59,  // 108: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 109: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	96,  // 110: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 111: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	96,  // 112: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	60,  // 113: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	3,   // 114: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	63,  // 115: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	64,  // 116: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	65,  // 117: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 118: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	96,  // 119: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 120: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	59,  // 121: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 122: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 123: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 124: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 125: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 126: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 127: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 128: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 129: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	94,  // 130: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 131: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	25,  // 132: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 133: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 134: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 135: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	92,  // 136: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 137: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	96,  // 138: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 139: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	96,  // 140: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	96,  // 141: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	96,  // 142: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	96,  // 143: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	93,  // 144: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	94,  // 145: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	96,  // 146: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 147: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 148: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 149: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 150: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 151: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	113, // 152: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	114, // 153: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	115, // 154: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	116, // 155: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	117, // 156: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	57,  // 157: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	90,  // 158: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	38,  // 159: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	118, // 160: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	119, // 161: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	120, // 162: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 163: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 164: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 165: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	49,  // 166: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 167: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 168: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 169: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	66,  // 170: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 171: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 172: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 173: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 174: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 175: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 176: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 177: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 178: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	121, // 179: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	122, // 180: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	123, // 181: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	124, // 182: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	125, // 183: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	126, // 184: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	127, // 185: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	128, // 186: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 187: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	129, // 188: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	130, // 189: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	131, // 190: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	132, // 191: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	133, // 192: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	134, // 193: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	135, // 194: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	136, // 195: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	137, // 196: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	138, // 197: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	139, // 198: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	140, // 199: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	141, // 200: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	142, // 201: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	143, // 202: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	144, // 203: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	145, // 204: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	146, // 205: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	147, // 206: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	148, // 207: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	149, // 208: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	150, // 209: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	151, // 210: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	152, // 211: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	153, // 212: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	154, // 213: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	155, // 214: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	156, // 215: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	155, // 216: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	155, // 217: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	157, // 218: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	158, // 219: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	159, // 220: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	82,  // 221: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	84,  // 222: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	86,  // 223: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	88,  // 224: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	160, // 225: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	161, // 226: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	162, // 227: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	163, // 228: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	164, // 229: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	165, // 230: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	166, // 231: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	167, // 232: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	168, // 233: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	169, // 234: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	170, // 235: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	171, // 236: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	172, // 237: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	173, // 238: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	174, // 239: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	175, // 240: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	176, // 241: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	177, // 242: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	178, // 243: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	179, // 244: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	180, // 245: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	181, // 246: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 247: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 248: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 249: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	182, // 250: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	183, // 251: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	184, // 252: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	185, // 253: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 254: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	58,  // 255: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	91,  // 256: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	39,  // 257: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	186, // 258: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	187, // 259: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	188, // 260: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 261: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 262: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 263: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	50,  // 264: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 265: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 266: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 267: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 268: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 269: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 270: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 271: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 272: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 273: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 274: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 275: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 276: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	189, // 277: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	190, // 278: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	191, // 279: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	192, // 280: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	193, // 281: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	194, // 282: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	195, // 283: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	196, // 284: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 285: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	197, // 286: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	198, // 287: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	199, // 288: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	200, // 289: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	201, // 290: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	202, // 291: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	203, // 292: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	204, // 293: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	205, // 294: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	206, // 295: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	207, // 296: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	208, // 297: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	209, // 298: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	210, // 299: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	211, // 300: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	212, // 301: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	213, // 302: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	214, // 303: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	215, // 304: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	216, // 305: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	217, // 306: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	218, // 307: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	219, // 308: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	220, // 309: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	221, // 310: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	222, // 311: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	222, // 312: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	222, // 313: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	222, // 314: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	222, // 315: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	223, // 316: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	224, // 317: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	225, // 318: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	83,  // 319: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	85,  // 320: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	87,  // 321: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	89,  // 322: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	226, // 323: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	227, // 324: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	228, // 325: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	229, // 326: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	230, // 327: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	231, // 328: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	232, // 329: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	233, // 330: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	234, // 331: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	235, // 332: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	236, // 333: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	237, // 334: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	238, // 335: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	239, // 336: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	240, // 337: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	241, // 338: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	242, // 339: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	243, // 340: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	244, // 341: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	245, // 342: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	246, // 343: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	247, // 344: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	247, // [247:345] is the sub-list for method output_type
-	149, // [149:247] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	102, // 34: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	103, // 35: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	104, // 36: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	105, // 37: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	106, // 38: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	107, // 39: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	108, // 40: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	109, // 41: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	31,  // 42: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	96,  // 43: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 44: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 45: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 46: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	96,  // 47: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	96,  // 48: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	96,  // 49: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 50: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 51: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 52: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 53: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 54: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	96,  // 55: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	96,  // 56: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	96,  // 57: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	96,  // 58: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 59: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 60: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	96,  // 61: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 62: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 63: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 64: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 65: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 66: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 67: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 68: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 69: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 70: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 71: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	96,  // 72: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 73: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 74: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 75: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 76: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	106, // 77: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	0,   // 78: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	96,  // 79: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	96,  // 80: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	110, // 81: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	111, // 82: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 83: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	96,  // 84: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	112, // 85: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	113, // 86: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	96,  // 87: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	96,  // 88: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 89: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	96,  // 90: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	96,  // 91: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	96,  // 92: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 93: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 94: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	96,  // 95: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	96,  // 96: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	96,  // 97: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 98: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 99: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 100: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	96,  // 101: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 102: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	96,  // 103: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 104: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 105: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	96,  // 106: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 107: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	96,  // 108: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	59,  // 109: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 110: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	96,  // 111: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 112: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	96,  // 113: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	60,  // 114: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	102, // 115: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 116: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	63,  // 117: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	64,  // 118: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	65,  // 119: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 120: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	96,  // 121: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 122: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	59,  // 123: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 124: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 125: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 126: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 127: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 128: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 129: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 130: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 131: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	94,  // 132: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 133: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	25,  // 134: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 135: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 136: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 137: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	92,  // 138: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 139: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	96,  // 140: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 141: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	96,  // 142: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	96,  // 143: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	96,  // 144: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	96,  // 145: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	93,  // 146: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	94,  // 147: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	96,  // 148: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 149: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 150: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 151: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 152: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 153: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	114, // 154: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	115, // 155: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	116, // 156: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	117, // 157: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	118, // 158: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	57,  // 159: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	90,  // 160: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	119, // 161: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	120, // 162: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	121, // 163: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	122, // 164: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	123, // 165: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	124, // 166: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 167: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	125, // 168: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	126, // 169: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	127, // 170: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 171: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 172: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 173: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	49,  // 174: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 175: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 176: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 177: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	66,  // 178: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 179: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 180: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 181: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 182: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 183: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 184: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 185: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 186: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	128, // 187: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	129, // 188: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	130, // 189: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	131, // 190: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	132, // 191: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	133, // 192: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	134, // 193: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	135, // 194: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 195: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	136, // 196: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	137, // 197: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	138, // 198: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	139, // 199: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	140, // 200: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	141, // 201: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	142, // 202: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	143, // 203: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	144, // 204: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	145, // 205: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	146, // 206: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	147, // 207: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	148, // 208: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	149, // 209: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	150, // 210: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	151, // 211: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	152, // 212: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	153, // 213: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	154, // 214: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	155, // 215: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	156, // 216: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	157, // 217: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	158, // 218: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	159, // 219: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	160, // 220: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	161, // 221: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	162, // 222: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	163, // 223: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	162, // 224: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	162, // 225: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	164, // 226: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	165, // 227: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	166, // 228: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	82,  // 229: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	84,  // 230: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	86,  // 231: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	88,  // 232: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	167, // 233: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	168, // 234: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	169, // 235: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	170, // 236: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	171, // 237: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	172, // 238: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	173, // 239: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	174, // 240: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	175, // 241: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	176, // 242: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	177, // 243: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	178, // 244: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	179, // 245: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	180, // 246: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	181, // 247: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	182, // 248: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	183, // 249: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	184, // 250: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	185, // 251: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	186, // 252: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	187, // 253: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	188, // 254: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 255: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 256: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 257: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	189, // 258: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	190, // 259: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	191, // 260: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	192, // 261: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 262: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	58,  // 263: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	91,  // 264: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	193, // 265: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	194, // 266: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	195, // 267: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	196, // 268: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	197, // 269: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	198, // 270: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 271: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	199, // 272: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	200, // 273: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	201, // 274: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 275: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 276: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 277: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	50,  // 278: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 279: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 280: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 281: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 282: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 283: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 284: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 285: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 286: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 287: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 288: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 289: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 290: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	202, // 291: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	203, // 292: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	204, // 293: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	205, // 294: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	206, // 295: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	207, // 296: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	208, // 297: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	209, // 298: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 299: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	210, // 300: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	211, // 301: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	212, // 302: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	213, // 303: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	214, // 304: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	215, // 305: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	216, // 306: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	217, // 307: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	218, // 308: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	219, // 309: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	220, // 310: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	221, // 311: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	222, // 312: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	223, // 313: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	224, // 314: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	225, // 315: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	226, // 316: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	227, // 317: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	228, // 318: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	229, // 319: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	230, // 320: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	231, // 321: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	232, // 322: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	233, // 323: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	234, // 324: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	235, // 325: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	235, // 326: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	235, // 327: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	235, // 328: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	235, // 329: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	236, // 330: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	237, // 331: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	238, // 332: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	83,  // 333: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	85,  // 334: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	87,  // 335: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	89,  // 336: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	239, // 337: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	240, // 338: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	241, // 339: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	242, // 340: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	243, // 341: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	244, // 342: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	245, // 343: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	246, // 344: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	247, // 345: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	248, // 346: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	249, // 347: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	250, // 348: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	251, // 349: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	252, // 350: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	253, // 351: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	254, // 352: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	255, // 353: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	256, // 354: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	257, // 355: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	258, // 356: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	259, // 357: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	260, // 358: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	255, // [255:359] is the sub-list for method output_type
+	151, // [151:255] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -9117,6 +9214,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_states_proto_init()
 	file_admin_v1_branch_proto_init()
 	file_admin_v1_plan_proto_init()
+	file_admin_v1_runner_proto_init()
 	file_admin_v1_policy_proto_init()
 	file_admin_v1_job_proto_init()
 	file_admin_v1_gap_proto_init()

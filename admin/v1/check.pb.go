@@ -32,6 +32,7 @@ type RunCheckRequest struct {
 	Script        string                 `protobuf:"bytes,3,opt,name=script,proto3" json:"script,omitempty"`                // the name of a script in the folder that the node's configuration names
 	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`                    // where to check; empty: the node that is asked
 	NoHash        bool                   `protobuf:"varint,5,opt,name=no_hash,json=noHash,proto3" json:"no_hash,omitempty"` // do not read all of the disks to compute the root hash
+	Boot          bool                   `protobuf:"varint,6,opt,name=boot,proto3" json:"boot,omitempty"`                   // instead of a script: start the group's machine, and wait for the proof of its boot
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +98,13 @@ func (x *RunCheckRequest) GetNode() string {
 func (x *RunCheckRequest) GetNoHash() bool {
 	if x != nil {
 		return x.NoHash
+	}
+	return false
+}
+
+func (x *RunCheckRequest) GetBoot() bool {
+	if x != nil {
+		return x.Boot
 	}
 	return false
 }
@@ -190,6 +198,7 @@ type Check struct {
 	Rto           *durationpb.Duration   `protobuf:"bytes,8,opt,name=rto,proto3" json:"rto,omitempty"`                       // from the request to the first byte of every disk
 	Receipt       []byte                 `protobuf:"bytes,9,opt,name=receipt,proto3" json:"receipt,omitempty"`               // signed: docs/formats/receipt.md
 	NotRun        bool                   `protobuf:"varint,10,opt,name=not_run,json=notRun,proto3" json:"not_run,omitempty"` // the script could not look at the disks: no verdict on the point
+	Boot          *Boot                  `protobuf:"bytes,11,opt,name=boot,proto3" json:"boot,omitempty"`                    // unset unless a machine was started
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,6 +303,13 @@ func (x *Check) GetNotRun() bool {
 	return false
 }
 
+func (x *Check) GetBoot() *Boot {
+	if x != nil {
+		return x.Boot
+	}
+	return nil
+}
+
 type ListChecksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -386,13 +402,14 @@ var File_admin_v1_check_proto protoreflect.FileDescriptor
 
 const file_admin_v1_check_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/check.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/duration.proto\"\x82\x01\n" +
+	"\x14admin/v1/check.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1egoogle/protobuf/duration.proto\"\x96\x01\n" +
 	"\x0fRunCheckRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x16\n" +
 	"\x06script\x18\x03 \x01(\tR\x06script\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x17\n" +
-	"\ano_hash\x18\x05 \x01(\bR\x06noHash\"\xd9\x01\n" +
+	"\ano_hash\x18\x05 \x01(\bR\x06noHash\x12\x12\n" +
+	"\x04boot\x18\x06 \x01(\bR\x04boot\"\xd9\x01\n" +
 	"\x10RunCheckResponse\x12-\n" +
 	"\x05check\x18\x01 \x01(\v2\x17.redoubt.admin.v1.CheckR\x05check\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x1f\n" +
@@ -401,7 +418,7 @@ const file_admin_v1_check_proto_rawDesc = "" +
 	"\vscript_took\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"scriptTook\x12\x1f\n" +
 	"\vroot_sha256\x18\x05 \x01(\tR\n" +
-	"rootSha256\"\x93\x02\n" +
+	"rootSha256\"\xbf\x02\n" +
 	"\x05Check\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x10\n" +
@@ -413,7 +430,8 @@ const file_admin_v1_check_proto_rawDesc = "" +
 	"\x03rto\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03rto\x12\x18\n" +
 	"\areceipt\x18\t \x01(\fR\areceipt\x12\x17\n" +
 	"\anot_run\x18\n" +
-	" \x01(\bR\x06notRun\")\n" +
+	" \x01(\bR\x06notRun\x12*\n" +
+	"\x04boot\x18\v \x01(\v2\x16.redoubt.admin.v1.BootR\x04boot\")\n" +
 	"\x11ListChecksRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"E\n" +
 	"\x12ListChecksResponse\x12/\n" +
@@ -440,18 +458,20 @@ var file_admin_v1_check_proto_goTypes = []any{
 	(*ListChecksResponse)(nil),    // 4: redoubt.admin.v1.ListChecksResponse
 	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*Boot)(nil),                  // 7: redoubt.admin.v1.Boot
 }
 var file_admin_v1_check_proto_depIdxs = []int32{
 	2, // 0: redoubt.admin.v1.RunCheckResponse.check:type_name -> redoubt.admin.v1.Check
 	5, // 1: redoubt.admin.v1.RunCheckResponse.script_took:type_name -> google.protobuf.Duration
 	6, // 2: redoubt.admin.v1.Check.time:type_name -> google.protobuf.Timestamp
 	5, // 3: redoubt.admin.v1.Check.rto:type_name -> google.protobuf.Duration
-	2, // 4: redoubt.admin.v1.ListChecksResponse.checks:type_name -> redoubt.admin.v1.Check
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	7, // 4: redoubt.admin.v1.Check.boot:type_name -> redoubt.admin.v1.Boot
+	2, // 5: redoubt.admin.v1.ListChecksResponse.checks:type_name -> redoubt.admin.v1.Check
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_check_proto_init() }
@@ -459,6 +479,7 @@ func file_admin_v1_check_proto_init() {
 	if File_admin_v1_check_proto != nil {
 		return
 	}
+	file_admin_v1_runner_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -816,9 +816,10 @@ func (x *CancelJobResponse) GetJob() *Job {
 type PlannedFailoverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`                       // to this node and no other; empty: to the one that is asked, or the group's owner if that one dies
-	LimitMs       uint64                 `protobuf:"varint,3,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"` // how long the writers at the source may be stopped; 0: 60 s
-	Hydrate       bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                // copy the disks to the exporting node in the background
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`                              // to this node and no other; empty: to the one that is asked, or the group's owner if that one dies
+	LimitMs       uint64                 `protobuf:"varint,3,opt,name=limit_ms,json=limitMs,proto3" json:"limit_ms,omitempty"`        // how long the writers at the source may be stopped; 0: 60 s
+	Hydrate       bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                       // copy the disks to the exporting node in the background
+	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -881,10 +882,18 @@ func (x *PlannedFailoverRequest) GetHydrate() bool {
 	return false
 }
 
+func (x *PlannedFailoverRequest) GetNoMachine() bool {
+	if x != nil {
+		return x.NoMachine
+	}
+	return false
+}
+
 type PlannedFailoverResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`           // begun; GetJob tells how it goes on
-	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"` // which disks are in use at the source and frozen by nothing
+	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`              // begun; GetJob tells how it goes on
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`    // which disks are in use at the source and frozen by nothing
+	Placement     *Placement             `protobuf:"bytes,10,opt,name=placement,proto3" json:"placement,omitempty"` // filled in by the command, which waits for it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -933,11 +942,18 @@ func (x *PlannedFailoverResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *PlannedFailoverResponse) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
 var File_admin_v1_job_proto protoreflect.FileDescriptor
 
 const file_admin_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x12admin/v1/job.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf3\x03\n" +
+	"\x12admin/v1/job.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf3\x03\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
@@ -1004,15 +1020,20 @@ const file_admin_v1_job_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\"<\n" +
 	"\x11CancelJobResponse\x12'\n" +
-	"\x03job\x18\x01 \x01(\v2\x15.redoubt.admin.v1.JobR\x03job\"w\n" +
+	"\x03job\x18\x01 \x01(\v2\x15.redoubt.admin.v1.JobR\x03job\"\x96\x01\n" +
 	"\x16PlannedFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x19\n" +
 	"\blimit_ms\x18\x03 \x01(\x04R\alimitMs\x12\x18\n" +
-	"\ahydrate\x18\x04 \x01(\bR\ahydrate\"^\n" +
+	"\ahydrate\x18\x04 \x01(\bR\ahydrate\x12\x1d\n" +
+	"\n" +
+	"no_machine\x18\n" +
+	" \x01(\bR\tnoMachine\"\x99\x01\n" +
 	"\x17PlannedFailoverResponse\x12'\n" +
 	"\x03job\x18\x01 \x01(\v2\x15.redoubt.admin.v1.JobR\x03job\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarningsB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x129\n" +
+	"\tplacement\x18\n" +
+	" \x01(\v2\x1b.redoubt.admin.v1.PlacementR\tplacementB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_job_proto_rawDescOnce sync.Once
@@ -1041,6 +1062,7 @@ var file_admin_v1_job_proto_goTypes = []any{
 	(*PlannedFailoverRequest)(nil),  // 10: redoubt.admin.v1.PlannedFailoverRequest
 	(*PlannedFailoverResponse)(nil), // 11: redoubt.admin.v1.PlannedFailoverResponse
 	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
+	(*Placement)(nil),               // 13: redoubt.admin.v1.Placement
 }
 var file_admin_v1_job_proto_depIdxs = []int32{
 	12, // 0: redoubt.admin.v1.Job.began:type_name -> google.protobuf.Timestamp
@@ -1057,11 +1079,12 @@ var file_admin_v1_job_proto_depIdxs = []int32{
 	0,  // 11: redoubt.admin.v1.GetJobResponse.job:type_name -> redoubt.admin.v1.Job
 	0,  // 12: redoubt.admin.v1.CancelJobResponse.job:type_name -> redoubt.admin.v1.Job
 	0,  // 13: redoubt.admin.v1.PlannedFailoverResponse.job:type_name -> redoubt.admin.v1.Job
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	13, // 14: redoubt.admin.v1.PlannedFailoverResponse.placement:type_name -> redoubt.admin.v1.Placement
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_job_proto_init() }
@@ -1069,6 +1092,7 @@ func file_admin_v1_job_proto_init() {
 	if File_admin_v1_job_proto != nil {
 		return
 	}
+	file_admin_v1_runner_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -71,6 +71,10 @@ func local(h *adminv1.Hydration) string {
 
 // printExport tells where the disks of a fresh export are.
 func printExport(w io.Writer, x *adminv1.Export) {
+	if x.GetPlacement().GetRunner() != "" { // the disks are the machine's
+		printPlacement(w, x.Placement)
+		return
+	}
 	fields(w, "export", x.GetId(), "node", x.GetNode(), "socket", x.GetSocket())
 	printDisks(w, x.GetDisks())
 }

@@ -15,23 +15,26 @@ import (
 func failoverTestCommand(a *app) *cobra.Command {
 	var node, branch string
 	var hydrate bool
+	l := &launch{app: a}
 	c := pointCommand(a, "test GROUP", "open a point writable alongside production",
 		"Opens a point as disks that can be written. Production, replication and retention do not notice; cleanup throws the writes away.",
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if branch != "" {
 				at = nil
 			}
-			r, err := ask(ctx, a, (*admin.Client).TestFailover, &adminv1.TestFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, Branch: branch})
+			r, err := ask(ctx, a, (*admin.Client).TestFailover, &adminv1.TestFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine, Branch: branch})
 			if err != nil {
 				return err
 			}
-			return a.show(r, func(w io.Writer) {
+			l.follow(ctx, r.Export)
+			return l.end(a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "opened %s (%s) in %s\n\n", position(r.Export.GetPosition()), stamp(r.Export.GetTime()), millis(r.TookMs))
 				printExport(w, r.Export)
 				fmt.Fprintf(w, "\nredoubt failover cleanup %s %s   closes it\n", group, r.Export.GetId())
-			})
+			}))
 		})
 	hydrateFlag(c, &hydrate)
+	l.flags(c)
 	branchFlag(c, &branch)
 	c.Flags().StringVar(&node, "node", "", "the master target to open it on; default: the one that is asked")
 	return c

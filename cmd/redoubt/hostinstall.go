@@ -52,7 +52,7 @@ second run does what is still missing.`,
 	}
 	f := c.Flags()
 	f.StringVar(&h.folder, "packages", ".", "folder with the .deb and .rpm files and their SHA256SUMS")
-	f.StringVar(&h.role, "role", "source", "source: a protected host; target: a node of the secondary site")
+	f.StringVar(&h.role, "role", "source", "source: a protected host; target: a node of the secondary site; runner: a host there that starts machines")
 	f.StringArrayVar(&h.Protect, "protect", nil, "a disk to protect on each host, as `[NAME=]/PATH`; may be repeated")
 	f.StringToStringVar(&h.labels, "label", nil, "KEY=VALUE, a label for the hosts that join; may be repeated")
 	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older version")
@@ -65,9 +65,9 @@ func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 	switch {
 	case len(hosts) == 0:
 		return usage(c, "usage: "+c.UseLine(), "HOST is missing")
-	case h.role != "source" && h.role != "target":
-		return usage(c, "--role is source or target", "unknown role %q", h.role)
-	case h.role == "target" && len(h.Protect)+len(h.labels) > 0:
+	case h.role != "source" && h.role != "target" && h.role != "runner":
+		return usage(c, "--role is source or target, or runner", "unknown role %q", h.role)
+	case h.role != "source" && len(h.Protect)+len(h.labels) > 0:
 		return usage(c, "install nodes and protected hosts with a command each", "--protect and --label are for the role source")
 	case h.parallel < 1:
 		return usage(c, "1 installs one host after the other", "--parallel is %d", h.parallel)

@@ -44,7 +44,9 @@ func (m *machine) flags(c *cobra.Command) {
 	f.BoolVar(&m.noStart, "no-start", false, "leave systemd alone")
 }
 
-func (m *machine) hasDaemon() bool { return m.role == pki.RoleSource || m.role == pki.RoleTarget }
+func (m *machine) hasDaemon() bool {
+	return m.role == pki.RoleSource || m.role == pki.RoleTarget || m.role == pki.RoleRunner
+}
 
 // survey fills in what the flags leave open, and refuses what would fail later, when a token is spent.
 func (m *machine) survey(c *cobra.Command, role pki.Role, nodes []string) (err error) {
@@ -157,8 +159,8 @@ func (m *machine) configuration() []byte {
 		}
 	}
 	switch {
-	case m.role == pki.RoleSource:
-		b = append(b, "source:\n  targets:\n"...)
+	case m.role == pki.RoleSource, m.role == pki.RoleRunner:
+		b = fmt.Appendf(b, "%s:\n  targets:\n", m.role)
 	case len(m.nodes) > 0:
 		b = append(b, "target:\n  join:\n"...)
 	default:

@@ -24,6 +24,7 @@ func plannedCommand(a *app) *cobra.Command {
 	var node string
 	var stop time.Duration
 	var hydrate, noWait bool
+	l := &launch{app: a}
 	c := &cobra.Command{
 		Use: "planned GROUP", Short: "move production to the secondary without losing a write", Args: args("GROUP"),
 		Long: `Ships until little is left, stops the writers at the source, ships the rest, compares
@@ -34,12 +35,14 @@ Stop what uses the disks, or unmount them, first; or name the mount points in th
 hooks.mounts. What applications and file systems have not written out is lost otherwise,
 and clients that were connected stay disconnected, also after the failback.
 
+A machine is shut down at home, and started at the secondary.
+
 It is a job and goes on when this command ends: redoubt job show, redoubt failover cancel.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if stop < 0 {
 				return usage(c, "such as --stop-limit 2m", "bad --stop-limit %s", stop)
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).PlannedFailover, &adminv1.PlannedFailoverRequest{Group: args[0], Node: node, LimitMs: uint64(stop.Milliseconds()), Hydrate: hydrate})
+			r, err := ask(c.Context(), a, (*admin.Client).PlannedFailover, &adminv1.PlannedFailoverRequest{Group: args[0], Node: node, LimitMs: uint64(stop.Milliseconds()), Hydrate: hydrate, NoMachine: l.noMachine})
 			if err != nil {
 				return err
 			}
@@ -48,19 +51,22 @@ It is a job and goes on when this command ends: redoubt job show, redoubt failov
 				if j, err = a.waitJob(c.Context(), j); err != nil {
 					return err
 				}
+				r.Job, r.Placement = j, l.followProduction(c.Context(), j.Group)
 			}
-			return a.show(&adminv1.PlannedFailoverResponse{Job: j, Warnings: r.Warnings}, func(w io.Writer) { a.printPlanned(c.Context(), w, j) })
+			return l.end(a.show(r, func(w io.Writer) { a.printPlanned(c.Context(), w, j, r.Placement) }))
 		}),
 	}
 	hydrateFlag(c, &hydrate)
+	l.flags(c)
 	c.Flags().StringVar(&node, "node", "", "the master target to open it on, and no other; default: the one that is asked, or the group's owner if that one dies")
 	c.Flags().DurationVar(&stop, "stop-limit", time.Minute, "how long the writers at the source may be stopped before it is called off")
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the job has begun")
+	c.MarkFlagsMutuallyExclusive("no-wait", "screenshot")
 	return c
 }
 
 // printPlanned says what came of it, and where the disks are.
-func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job) {
+func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, machine *adminv1.Placement) {
 	printJob(w, j)
 	if j.State != "done" {
 		return
@@ -72,6 +78,7 @@ func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job) {
 		printExport(w, x)
 	default:
 		fmt.Fprintf(w, "\nnode %s serves the disks: redoubt export list %s there\n", j.Node, j.Group)
+		printPlacement(w, machine)
 	}
 	fmt.Fprintf(w, "\nnext: redoubt failover commit|change|cancel %s\n", j.Group)
 }

@@ -14,6 +14,7 @@ import (
 func unplannedCommand(a *app) *cobra.Command {
 	var node string
 	var hydrate bool
+	l := &launch{app: a}
 	c := pointCommand(a, "unplanned GROUP", "the source is lost: open a point as the new production",
 		`Raises the group's epoch, so that the old source may not write any more, and opens
 the point as writable disks. Until commit another point can be chosen, or all of it cancelled.
@@ -25,36 +26,41 @@ opens what is stored, and that is final.`,
 					return err
 				}
 			}
-			r, err := ask(ctx, a, (*admin.Client).UnplannedFailover, &adminv1.UnplannedFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate})
+			r, err := ask(ctx, a, (*admin.Client).UnplannedFailover, &adminv1.UnplannedFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine})
 			if err != nil {
 				return err
 			}
-			return a.show(r, func(w io.Writer) {
+			l.follow(ctx, r.Export)
+			return l.end(a.show(r, func(w io.Writer) {
 				printPromotion(w, r.Promotion, r.Export, r.TookMs)
 				next := "failover commit|change|cancel"
 				if r.Promotion.GetCommitted() {
 					next = "reverse"
 				}
 				fmt.Fprintf(w, "\nnext: redoubt %s %s\n", next, group)
-			})
+			}))
 		})
 	hydrateFlag(c, &hydrate)
+	l.flags(c)
 	c.Flags().StringVar(&node, "node", "", "the master target to open it on; default: the one that is asked")
 	return c
 }
 
 func changeCommand(a *app) *cobra.Command {
 	var hydrate bool
+	l := &launch{app: a}
 	c := pointCommand(a, "change GROUP", "choose another point, before the commit",
 		"Opens another point instead of the one that was failed over to. What was written since then to the old one is thrown away.",
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
-			r, err := ask(ctx, a, (*admin.Client).ChangeRecoveryPoint, &adminv1.ChangeRecoveryPointRequest{Group: group, Point: at, Hydrate: hydrate})
+			r, err := ask(ctx, a, (*admin.Client).ChangeRecoveryPoint, &adminv1.ChangeRecoveryPointRequest{Group: group, Point: at, Hydrate: hydrate, NoMachine: l.noMachine})
 			if err != nil {
 				return err
 			}
-			return a.show(r, func(w io.Writer) { printPromotion(w, r.Promotion, r.Export, r.TookMs) })
+			l.follow(ctx, r.Export)
+			return l.end(a.show(r, func(w io.Writer) { printPromotion(w, r.Promotion, r.Export, r.TookMs) }))
 		})
 	hydrateFlag(c, &hydrate)
+	l.flags(c)
 	return c
 }
 

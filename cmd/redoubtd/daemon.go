@@ -107,6 +107,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 	if tgt != nil {
 		tgt.serveHosts(n)
 	}
+	undo.add(runMachines(n, tgt))
 	undo.add(serveShipping(n, sinks, svc))
 	undo.add(serveComparisons(n, compared))
 	stopAdmin, err := serveAdmin(n, svc, members(tgt, src))
@@ -159,6 +160,8 @@ func checkIdentity(cfg *config.Config, cred *pki.Credentials) error {
 	want := pki.RoleSource
 	if cfg.Target != nil {
 		want = pki.RoleTarget
+	} else if cfg.Runner != nil {
+		want = pki.RoleRunner
 	}
 	if id.Name != cfg.Name || id.Role != want {
 		hint := "it is for " + id.String()
@@ -212,7 +215,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	}
 	var t *service.Target
 	if tgt != nil {
-		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar}
+		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar}
 	}
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups,
@@ -238,6 +241,8 @@ func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 			return err
 		case t != nil:
 			return t.node.Belongs(context.Background(), p.Name)
+		case src == nil:
+			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this is a runner: ask a master target"}
 		}
 		return src.host.Belongs(context.Background(), p.Name)
 	}

@@ -16,6 +16,8 @@ func followSite(n *node, tgt *targetRole) (stop func() error) {
 	agent := &enrol.Agent{Credentials: n.cred, Logger: n.log}
 	if tgt != nil {
 		agent.Registrar = tgt.registrar
+	} else if n.cfg.Runner != nil {
+		agent.Targets = n.cfg.Runner.Targets
 	} else {
 		agent.Targets = n.cfg.Source.Targets
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target"
@@ -34,6 +35,8 @@ type targetRole struct {
 	registrar *enrol.Registrar
 	policies  *store.Store
 	undo      cleanup
+
+	dispatcher *dispatch.Dispatcher
 }
 
 func (t *targetRole) close() error { return t.undo.run() }
@@ -106,8 +109,9 @@ func openTarget(n *node) (t *targetRole, err error) {
 		return t, err
 	}
 	t.undo.add(t.store.Close)
+	t.dispatcher = t.newDispatcher(n)
 	t.exports, err = export.Open(export.Options{
-		ID: id, Node: t.node, Store: t.store,
+		ID: id, Node: t.node, Store: t.store, Machines: t.dispatcher,
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate),
 		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dial(netmux.ProtoShip, pki.RoleSource),
@@ -118,6 +122,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		return t, err
 	}
 	t.undo.add(t.exports.Close)
+	t.dispatcher.Attach(t.exports)
 	t.checker, err = openChecker(n, t)
 	if err != nil {
 		return t, err
@@ -125,6 +130,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(t.checker.Close)
 	t.hosts = rpc.NewServer(n.log)
 	t.undo.add(t.hosts.Close)
+	t.dispatchMachines(n)
 	t.lendShares(n)
 	home.ServeReports(t.hosts, t.node)
 	t.keepPolicies(n, policy)
@@ -134,7 +140,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 
 // serveHosts comes when t.hosts has all its methods.
 func (t *targetRole) serveHosts(n *node) {
-	l := n.mux.Listener(netmux.ProtoSite, pki.RoleSource, pki.RoleTarget)
+	l := n.mux.Listener(netmux.ProtoSite, pki.RoleSource, pki.RoleTarget, pki.RoleRunner)
 	go n.report("calls of hosts", func() error { return t.hosts.Serve(l) })
 }
 
@@ -142,7 +148,7 @@ func openChecker(n *node, t *targetRole) (*check.Checker, error) {
 	c := n.cfg.Target.Checks
 	o := check.Options{
 		Node: t.node, Store: t.store, Exports: t.exports, Credentials: n.cred, Name: n.cfg.Name, Dir: filepath.Join(n.cfg.DataDir, "checks"),
-		Scripts: hook.Dir(c.Scripts), Time: time.Duration(c.Time), Logger: n.log,
+		Scripts: hook.Dir(c.Scripts), Time: time.Duration(c.Time), Boot: t.dispatcher.Boot, Logger: n.log,
 	}
 	for _, s := range c.Schedule {
 		at, err := timeline.ParsePoint(s.At)

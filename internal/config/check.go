@@ -36,7 +36,9 @@ func Check(c *Config) Faults {
 	if c.Scripts != "" {
 		k.path("scripts", c.Scripts)
 	}
-	if c.Source == nil && c.Target == nil {
+	if c.Runner != nil {
+		k.runner(c)
+	} else if c.Source == nil && c.Target == nil {
 		k.add("", "neither source nor target is given", "the section source: protects disks, the section target: makes it a master target")
 	}
 	if c.Source != nil {
@@ -116,7 +118,7 @@ func (k *checker) sockets(c *Config) {
 			consider(c.NBDSocket(g.Name))
 		}
 	}
-	if c.Target != nil {
+	if c.Target != nil || c.Runner != nil {
 		consider(c.ExportSocket(strings.Repeat("x", 40)))
 	}
 	if len(longest) > maxSocketPath {
@@ -198,7 +200,7 @@ func (k *checker) target(c *Config) {
 func (k *checker) checks(c Checks) {
 	if c.Scripts != "" {
 		k.path("target.checks.scripts", c.Scripts)
-	} else if len(c.Schedule) > 0 {
+	} else if slices.ContainsFunc(c.Schedule, func(s Scheduled) bool { return s.Script != "boot" }) {
 		k.add("target.checks.scripts", "is missing", "the folder of the check scripts, such as /etc/redoubt/checks")
 	}
 	k.duration("target.checks.time", c.Time, Duration(time.Second), Duration(24*time.Hour))

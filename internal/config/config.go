@@ -21,6 +21,7 @@ type Config struct {
 	Scripts   string  `yaml:"scripts"` // folder of the scripts that recovery plans may run here; empty: none
 	Source    *Source `yaml:"source"`
 	Target    *Target `yaml:"target"`
+	Runner    *Runner `yaml:"runner"`
 
 	Console *Console `yaml:"console"` // nil: none is served
 }
@@ -179,7 +180,7 @@ func (c *Config) ExportSocket(id string) string {
 	return filepath.Join(c.RunDir, "export", id+".sock")
 }
 
-// Roles returns the daemon's roles: "source", "target" or both.
+// Roles returns the daemon's roles: "source", "target", both, or "runner".
 func (c *Config) Roles() []string {
 	var out []string
 	if c.Source != nil {
@@ -187,6 +188,9 @@ func (c *Config) Roles() []string {
 	}
 	if c.Target != nil {
 		out = append(out, "target")
+	}
+	if c.Runner != nil {
+		out = append(out, "runner")
 	}
 	return out
 }

@@ -88,6 +88,9 @@ func (c *Config) Defaults() *Config {
 	if c.Source != nil {
 		d.Source = &Source{}
 	}
+	if c.Runner != nil {
+		d.Runner = &Runner{}
+	}
 	if c.Target != nil {
 		d.Target = &Target{}
 		d.Target.preset()

@@ -172,4 +172,6 @@ func hostsOf(cert *x509.Certificate) []string {
 	return out
 }
 
-func runsDaemon(role pki.Role) bool { return role == pki.RoleSource || role == pki.RoleTarget }
+func runsDaemon(role pki.Role) bool {
+	return role == pki.RoleSource || role == pki.RoleTarget || role == pki.RoleRunner
+}

@@ -13,6 +13,9 @@ const (
 	ProtoPeer = "redoubt-peer/1" // calls between nodes, package rpc
 	ProtoSite = "redoubt-site/1" // calls of hosts to the secondary site, package rpc
 
+	ProtoRunner = "redoubt-runner/1" // orders for machines, package rpc
+	ProtoTunnel = "redoubt-tunnel/1" // disks of machines, package runner
+
 	ProtoCompare = "redoubt-compare/1" // hashes of blocks, package compare
 	// ProtoAdmin stands for h2 and http/1.1 together. Its listener yields
 	// *tls.Conn, because net/http speaks HTTP/2 only on that type.

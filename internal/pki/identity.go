@@ -21,11 +21,12 @@ const (
 	RoleViewer   Role = "viewer"   // one that may look
 	RoleKeeper   Role = "keeper"   // one that may look, hold points and confirm the clock, and delete nothing
 	RoleClient   Role = "client"   // one that uses disks over NBD, and nothing else
+	RoleRunner   Role = "runner"   // a host that starts machines for the secondary site
 )
 
 // Roles returns all roles.
 func Roles() []Role {
-	return []Role{RoleSource, RoleTarget, RoleOperator, RoleViewer, RoleKeeper, RoleClient}
+	return []Role{RoleSource, RoleTarget, RoleOperator, RoleViewer, RoleKeeper, RoleClient, RoleRunner}
 }
 
 // ParseRole reads a role's name.
@@ -33,7 +34,7 @@ func ParseRole(s string) (Role, error) {
 	if r := Role(s); slices.Contains(Roles(), r) {
 		return r, nil
 	}
-	return "", &redoubt.Error{Op: "parse role", Object: s, Hint: "roles are source, target, operator, viewer, keeper, client", Err: redoubt.ErrInvalid}
+	return "", &redoubt.Error{Op: "parse role", Object: s, Hint: "roles are source, target, operator, viewer, keeper, client, runner", Err: redoubt.ErrInvalid}
 }
 
 // Identity is who holds a certificate.

@@ -44,14 +44,14 @@ func newSigner(now, end time.Time, root *x509.Certificate, rootKey *ecdsa.Privat
 	parent, parentKey := tmpl, key
 	if root != nil {
 		parent, parentKey = root, rootKey
-		tmpl.PermittedURIDomains = []string{string(RoleSource), string(RoleTarget)}
+		tmpl.PermittedURIDomains = []string{string(RoleSource), string(RoleTarget), string(RoleRunner)}
 	}
 	cert, err := certify(tmpl, &key.PublicKey, parent, parentKey)
 	return &Signer{cert, root, key}, err
 }
 
 // Delegate has the authority in caDir, which stays offline, make one for a site: it
-// issues to sources and nodes only. Key and certificates go into the file out, which is never
+// issues to daemons only. Key and certificates go into the file out, which is never
 // overwritten; ca.crt in caDir gets the new certificate, too.
 func Delegate(caDir, out string, now time.Time) error {
 	root, key, trusted, err := readIssuer(caDir)

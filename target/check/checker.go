@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -35,8 +36,11 @@ type Options struct {
 	Scripts     hook.Dir      // empty: checks are refused
 	Time        time.Duration // limit of a script
 	Schedule    []Scheduled
-	Logger      *slog.Logger
-	Now         func() time.Time
+	// Boot starts the machine of a test failover and waits for the proof. An error is the
+	// verdict if it comes with a Boot; else the check could not be carried out.
+	Boot   func(context.Context, *export.Instance) (*Boot, error)
+	Logger *slog.Logger
+	Now    func() time.Time
 }
 
 // Scheduled is a check that nobody asks for.
@@ -150,6 +154,7 @@ type Request struct {
 	Group  redoubt.GroupID
 	At     timeline.PointSpec
 	Script string
+	Boot   bool // start the machine in place of a script
 	NoHash bool // do not read the disks to compute the root hash
 }
 
@@ -167,6 +172,9 @@ func (c *Checker) Run(ctx context.Context, r Request) (*Done, error) {
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	script, sum, err := c.script(r.Script)
+	if r.Boot = c.o.Boot != nil && (r.Boot || r.Script == BootScript && (c.o.Scripts == "" || errors.Is(err, redoubt.ErrNotFound))); r.Boot {
+		script, sum, err = hook.Script{Name: BootScript}, "", nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -56,6 +56,8 @@ type Receipt struct {
 	// RootSHA256 is of all disks as they were at the point; empty if that was not asked for.
 	RootSHA256 string       `json:"root_sha256,omitempty"`
 	Disks      []DiskDigest `json:"disks"`
+
+	Boot *Boot `json:"boot,omitempty"` // nil unless a machine was started
 }
 
 // DiskDigest is what one disk held at the point.

@@ -28,6 +28,7 @@ type run struct {
 	begin  time.Time
 	id     string
 	dir    string // scratch folder
+	unable error  // why the machine could not be tried
 }
 
 // script finds the script, and the hash of what it is now.
@@ -76,6 +77,9 @@ func (r *run) carryOut(ctx context.Context) (out *Receipt, err error) {
 		if ctx.Err() != nil {
 			return nil, &redoubt.Error{Op: "check group", Object: string(in.Group), Err: fmt.Errorf("given up: %w", context.Cause(ctx))}
 		}
+		if r.unable != nil {
+			return nil, r.unable
+		}
 		if err != nil {
 			out.fail(err)
 		}
@@ -108,6 +112,9 @@ func (r *run) firstBytes(ctx context.Context, in *export.Instance, out *Receipt)
 
 // look runs the script.
 func (r *run) look(ctx context.Context, in *export.Instance, out *Receipt) error {
+	if r.req.Boot {
+		return r.boot(ctx, in, out)
+	}
 	res, err := r.script.Run(ctx, hook.Job{Args: []string{string(in.Group), in.Point.String()}, Env: r.environment(in), Time: r.c.o.Time})
 	out.Exit, out.ScriptSeconds = res.Exit, res.Took.Seconds()
 	o := res.Output

@@ -142,6 +142,9 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 	if err := p.catchUp(ctx); err != nil {
 		return done{}, err
 	}
+	if err := m.shutDownMachine(ctx, p.Instance); err != nil {
+		return done{}, err
+	}
 	p.frozenAt(m.o.Now())
 	head, err := p.drain(ctx)
 	if err != nil {

@@ -201,6 +201,7 @@ func (m *Manager) dropProduction(id redoubt.GroupID) error {
 	if p == nil {
 		return nil
 	}
+	m.removeMachine(p.Instance)
 	return p.discard()
 }
 

@@ -23,7 +23,7 @@ import (
 // exportRoom is what the journal of an instance and its index take at first, in bytes.
 const exportRoom = 128 << 20
 
-// Options are what a Manager needs. All are required but Logger and Now.
+// Options are what a Manager needs. All are required but Machines, Logger and Now.
 type Options struct {
 	ID         redoubt.NodeID
 	Node       *cluster.Node
@@ -42,6 +42,8 @@ type Options struct {
 	DialTarget, DialSource func(ctx context.Context, addr string) (net.Conn, error)
 	// DialCompare connects to a source to compare hashes with it.
 	DialCompare func(ctx context.Context, addr string) (net.Conn, error)
+
+	Machines Machines
 
 	Logger *slog.Logger
 	Now    func() time.Time

@@ -106,6 +106,7 @@ func (m *Manager) Cleanup(id redoubt.GroupID, test string) (ids []string, freed 
 		return nil, 0, &redoubt.Error{Op: "clean up test failover", Object: test, Err: redoubt.ErrNotFound, Hint: "`redoubt export list` names what is open"}
 	}
 	for _, in := range ended {
+		m.removeMachine(in)
 		freed += in.Bytes()
 		err = errors.Join(err, in.close(), m.drop(in.dir, in.Spec))
 		ids = append(ids, in.ID)

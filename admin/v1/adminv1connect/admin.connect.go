@@ -71,6 +71,24 @@ const (
 	// AdminServiceGetLossReceiptProcedure is the fully-qualified name of the AdminService's
 	// GetLossReceipt RPC.
 	AdminServiceGetLossReceiptProcedure = "/redoubt.admin.v1.AdminService/GetLossReceipt"
+	// AdminServiceStartMachineProcedure is the fully-qualified name of the AdminService's StartMachine
+	// RPC.
+	AdminServiceStartMachineProcedure = "/redoubt.admin.v1.AdminService/StartMachine"
+	// AdminServiceGetPlacementProcedure is the fully-qualified name of the AdminService's GetPlacement
+	// RPC.
+	AdminServiceGetPlacementProcedure = "/redoubt.admin.v1.AdminService/GetPlacement"
+	// AdminServiceGetScreenshotProcedure is the fully-qualified name of the AdminService's
+	// GetScreenshot RPC.
+	AdminServiceGetScreenshotProcedure = "/redoubt.admin.v1.AdminService/GetScreenshot"
+	// AdminServiceMapMachinesProcedure is the fully-qualified name of the AdminService's MapMachines
+	// RPC.
+	AdminServiceMapMachinesProcedure = "/redoubt.admin.v1.AdminService/MapMachines"
+	// AdminServiceListMachineMappingsProcedure is the fully-qualified name of the AdminService's
+	// ListMachineMappings RPC.
+	AdminServiceListMachineMappingsProcedure = "/redoubt.admin.v1.AdminService/ListMachineMappings"
+	// AdminServiceCheckMachinesProcedure is the fully-qualified name of the AdminService's
+	// CheckMachines RPC.
+	AdminServiceCheckMachinesProcedure = "/redoubt.admin.v1.AdminService/CheckMachines"
 	// AdminServiceAddBookmarkProcedure is the fully-qualified name of the AdminService's AddBookmark
 	// RPC.
 	AdminServiceAddBookmarkProcedure = "/redoubt.admin.v1.AdminService/AddBookmark"
@@ -316,6 +334,18 @@ type AdminServiceClient interface {
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
 	GetLossReceipt(context.Context, *v1.GetLossReceiptRequest) (*v1.GetLossReceiptResponse, error)
+	// StartMachine starts the machine of a failover that does not run, or moves it (target).
+	StartMachine(context.Context, *v1.StartMachineRequest) (*v1.StartMachineResponse, error)
+	// GetPlacement says where the machine of a failover runs, and how far it is (target).
+	GetPlacement(context.Context, *v1.GetPlacementRequest) (*v1.GetPlacementResponse, error)
+	// GetScreenshot returns a machine's screen (target).
+	GetScreenshot(context.Context, *v1.GetScreenshotRequest) (*v1.GetScreenshotResponse, error)
+	// MapMachines changes what machines get at the secondary site (target).
+	MapMachines(context.Context, *v1.MapMachinesRequest) (*v1.MapMachinesResponse, error)
+	// ListMachineMappings returns what MapMachines has set (target).
+	ListMachineMappings(context.Context, *v1.ListMachineMappingsRequest) (*v1.ListMachineMappingsResponse, error)
+	// CheckMachines asks the runners what they lack to start the machines (target).
+	CheckMachines(context.Context, *v1.CheckMachinesRequest) (*v1.CheckMachinesResponse, error)
 	// AddBookmark names the present position (at the writer of the group).
 	AddBookmark(context.Context, *v1.AddBookmarkRequest) (*v1.AddBookmarkResponse, error)
 	// AddBookmarkSet names one instant of several groups, all of them or none (target).
@@ -578,6 +608,46 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceGetLossReceiptProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("GetLossReceipt")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		startMachine: connect.NewClient[v1.StartMachineRequest, v1.StartMachineResponse](
+			httpClient,
+			baseURL+AdminServiceStartMachineProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("StartMachine")),
+			connect.WithClientOptions(opts...),
+		),
+		getPlacement: connect.NewClient[v1.GetPlacementRequest, v1.GetPlacementResponse](
+			httpClient,
+			baseURL+AdminServiceGetPlacementProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetPlacement")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getScreenshot: connect.NewClient[v1.GetScreenshotRequest, v1.GetScreenshotResponse](
+			httpClient,
+			baseURL+AdminServiceGetScreenshotProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetScreenshot")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		mapMachines: connect.NewClient[v1.MapMachinesRequest, v1.MapMachinesResponse](
+			httpClient,
+			baseURL+AdminServiceMapMachinesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("MapMachines")),
+			connect.WithClientOptions(opts...),
+		),
+		listMachineMappings: connect.NewClient[v1.ListMachineMappingsRequest, v1.ListMachineMappingsResponse](
+			httpClient,
+			baseURL+AdminServiceListMachineMappingsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListMachineMappings")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		checkMachines: connect.NewClient[v1.CheckMachinesRequest, v1.CheckMachinesResponse](
+			httpClient,
+			baseURL+AdminServiceCheckMachinesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CheckMachines")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -1146,6 +1216,12 @@ type adminServiceClient struct {
 	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
 	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
 	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
+	startMachine        *connect.Client[v1.StartMachineRequest, v1.StartMachineResponse]
+	getPlacement        *connect.Client[v1.GetPlacementRequest, v1.GetPlacementResponse]
+	getScreenshot       *connect.Client[v1.GetScreenshotRequest, v1.GetScreenshotResponse]
+	mapMachines         *connect.Client[v1.MapMachinesRequest, v1.MapMachinesResponse]
+	listMachineMappings *connect.Client[v1.ListMachineMappingsRequest, v1.ListMachineMappingsResponse]
+	checkMachines       *connect.Client[v1.CheckMachinesRequest, v1.CheckMachinesResponse]
 	addBookmark         *connect.Client[v1.AddBookmarkRequest, v1.AddBookmarkResponse]
 	addBookmarkSet      *connect.Client[v1.AddBookmarkSetRequest, v1.AddBookmarkSetResponse]
 	barrier             *connect.Client[v1.BarrierRequest, v1.BarrierResponse]
@@ -1312,6 +1388,60 @@ func (c *adminServiceClient) ListExports(ctx context.Context, req *v1.ListExport
 // GetLossReceipt calls redoubt.admin.v1.AdminService.GetLossReceipt.
 func (c *adminServiceClient) GetLossReceipt(ctx context.Context, req *v1.GetLossReceiptRequest) (*v1.GetLossReceiptResponse, error) {
 	response, err := c.getLossReceipt.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// StartMachine calls redoubt.admin.v1.AdminService.StartMachine.
+func (c *adminServiceClient) StartMachine(ctx context.Context, req *v1.StartMachineRequest) (*v1.StartMachineResponse, error) {
+	response, err := c.startMachine.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetPlacement calls redoubt.admin.v1.AdminService.GetPlacement.
+func (c *adminServiceClient) GetPlacement(ctx context.Context, req *v1.GetPlacementRequest) (*v1.GetPlacementResponse, error) {
+	response, err := c.getPlacement.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetScreenshot calls redoubt.admin.v1.AdminService.GetScreenshot.
+func (c *adminServiceClient) GetScreenshot(ctx context.Context, req *v1.GetScreenshotRequest) (*v1.GetScreenshotResponse, error) {
+	response, err := c.getScreenshot.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// MapMachines calls redoubt.admin.v1.AdminService.MapMachines.
+func (c *adminServiceClient) MapMachines(ctx context.Context, req *v1.MapMachinesRequest) (*v1.MapMachinesResponse, error) {
+	response, err := c.mapMachines.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListMachineMappings calls redoubt.admin.v1.AdminService.ListMachineMappings.
+func (c *adminServiceClient) ListMachineMappings(ctx context.Context, req *v1.ListMachineMappingsRequest) (*v1.ListMachineMappingsResponse, error) {
+	response, err := c.listMachineMappings.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CheckMachines calls redoubt.admin.v1.AdminService.CheckMachines.
+func (c *adminServiceClient) CheckMachines(ctx context.Context, req *v1.CheckMachinesRequest) (*v1.CheckMachinesResponse, error) {
+	response, err := c.checkMachines.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2120,6 +2250,18 @@ type AdminServiceHandler interface {
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
 	GetLossReceipt(context.Context, *v1.GetLossReceiptRequest) (*v1.GetLossReceiptResponse, error)
+	// StartMachine starts the machine of a failover that does not run, or moves it (target).
+	StartMachine(context.Context, *v1.StartMachineRequest) (*v1.StartMachineResponse, error)
+	// GetPlacement says where the machine of a failover runs, and how far it is (target).
+	GetPlacement(context.Context, *v1.GetPlacementRequest) (*v1.GetPlacementResponse, error)
+	// GetScreenshot returns a machine's screen (target).
+	GetScreenshot(context.Context, *v1.GetScreenshotRequest) (*v1.GetScreenshotResponse, error)
+	// MapMachines changes what machines get at the secondary site (target).
+	MapMachines(context.Context, *v1.MapMachinesRequest) (*v1.MapMachinesResponse, error)
+	// ListMachineMappings returns what MapMachines has set (target).
+	ListMachineMappings(context.Context, *v1.ListMachineMappingsRequest) (*v1.ListMachineMappingsResponse, error)
+	// CheckMachines asks the runners what they lack to start the machines (target).
+	CheckMachines(context.Context, *v1.CheckMachinesRequest) (*v1.CheckMachinesResponse, error)
 	// AddBookmark names the present position (at the writer of the group).
 	AddBookmark(context.Context, *v1.AddBookmarkRequest) (*v1.AddBookmarkResponse, error)
 	// AddBookmarkSet names one instant of several groups, all of them or none (target).
@@ -2378,6 +2520,46 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceGetLossReceiptProcedure,
 		svc.GetLossReceipt,
 		connect.WithSchema(adminServiceMethods.ByName("GetLossReceipt")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceStartMachineHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceStartMachineProcedure,
+		svc.StartMachine,
+		connect.WithSchema(adminServiceMethods.ByName("StartMachine")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetPlacementHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetPlacementProcedure,
+		svc.GetPlacement,
+		connect.WithSchema(adminServiceMethods.ByName("GetPlacement")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetScreenshotHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetScreenshotProcedure,
+		svc.GetScreenshot,
+		connect.WithSchema(adminServiceMethods.ByName("GetScreenshot")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceMapMachinesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceMapMachinesProcedure,
+		svc.MapMachines,
+		connect.WithSchema(adminServiceMethods.ByName("MapMachines")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListMachineMappingsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListMachineMappingsProcedure,
+		svc.ListMachineMappings,
+		connect.WithSchema(adminServiceMethods.ByName("ListMachineMappings")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceCheckMachinesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCheckMachinesProcedure,
+		svc.CheckMachines,
+		connect.WithSchema(adminServiceMethods.ByName("CheckMachines")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -2953,6 +3135,18 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListExportsHandler.ServeHTTP(w, r)
 		case AdminServiceGetLossReceiptProcedure:
 			adminServiceGetLossReceiptHandler.ServeHTTP(w, r)
+		case AdminServiceStartMachineProcedure:
+			adminServiceStartMachineHandler.ServeHTTP(w, r)
+		case AdminServiceGetPlacementProcedure:
+			adminServiceGetPlacementHandler.ServeHTTP(w, r)
+		case AdminServiceGetScreenshotProcedure:
+			adminServiceGetScreenshotHandler.ServeHTTP(w, r)
+		case AdminServiceMapMachinesProcedure:
+			adminServiceMapMachinesHandler.ServeHTTP(w, r)
+		case AdminServiceListMachineMappingsProcedure:
+			adminServiceListMachineMappingsHandler.ServeHTTP(w, r)
+		case AdminServiceCheckMachinesProcedure:
+			adminServiceCheckMachinesHandler.ServeHTTP(w, r)
 		case AdminServiceAddBookmarkProcedure:
 			adminServiceAddBookmarkHandler.ServeHTTP(w, r)
 		case AdminServiceAddBookmarkSetProcedure:
@@ -3176,6 +3370,30 @@ func (UnimplementedAdminServiceHandler) ListExports(context.Context, *v1.ListExp
 
 func (UnimplementedAdminServiceHandler) GetLossReceipt(context.Context, *v1.GetLossReceiptRequest) (*v1.GetLossReceiptResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetLossReceipt is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) StartMachine(context.Context, *v1.StartMachineRequest) (*v1.StartMachineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.StartMachine is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetPlacement(context.Context, *v1.GetPlacementRequest) (*v1.GetPlacementResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetPlacement is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetScreenshot(context.Context, *v1.GetScreenshotRequest) (*v1.GetScreenshotResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetScreenshot is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) MapMachines(context.Context, *v1.MapMachinesRequest) (*v1.MapMachinesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.MapMachines is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListMachineMappings(context.Context, *v1.ListMachineMappingsRequest) (*v1.ListMachineMappingsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListMachineMappings is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CheckMachines(context.Context, *v1.CheckMachinesRequest) (*v1.CheckMachinesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CheckMachines is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) AddBookmark(context.Context, *v1.AddBookmarkRequest) (*v1.AddBookmarkResponse, error) {

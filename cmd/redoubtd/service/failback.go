@@ -32,7 +32,14 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	if err := s.writerAnswers(redoubt.GroupID(r.GetGroup())); err != nil {
 		return nil, err
 	}
-	warnings := inUse(s.exports(redoubt.GroupID(r.GetGroup())), "failover", "stop or unmount it first")
+	shutsDown, err := s.target.Dispatcher.ExpectFailback(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine())
+	if err != nil {
+		return nil, err
+	}
+	var warnings []string
+	if !shutsDown {
+		warnings = inUse(s.exports(redoubt.GroupID(r.GetGroup())), "failover", "stop or unmount it first")
+	}
 	f, err := s.target.Exports.Failback(asked(ctx), redoubt.GroupID(r.GetGroup()))
 	if err != nil {
 		return nil, err

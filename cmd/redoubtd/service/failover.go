@@ -22,6 +22,9 @@ type failovers struct {
 
 // PlannedFailover begins a planned failover to the node that is asked.
 func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailoverRequest) (*adminv1.PlannedFailoverResponse, error) {
+	if err := s.target.Dispatcher.Expect(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine()); err != nil {
+		return nil, err
+	}
 	used := make(chan []string, 1)
 	go func() { used <- s.inUseAtSource(ctx, redoubt.GroupID(r.GetGroup())) }()
 	j, err := s.target.Exports.Planned(asked(ctx), redoubt.GroupID(r.GetGroup()), r.GetNode() != "", time.Duration(r.GetLimitMs())*time.Millisecond, r.GetHydrate())
@@ -59,6 +62,9 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 	if err != nil {
 		return nil, err
 	}
+	if err := s.target.Dispatcher.Expect(ctx, id, !r.GetNoMachine()); err != nil {
+		return nil, err
+	}
 	warnings := s.sourceAnswers(id)
 	in, err := s.target.Exports.Failover(asked(ctx), id, at, r.GetHydrate())
 	if err != nil {
@@ -87,6 +93,9 @@ func (s *failovers) ChangeRecoveryPoint(ctx context.Context, r *adminv1.ChangeRe
 	id := redoubt.GroupID(r.GetGroup())
 	at, err := admin.ToPoint(r.GetPoint())
 	if err != nil {
+		return nil, err
+	}
+	if err := s.target.Dispatcher.Expect(ctx, id, !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
 	in, err := s.target.Exports.Change(asked(ctx), id, at, r.GetHydrate())

@@ -32,11 +32,11 @@ func (p planSite) move(ctx context.Context, m plan.Move) ([]plan.Disk, error) {
 	case m.Direction == catalog.RunFailback:
 		return nil, p.failback(ctx, m)
 	case m.Kind == catalog.RunTest:
-		r, err := ask(ctx, p.router, "TestFailover", &adminv1.TestFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, Label: m.Run}, p.tests.TestFailover)
+		r, err := ask(ctx, p.router, "TestFailover", &adminv1.TestFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine, Label: m.Run}, p.tests.TestFailover)
 		if err != nil {
 			return nil, err
 		}
-		return planDisks(r.Export), nil
+		return p.ready(ctx, r.Export)
 	case m.Kind == catalog.RunUnplanned:
 		return p.unplanned(ctx, m, point)
 	}
@@ -57,7 +57,7 @@ func (p planSite) planned(ctx context.Context, m plan.Move) ([]plan.Disk, error)
 	}
 	id := j.ID
 	if !ok || j.Kind != catalog.JobPlanned {
-		r, err := ask(ctx, p.router, "PlannedFailover", &adminv1.PlannedFailoverRequest{Group: string(m.Group), Node: string(m.Node), Hydrate: m.Hydrate}, p.failovers.PlannedFailover)
+		r, err := ask(ctx, p.router, "PlannedFailover", &adminv1.PlannedFailoverRequest{Group: string(m.Group), Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine}, p.failovers.PlannedFailover)
 		if err != nil {
 			return nil, err
 		}
@@ -124,9 +124,9 @@ func (p planSite) unplanned(ctx context.Context, m plan.Move, point *adminv1.Poi
 	if done, err := p.promoted(ctx, m); err != nil || done {
 		return p.production(ctx, m, err)
 	}
-	r, err := ask(ctx, p.router, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate}, p.failovers.UnplannedFailover)
+	r, err := ask(ctx, p.router, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine}, p.failovers.UnplannedFailover)
 	if err == nil {
-		return planDisks(r.Export), nil
+		return p.ready(ctx, r.Export)
 	}
 	if done, perr := p.promoted(ctx, m); perr != nil || !done {
 		return nil, err
@@ -168,7 +168,7 @@ func (p planSite) production(ctx context.Context, m plan.Move, err error) ([]pla
 		}
 		for _, x := range list {
 			if x.Kind == string(export.KindFailover) {
-				return planDisks(x), nil
+				return p.ready(ctx, x)
 			}
 		}
 		t := time.NewTimer(100 * time.Millisecond)
@@ -215,7 +215,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 			return err
 		}
 	}
-	_, err = ask(ctx, p.router, "Failback", &adminv1.FailbackRequest{Group: req}, p.failovers.Failback)
+	_, err = ask(ctx, p.router, "Failback", &adminv1.FailbackRequest{Group: req, NoMachine: m.NoMachine}, p.failovers.Failback)
 	if err == nil {
 		return nil
 	}
@@ -223,6 +223,14 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 		return nil
 	}
 	return err
+}
+
+// ready returns the disks of an export when its machine, if it has one, is ready.
+func (p planSite) ready(ctx context.Context, x *adminv1.Export) (_ []plan.Disk, err error) {
+	if x.GetPlacement() != nil {
+		_, err = p.target.Dispatcher.Await(ctx, redoubt.GroupID(x.Group), x.Id)
+	}
+	return planDisks(x), err
 }
 
 func planDisks(x *adminv1.Export) (out []plan.Disk) {

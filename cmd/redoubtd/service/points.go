@@ -119,14 +119,14 @@ func (s *points) RunCheck(ctx context.Context, r *adminv1.RunCheckRequest) (*adm
 	if err != nil {
 		return nil, err
 	}
-	done, err := s.target.Checker.Run(ctx, check.Request{Group: redoubt.GroupID(r.GetGroup()), At: at, Script: r.GetScript(), NoHash: r.GetNoHash()})
+	done, err := s.target.Checker.Run(ctx, check.Request{Group: redoubt.GroupID(r.GetGroup()), At: at, Script: r.GetScript(), Boot: r.GetBoot(), NoHash: r.GetNoHash()})
 	if err != nil {
 		return nil, err
 	}
 	t := done.Receipt
 	return &adminv1.RunCheckResponse{Problem: t.Problem, OutputTail: t.OutputTail, RootSha256: t.RootSHA256, ScriptTook: seconds(t.ScriptSeconds),
 		Check: &adminv1.Check{Id: t.ID, Epoch: uint64(t.Point.Epoch), Lsn: uint64(t.Point.LSN), Time: stamp(t.Finished), Script: t.Script, Node: t.Node,
-			Passed: t.Passed, Rto: seconds(t.RTOSeconds), Receipt: done.Signed, NotRun: t.NotRun()}}, nil
+			Passed: t.Passed, Rto: seconds(t.RTOSeconds), Receipt: done.Signed, NotRun: t.NotRun(), Boot: bootInfo(t.Boot)}}, nil
 }
 
 // ListChecks lists the checks of a group.
@@ -145,6 +145,9 @@ func (s *points) ListChecks(ctx context.Context, r *adminv1.ListChecksRequest) (
 func checkInfo(c *catalog.Check, receipt bool) *adminv1.Check {
 	out := &adminv1.Check{Id: c.ID, Epoch: uint64(c.Position.Epoch), Lsn: uint64(c.Position.LSN), Time: stamp(time.Unix(0, c.Time)), Script: c.Script,
 		Node: string(c.Node), Passed: c.Passed, Rto: durationpb.New(time.Duration(c.RTO)), NotRun: !c.Passed && check.NotRun(c.Receipt)}
+	if c.Script == check.BootScript {
+		out.Boot = bootInfo(check.BootOf(c.Receipt))
+	}
 	if receipt {
 		out.Receipt = c.Receipt
 	}

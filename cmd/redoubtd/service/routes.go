@@ -96,6 +96,13 @@ var routes = map[string]route{
 	"GetJob":                 {masterTarget, "show job", nil},
 	"CancelJob":              {masterTarget, "cancel job", nil},
 
+	"StartMachine":        {masterTarget, "start machine", to(client.StartMachine, toExport)},
+	"GetPlacement":        {masterTarget, "find machine", nil},
+	"GetScreenshot":       {masterTarget, "take a screenshot of", nil},
+	"MapMachines":         {masterTarget, "map machines", nil},
+	"ListMachineMappings": {masterTarget, "show the mapping of machines", nil},
+	"CheckMachines":       {masterTarget, "check machines", nil},
+
 	"GetLossReceipt": {protectorOrTarget, "loss receipt", nil},
 	"ListBranches":   {protectorOrTarget, "list branches", nil},
 	"DropBranch":     {protectorOrTarget, "drop branch", nil},

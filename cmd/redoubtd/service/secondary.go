@@ -82,6 +82,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 		out.Journal = &adminv1.Journal{UsedBytes: uint64(st.UsedBytes), MaxBytes: uint64(st.MaxBytes), TailLsn: uint64(st.Tail), Figures: journalFigures(st, f)}
 		out.Reverse = reverseStatus(p.Reverse, g)
 	}
+	s.notePlacements(out)
 	fault := s.target.Exports.Fault(g)
 	out.Error, out.Hint = fault.Text, fault.Hint
 	return out
@@ -227,7 +228,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 	x := &adminv1.Export{
 		Id: in.ID, Group: string(in.Group), Kind: string(in.Kind), Position: admin.FromPosition(in.Point), Time: stamp(in.Time),
 		Socket: in.Socket, Disks: exportDisks(in), Node: s.node.Name, Created: timestamppb.New(in.Created), OverlayBytes: in.Bytes(),
-		Label: in.Label,
+		Label: in.Label, Placement: placementInfo(s.target.Dispatcher.Placement(in.Group, in.ID)),
 	}
 	for _, d := range x.Disks {
 		u := in.Users(d.Name)

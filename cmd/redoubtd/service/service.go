@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/source"
@@ -48,7 +49,8 @@ type Source interface {
 
 // Target is what a Service asks of the role target.
 type Target struct {
-	Registrar *enrol.Registrar
+	Registrar  *enrol.Registrar
+	Dispatcher *dispatch.Dispatcher
 
 	Node    *cluster.Node
 	Store   *target.Store
@@ -77,6 +79,7 @@ type Service struct {
 	*tests
 	*failovers
 	*branches
+	*runners
 	*receipts
 	*links
 	*comparisons
@@ -119,6 +122,7 @@ func New(n Node, src Source, t *Target) *Service {
 		policies:    &policies{target: t},
 		tests:       ts,
 		failovers:   &failovers{secondary: here, source: src, peers: p},
+		runners:     &runners{t},
 		branches:    b,
 		links:       &links{source: src, target: t},
 		receipts:    &receipts{node: n, source: src, target: t, peers: p},

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -25,6 +26,9 @@ type tests struct {
 func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest) (*adminv1.TestFailoverResponse, error) {
 	start := time.Now()
 	in, err := s.testOf(ctx, r)
+	if err == nil && !r.GetNoMachine() && dispatch.IsMachine(in.Disks) {
+		_, err = s.target.Dispatcher.Start(ctx, in.Group, in.ID, "")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+)
+
+// launch is what a command does about the machine of the disks that it opens.
+type launch struct {
+	*app
+	noMachine  bool
+	screenshot pngFile
+
+	placement *adminv1.Placement
+	failure   error
+}
+
+func (l *launch) flags(c *cobra.Command) {
+	c.Flags().BoolVar(&l.noMachine, "no-machine", false, "of a machine: open its disks, and do not start it")
+	l.screenshotFlag(c)
+	c.MarkFlagsMutuallyExclusive("no-machine", "screenshot")
+}
+
+func (l *launch) screenshotFlag(c *cobra.Command) {
+	c.Flags().Var(&l.screenshot, "screenshot", "wait until the machine is ready, and write its screen into this PNG file")
+}
+
+// follow waits until the machine of x is started, for a screenshot until it is ready, and
+// notes in x how far it has come.
+func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
+	if x == nil {
+		return
+	}
+	l.failure = l.wait(ctx, x)
+	l.placement = x.Placement
+	if l.screenshot != "" && (l.failure == nil || x.Placement.GetState() == "unproven") {
+		l.failure = cmp.Or(l.failure, l.screenshot.fetch(ctx, l.app, &adminv1.GetScreenshotRequest{Group: x.Group, Export: x.Id}))
+	}
+}
+
+func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
+	for said := false; x.Placement != nil; {
+		switch p := x.Placement; {
+		case p.State == "ready", p.State == "booting" && l.screenshot == "":
+			return nil
+		case p.State != "starting" && p.State != "booting":
+			return &redoubt.Error{Op: "machine", Object: x.Group, Err: jobFailure{cmp.Or(p.Problem, "it is "+p.State), redoubt.ErrState}, Hint: p.Hint}
+		case p.State == "booting" && !said && !l.json:
+			said = true
+			fmt.Fprintf(l.err, "%s boots at %s; waiting for the proof: %s\n", p.Domain, p.Runner, p.Proof)
+		}
+		_ = uptime.Sleep(ctx, jobPoll) // the call fails then
+		r, err := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: x.Group, Export: x.Id})
+		if err != nil {
+			return err
+		}
+		x.Placement = r.Placement
+	}
+	return nil
+}
+
+// followProduction is follow behind a job, whose answer has no export.
+func (l *launch) followProduction(ctx context.Context, group string) *adminv1.Placement {
+	r, _ := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: group}) // an older node starts none
+	l.follow(ctx, &adminv1.Export{Group: group, Placement: r.GetPlacement()})
+	return l.placement
+}
+
+// end takes the result of printing the answer. The disks are open whatever became of the
+// machine, so only a command that was to show it fails with it.
+func (l *launch) end(printed error) error {
+	if l.screenshot != "" {
+		return cmp.Or(printed, l.failure)
+	}
+	if l.failure != nil {
+		l.warn([]string{strings.TrimSuffix(l.failure.Error()+"; "+redoubt.Hint(l.failure), "; ")})
+	}
+	return printed
+}
+
+func printPlacement(w io.Writer, p *adminv1.Placement) {
+	state := p.GetState()
+	if state == "ready" {
+		state = fmt.Sprintf("ready after %s (%s)", p.ReadyAfter.AsDuration().Round(100*time.Millisecond), p.Proof)
+	}
+	fields(w, "machine", p.GetDomain(), "runner", p.GetRunner(), "state", state, "isolated network", p.GetNetwork(), "left out", strings.Join(p.GetLeftOut(), "; "))
+}
+
+// pngFile is a flag that names where a screenshot goes. A wrong place is refused before
+// anything is failed over.
+type pngFile string
+
+func (f *pngFile) String() string { return string(*f) }
+func (f *pngFile) Type() string   { return "string" }
+
+func (f *pngFile) Set(path string) error {
+	if st, err := os.Stat(path); err == nil && st.IsDir() {
+		return fmt.Errorf("it is a folder; name a file, such as %s", filepath.Join(path, "screen.png"))
+	}
+	*f = pngFile(path)
+	_, err := os.Stat(filepath.Dir(path) + "/")
+	return err
+}
+
+func (f *pngFile) fetch(ctx context.Context, a *app, q *adminv1.GetScreenshotRequest) error {
+	if *f == "" {
+		return nil
+	}
+	r, err := ask(ctx, a, (*admin.Client).GetScreenshot, q)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(string(*f), r.Png, 0o666)
+}
+
+func vmStartCommand(a *app) *cobra.Command {
+	var runner string
+	l := &launch{app: a}
+	c := &cobra.Command{
+		Use: "start GROUP [TEST]", Short: "at the secondary: start a machine that is failed over and does not run", Args: args("GROUP", "[TEST]"),
+		Long: `A failover starts its machine by itself. This is for one that was shut down since, was
+opened with --no-machine, or whose runner is lost. TEST is the ID of a test failover.`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			r, err := ask(c.Context(), a, (*admin.Client).StartMachine, &adminv1.StartMachineRequest{Group: args[0], Export: optional(args, 1), Runner: runner})
+			if err != nil {
+				return err
+			}
+			l.follow(c.Context(), &adminv1.Export{Group: args[0], Id: r.Placement.GetExport(), Placement: r.Placement})
+			r.Placement = l.placement
+			return cmp.Or(a.show(r, func(w io.Writer) { printPlacement(w, r.Placement) }), l.failure)
+		}),
+	}
+	c.Flags().StringVar(&runner, "runner", "", "start it there; where it is now it loses its disks, as by a power cut")
+	l.screenshotFlag(c)
+	return c
+}
+
+func vmScreenshotCommand(a *app) *cobra.Command {
+	var to pngFile
+	c := &cobra.Command{
+		Use: "screenshot GROUP [TEST]", Short: "at the secondary: the screen of a machine that is failed over", Args: args("GROUP", "[TEST]"),
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			err := to.fetch(c.Context(), a, &adminv1.GetScreenshotRequest{Group: args[0], Export: optional(args, 1)})
+			if err == nil && a.json {
+				return a.printJSON(map[string]any{"file": to})
+			}
+			return err
+		}),
+	}
+	c.Flags().Var(&to, "to", "the PNG file to write")
+	_ = c.MarkFlagRequired("to")
+	return c
+}

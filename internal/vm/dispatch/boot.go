@@ -1,0 +1,79 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+const (
+	screenshots     shelf[[]byte] = "machine-screenshot" // by UUID/CHECK
+	keptScreenshots               = 3                    // of each group
+)
+
+// Boot is check.Options.Boot.
+func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot, error) {
+	if _, err := d.Start(ctx, in.Group, in.ID, ""); err != nil {
+		return nil, err
+	}
+	p, verdict := d.Await(ctx, in.Group, in.ID)
+	if p == nil || p.Runner == "" || p.State == runner.Unreachable {
+		return nil, cmp.Or(verdict, redoubt.ErrClosed)
+	}
+	boot := &check.Boot{Runner: p.Runner, Proof: redoubt.Clip(string(p.Proof), 200), ReadySeconds: p.ReadyAfter.Seconds()}
+	if png, err := d.Screenshot(ctx, in.Group, in.ID); err == nil { // it may have no screen, or be off
+		if err := d.keep(ctx, in, png); err != nil {
+			return nil, err
+		}
+		boot.ScreenshotSHA256 = fmt.Sprintf("%x", sha256.Sum256(png))
+	}
+	return boot, verdict
+}
+
+// keep stores the screenshot of a check in place of the oldest.
+func (d *Dispatcher) keep(ctx context.Context, in *export.Instance, png []byte) error {
+	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		docs, err := screenshots.edit(c, in.UUID+"/"+in.Check, func(*[]byte) *[]byte { return &png })
+		older := slices.DeleteFunc(c.Documents(string(screenshots)), func(doc catalog.Document) bool { return !strings.HasPrefix(doc.Name, in.UUID+"/") })
+		for _, doc := range older[:max(0, len(older)+len(docs)-keptScreenshots)] {
+			doc.Body = nil
+			docs = append(docs, doc)
+		}
+		return docs, err
+	})
+}
+
+// Screenshot returns the screen of an export's machine as PNG; of production if export is empty.
+func (d *Dispatcher) Screenshot(ctx context.Context, id redoubt.GroupID, export string) ([]byte, error) {
+	if _, err := d.machine(ctx, id); err != nil {
+		return nil, err
+	}
+	p := d.Placement(id, export)
+	if p == nil || p.Runner == "" {
+		return nil, refuse("take a screenshot of", id, redoubt.ErrState, "for a test failover add its ID: redoubt export list", "no such machine runs at this site")
+	}
+	return call[[]byte](ctx, d, p.Runner, runner.MethodScreenshot, p.ID)
+}
+
+// KeptScreenshot returns the PNG whose hash stands in the receipt of a check.
+func (d *Dispatcher) KeptScreenshot(ctx context.Context, id redoubt.GroupID, check string) ([]byte, error) {
+	g, err := d.machine(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	png, err := screenshots.get(d.catalog, g.UUID+"/"+check)
+	if png == nil {
+		return nil, cmp.Or[error](err, &redoubt.Error{Op: "find the screenshot of check", Object: check, Err: redoubt.ErrNotFound,
+			Hint: fmt.Sprintf("the newest %d of a machine are kept; one without a video device has none", keptScreenshots)})
+	}
+	return *png, nil
+}

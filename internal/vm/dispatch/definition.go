@@ -1,0 +1,86 @@
+package dispatch
+
+import (
+	"context"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+type readerAt func(p []byte, off uint64) error
+
+func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return len(p), f(p, uint64(off)) }
+
+// device is a volume as a vm.Device.
+type device struct {
+	readerAt
+	volume *blockdev.Volume
+}
+
+func (d device) WriteAt(p []byte, off int64) (int, error) {
+	return len(p), d.volume.Write(p, uint64(off), false)
+}
+
+func definitionOf(in *export.Instance) (*vm.Definition, error) {
+	v, ok := in.Volume(vm.DefinitionDisk)
+	if !ok {
+		return nil, vm.ErrNoDefinition
+	}
+	return vm.Read(readerAt(v.ReadAt))
+}
+
+func (d *Dispatcher) newestDefinition(ctx context.Context, id redoubt.GroupID) (*vm.Definition, error) {
+	point, _, err := d.o.Store.History().Resolve(ctx, id, timeline.PointSpec{})
+	if err != nil {
+		return nil, err
+	}
+	disks := d.catalog.DisksAt(id, point)
+	i := slices.IndexFunc(disks, holdsDefinition)
+	if i < 0 {
+		return nil, vm.ErrNoDefinition
+	}
+	v, err := d.o.Store.View(ctx, id, point)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = v.Close() }()
+	return vm.Read(readerAt(func(p []byte, off uint64) error { return v.ReadAt(disks[i].ID, p, off) }))
+}
+
+// collect writes the firmware variables and the TPM that a machine has at its runner into
+// its definition, with which they go home.
+func (d *Dispatcher) collect(ctx context.Context, p *Placement, in *export.Instance) error {
+	state, err := call[vm.State](ctx, d, p.Runner, runner.MethodCollect, p.ID)
+	if err != nil || state.Equal(vm.State{}) {
+		return err
+	}
+	return d.redefine(ctx, in, func(def *vm.Definition) {
+		if len(state.NVRAM) > 0 {
+			def.NVRAM = state.NVRAM
+		}
+		if len(state.TPM) > 0 {
+			def.TPM = state.TPM
+		}
+	})
+}
+
+// redefine changes the definition on an export, durably.
+func (d *Dispatcher) redefine(ctx context.Context, in *export.Instance, change func(*vm.Definition)) error {
+	d.redefining.Lock()
+	defer d.redefining.Unlock()
+	def, err := definitionOf(in)
+	if err != nil {
+		return err
+	}
+	change(def)
+	v, _ := in.Volume(vm.DefinitionDisk)
+	if err := vm.Write(device{v.ReadAt, v}, def); err != nil {
+		return err
+	}
+	return v.Flush(ctx)
+}

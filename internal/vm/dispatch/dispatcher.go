@@ -1,0 +1,145 @@
+// Package dispatch has the machines of failovers run. The master target that has an export
+// chooses a runner, records that in the catalog, gives the order until it is carried out,
+// and serves the disks to that runner alone. docs/RUNNERS.md is the manual.
+package dispatch
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/complaint"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+const (
+	pace      = 500 * time.Millisecond // between looks at what is about to change
+	easy      = 3 * time.Second        // and at the rest
+	patience  = 2 * time.Minute        // with a runner that is there
+	sweepTime = time.Minute
+)
+
+// Options are what a Dispatcher needs; all are required.
+type Options struct {
+	Node        *cluster.Node
+	Store       *target.Store
+	Credentials *pki.Credentials
+	Runners     *rpc.Pool
+	Advertise   string
+	Boot        string        // changes when this host starts
+	Shutdown    time.Duration // that a guest has for a failback
+	Logger      *slog.Logger
+	Now         func() time.Time
+}
+
+// Dispatcher is one master target's. Its methods may be called concurrently.
+type Dispatcher struct {
+	o          Options
+	catalog    *catalog.Catalog
+	exports    *export.Manager
+	complaints complaint.Causes
+	tended     sync.Map // *tender, by *export.Instance
+	redefining sync.Mutex
+	tunnels    sync.Map // *tunnel
+
+	mu         sync.Mutex
+	revision   uint64
+	placements []*Placement
+}
+
+// New returns a Dispatcher that is good as export.Options.Machines. All else needs Attach.
+func New(o Options) *Dispatcher { return &Dispatcher{o: o, catalog: o.Node.Catalog()} }
+
+// Attach gives it this node's exports.
+func (d *Dispatcher) Attach(exports *export.Manager) { d.exports = exports }
+
+// Serve has s answer runners.
+func (d *Dispatcher) Serve(s *rpc.Server) { rpc.HandleJSON(s, runner.MethodHello, d.hello) }
+
+// Run works until ctx is done. Machines run on without it.
+func (d *Dispatcher) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { d.survey(ctx) })
+	wg.Go(func() {
+		for uptime.Sleep(ctx, sweepTime) == nil {
+			d.complain(ctx, "", d.sweep(ctx))
+		}
+	})
+	for uptime.Sleep(ctx, pace) == nil {
+		for _, p := range d.placed() {
+			if in := d.instance(p); in != nil {
+				t := &tender{Dispatcher: d, in: in, heard: d.o.Now()}
+				if _, tended := d.tended.LoadOrStore(in, t); !tended {
+					wg.Go(func() { t.tend(ctx) })
+				}
+			}
+		}
+	}
+}
+
+// instance returns the placement's export if it is open here.
+func (d *Dispatcher) instance(p *Placement) *export.Instance {
+	for _, in := range d.exports.Instances() {
+		if in.UUID == p.UUID && in.ID == p.Export {
+			return in
+		}
+	}
+	return nil
+}
+
+// sweep deletes the documents of exports and groups that are gone.
+func (d *Dispatcher) sweep(ctx context.Context) error {
+	stale := func(c *catalog.Catalog) (docs []catalog.Document) {
+		for _, doc := range slices.Concat(c.Documents(string(placements)), c.Documents(string(verdicts)), c.Documents(string(screenshots))) {
+			uuid, _, _ := strings.Cut(doc.Name, "/")
+			if !slices.ContainsFunc(c.Groups(), func(g catalog.Group) bool { return g.UUID == uuid }) ||
+				slices.ContainsFunc(d.placed(), func(p *Placement) bool { return p.name() == doc.Name && d.over(p) }) {
+				doc.Body = nil
+				docs = append(docs, doc)
+			}
+		}
+		return docs
+	}
+	if len(stale(d.catalog)) == 0 {
+		return nil
+	}
+	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return stale(c), nil })
+}
+
+func (d *Dispatcher) complain(ctx context.Context, id redoubt.GroupID, err error) {
+	if err != nil && ctx.Err() == nil {
+		d.complaints.Warn(d.o.Logger, d.o.Now(), string(id)+err.Error(), "a machine could not be looked after", "group", string(id), "err", err, "hint", redoubt.Hint(err))
+	}
+}
+
+// IsMachine reports whether these are the disks of a machine.
+func IsMachine(disks []redoubt.Disk) bool { return slices.ContainsFunc(disks, holdsDefinition) }
+
+func holdsDefinition(d redoubt.Disk) bool { return d.Name == vm.DefinitionDisk }
+
+// machine returns a group that is or was a machine, as it is now.
+func (d *Dispatcher) machine(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
+	err := d.o.Node.Barrier(ctx)
+	g, ok := d.catalog.Group(id)
+	switch {
+	case err != nil:
+	case !ok:
+		err = &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+	case !IsMachine(d.catalog.DisksEver(id)):
+		err = refuse("find the machine of", id, redoubt.ErrState, "redoubt vm protect, at its host, protects a machine", "the group has disks only")
+	}
+	return g, err
+}

@@ -1,0 +1,88 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+// ExpectFailback records whether the failback that follows shuts the group's machine down
+// and starts it at home, and reports whether there is one to shut down.
+func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shutDown bool) (bool, error) {
+	p := d.Placement(id, "")
+	if here, ok := d.exports.Production(id); ok && here.Instance.Writable() {
+		stayOff := !shutDown || p != nil && p.State == runner.Off && !p.Halted
+		if err := d.redefine(ctx, here.Instance, func(def *vm.Definition) { def.StayOff = stayOff }); !errors.Is(err, vm.ErrNoDefinition) {
+			d.complain(ctx, id, err) // the disks go home all the same
+		}
+	}
+	if p == nil {
+		return false, nil
+	}
+	return shutDown && p.Runner != "", d.update(ctx, p, func(p *Placement) { p.Abandoned = !shutDown })
+}
+
+// ShutDown implements export.Machines.
+func (d *Dispatcher) ShutDown(ctx context.Context, in *export.Instance) error {
+	p, err := placements.get(d.catalog, nameOf(in))
+	if err != nil || p == nil {
+		return err
+	}
+	err = placements.change(ctx, d, p.name(), func(now *Placement) *Placement {
+		if p = now; p != nil && p.State != runner.Off {
+			p.Halted = true
+		}
+		return p
+	})
+	if err != nil || p == nil || p.Runner == "" {
+		return err
+	}
+	if err := d.shutDown(ctx, p, in); err != nil {
+		return &redoubt.Error{Op: "shut down " + p.Domain + " at", Object: p.Runner, Err: err,
+			Hint: "shut it down yourself, or allow more time (libvirt.shutdown_timeout), or cut it off: redoubt failback --no-machine " + string(p.Group)}
+	}
+	return nil
+}
+
+func (d *Dispatcher) shutDown(ctx context.Context, p *Placement, in *export.Instance) error {
+	defer d.holdOff(in)()
+	for began := d.o.Now(); ; {
+		if now := d.Placement(p.Group, ""); now == nil || now.Abandoned {
+			return nil
+		}
+		off, err := call[bool](ctx, d, p.Runner, runner.MethodShutdown, p.ID)
+		switch waited := d.o.Now().Sub(began); {
+		case off:
+			return d.collect(ctx, p, in)
+		case err != nil && waited > silence:
+			return err
+		case waited > d.o.Shutdown:
+			return redoubt.NewRemoteError("it still runs after "+d.o.Shutdown.String(), redoubt.ErrUnavailable)
+		case uptime.Sleep(ctx, pace) != nil:
+			return ctx.Err()
+		}
+	}
+}
+
+func (d *Dispatcher) failsBack(id redoubt.GroupID) bool {
+	j, ok := d.catalog.RunningJob(id)
+	return ok && j.Kind == catalog.JobFailback
+}
+
+// resume starts a machine again whose failback came to nothing.
+func (t *tender) resume(ctx context.Context, p *Placement) error {
+	if t.failsBack(p.Group) || t.over(p) || !t.in.Writable() {
+		return nil
+	}
+	return t.update(ctx, p, func(p *Placement) {
+		if !t.failsBack(p.Group) {
+			p.restart(t.o.Now())
+		}
+	})
+}

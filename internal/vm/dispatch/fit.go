@@ -1,0 +1,142 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+)
+
+// Fit says whether a runner could start a machine.
+type Fit struct {
+	Group  redoubt.GroupID
+	Runner string // empty: none could be asked
+	runner.Fit
+}
+
+const verdicts shelf[string] = "machine-unfit" // why no runner could start it, by the group's UUID
+
+// How long a verdict stands while mappings and runners stay the same.
+const (
+	fitFor   = 10 * time.Minute
+	unfitFor = 30 * time.Second
+)
+
+// try asks the runners that the mapping allows, all at once.
+func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Definition, m runner.Mapping, test bool) []Fit {
+	names := d.Runners()
+	if only := m["runner"]; only != "" {
+		names = []string{only}
+	}
+	if len(names) == 0 {
+		return lacking(id, "the site has no runner: install libvirt on a master target, or have a host join by redoubt token create --role runner")
+	}
+	fits := make([]Fit, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() {
+			fit, err := call[runner.Fit](ctx, d, name, runner.MethodFit, runner.Trial{Group: string(id), Definition: *def, Mapping: m, Test: test})
+			if err != nil {
+				fit.Lacks = []string{withHint(err)}
+			}
+			fits[i] = Fit{id, name, fit}
+		})
+	}
+	wg.Wait()
+	return fits
+}
+
+func lacking(id redoubt.GroupID, what string) []Fit {
+	return []Fit{{Group: id, Fit: runner.Fit{Lacks: []string{what}}}}
+}
+
+func withHint(err error) string { return strings.TrimSuffix(err.Error()+": "+redoubt.Hint(err), ": ") }
+
+// unfit says what the runners lack; empty if one lacks nothing.
+func unfit(fits []Fit) string {
+	var all []string
+	for _, f := range fits {
+		if len(f.Lacks) == 0 {
+			return ""
+		}
+		all = append(all, strings.TrimPrefix(f.Runner+": ", ": ")+strings.Join(f.Lacks, "; "))
+	}
+	return redoubt.Clip(strings.Join(all, "; "), maxProblem)
+}
+
+// Check tries the newest point of a machine, or of all if id is empty, and renews what Unfit says.
+func (d *Dispatcher) Check(ctx context.Context, id redoubt.GroupID) (all []Fit, err error) {
+	if err = d.o.Node.Barrier(ctx); err == nil && id != "" {
+		_, err = d.machine(ctx, id)
+	}
+	for _, g := range d.catalog.Groups() {
+		if err == nil && (g.ID == id || id == "" && protected(g)) {
+			var fits []Fit
+			fits, err = d.check(ctx, g)
+			all = append(all, fits...)
+		}
+	}
+	return all, err
+}
+
+func protected(g catalog.Group) bool {
+	return IsMachine(g.Disks) && g.State != catalog.StateUnprotected
+}
+
+func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) {
+	m, err := d.mapping(g.ID)
+	if err != nil {
+		return nil, err
+	}
+	var fits []Fit
+	if def, err := d.newestDefinition(ctx, g.ID); err != nil {
+		fits = lacking(g.ID, withHint(err))
+	} else {
+		fits = d.try(ctx, g.ID, def, m, false)
+	}
+	var verdict *string
+	if why := unfit(fits); why != "" {
+		verdict = &why
+	}
+	return fits, verdicts.put(ctx, d, g.UUID, verdict)
+}
+
+// Unfit says why no runner could start a group's machine when it was last tried; else nothing.
+func (d *Dispatcher) Unfit(id redoubt.GroupID) string {
+	if g, _ := d.catalog.Group(id); protected(g) {
+		if why, _ := verdicts.get(d.catalog, g.UUID); why != nil {
+			return *why
+		}
+	}
+	return ""
+}
+
+// survey checks the machines that this node owns: now and then, and when the site changes.
+func (d *Dispatcher) survey(ctx context.Context) {
+	checked, site := map[string]time.Time{}, ""
+	for uptime.Sleep(ctx, easy) == nil {
+		groups := slices.DeleteFunc(d.catalog.Groups(), func(g catalog.Group) bool { return g.Owner != d.o.Node.ID() || g.Baseline == 0 || !protected(g) })
+		if len(groups) == 0 {
+			continue
+		}
+		if now := fmt.Sprint(d.Runners(), d.catalog.Documents(string(mappings))); now != site {
+			site = now
+			clear(checked)
+		}
+		for _, g := range groups {
+			if age := d.o.Now().Sub(checked[g.UUID]); age > fitFor || age > unfitFor && d.Unfit(g.ID) != "" {
+				checked[g.UUID] = d.o.Now()
+				_, err := d.check(ctx, g)
+				d.complain(ctx, g.ID, err)
+			}
+		}
+	}
+}

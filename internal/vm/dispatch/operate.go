@@ -1,0 +1,110 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+// Expect records, before a failover, whether the group's machine is to run in the epoch
+// that it begins: whichever node ends up with the disks knows then. Other groups pass.
+func (d *Dispatcher) Expect(ctx context.Context, id redoubt.GroupID, start bool) error {
+	if !IsMachine(d.catalog.DisksEver(id)) {
+		return nil
+	}
+	g, err := d.machine(ctx, id)
+	if err != nil {
+		return err
+	}
+	p := d.newPlacement(g, export.ProductionID(g.Epoch+1), g.Epoch+1)
+	return placements.change(ctx, d, p.name(), func(old *Placement) *Placement {
+		now, _ := d.catalog.Group(id)
+		if j, busy := d.catalog.RunningJob(id); now.Epoch != g.Epoch || busy && j.Kind == catalog.JobPlanned && !j.Promoted() {
+			return old // another failover was first
+		}
+		if !start {
+			return nil
+		}
+		return p
+	})
+}
+
+// Start has the machine of one of this node's exports started, unless it runs; an empty
+// name is production. With a runner other than its own it is moved, as by a power cut.
+func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at string) (p *Placement, _ error) {
+	g, err := d.machine(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	fresh := d.newPlacement(g, cmp.Or(name, export.ProductionID(g.Epoch)), g.Epoch)
+	switch in := d.instance(fresh); {
+	case in == nil:
+		return nil, refuse(opStart, id, redoubt.ErrState, "redoubt failover test, planned or unplanned opens them, and starts it", "those disks are not open")
+	case at != "" && !slices.Contains(d.Runners(), at):
+		return nil, noRunner(at)
+	case in.Kind == export.KindTest:
+		fresh.Epoch, fresh.Network = 0, testNetwork(cmp.Or(in.Label, nameOf(in)))
+	case d.failsBack(id):
+		return nil, refuse(opStart, id, redoubt.ErrState, "redoubt job cancel "+string(id)+" calls it off", "a failback is under way")
+	}
+	var left Placement
+	err = placements.change(ctx, d, fresh.name(), func(old *Placement) *Placement {
+		switch p, left = cmp.Or(old, fresh), (Placement{}); {
+		case at != "" && at != p.Runner:
+			left, p.Pinned = *p, at
+			p.disown()
+			p.restart(d.o.Now())
+		case p.State == runner.Off, p.State == runner.Crashed, p.State == runner.Failed:
+			p.restart(d.o.Now())
+		}
+		return p
+	})
+	if err == nil {
+		d.remove(ctx, &left)
+	}
+	return p, err
+}
+
+// Await waits until the machine of an export is ready, or says why it will not be. Without
+// a placement it returns nothing.
+func (d *Dispatcher) Await(ctx context.Context, id redoubt.GroupID, export string) (*Placement, error) {
+	if err := d.o.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	// What an earlier attempt came to may be mended by now.
+	for began := d.o.Now(); ; {
+		p := d.Placement(id, export)
+		switch {
+		case p == nil || p.State == runner.Ready:
+			return p, nil
+		case p.State != runner.Starting && p.State != runner.Booting && d.o.Now().Sub(began) > 2*easy:
+			return p, refuse("wait for the machine of", id, redoubt.ErrState, p.Hint, "%s", strings.TrimSuffix(string(p.State)+": "+p.Problem, ": "))
+		case uptime.Sleep(ctx, pace) != nil:
+			return p, context.Cause(ctx)
+		}
+	}
+}
+
+// removeTime bounds how long the end of an export waits for its runner.
+const removeTime = 30 * time.Second
+
+// Remove implements export.Machines.
+func (d *Dispatcher) Remove(ctx context.Context, in *export.Instance) {
+	p, _ := placements.get(d.catalog, nameOf(in))
+	if p == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, removeTime)
+	defer cancel()
+	// First, so that an order that is on its way gets no definition.
+	d.complain(ctx, in.Group, placements.change(ctx, d, p.name(), func(last *Placement) *Placement { p = cmp.Or(last, p); return nil }))
+	d.remove(ctx, p)
+}

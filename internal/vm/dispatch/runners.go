@@ -1,0 +1,83 @@
+package dispatch
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+)
+
+// host is a runner that has said hello.
+type host struct {
+	Role pki.Role `json:"role"`
+	Name string   `json:"name"`
+	Addr string   `json:"addr"`
+}
+
+const hosts shelf[host] = "runner" // by name
+
+// mayRun refuses a peer that cannot be the runner of its name.
+func (d *Dispatcher) mayRun(peer pki.Identity) error {
+	n, known := d.catalog.Node(redoubt.NodeID(peer.Name))
+	key, revoked := d.o.Credentials.Trust().Revoked[peer.String()]
+	member := known && n.State.Member()
+	if (!revoked || key != "") && (peer.Role == pki.RoleRunner && !member || peer.Role == pki.RoleTarget && member) {
+		return nil
+	}
+	return &redoubt.Error{Op: "run machines as", Object: peer.String(), Err: redoubt.ErrDenied,
+		Hint: "a runner is a master target, or has joined under a name of its own: redoubt token create --role runner"}
+}
+
+// hello registers a runner, and tells it which of its machines are over.
+func (d *Dispatcher) hello(ctx context.Context, peer pki.Identity, h runner.Hello) ([]string, error) {
+	if err := d.mayRun(peer); err != nil {
+		return nil, err
+	}
+	if _, _, err := net.SplitHostPort(h.Addr); err != nil || len(h.Addr) > 300 {
+		return nil, &redoubt.Error{Op: "register runner", Object: peer.Name, Err: redoubt.ErrInvalid, Hint: "advertise is HOST:PORT"}
+	}
+	if err := hosts.put(ctx, d, peer.Name, &host{peer.Role, peer.Name, h.Addr}); err != nil {
+		return nil, err
+	}
+	for _, doc := range d.catalog.Documents(string(placements)) { // up to date since put
+		p, err := placements.decode(doc)
+		if err != nil {
+			return nil, err
+		}
+		h.Holds = slices.DeleteFunc(h.Holds, func(id string) bool { return id == p.ID && !d.over(p) })
+	}
+	return h.Holds, nil
+}
+
+// Runners returns their names, sorted.
+func (d *Dispatcher) Runners() (names []string) {
+	for _, h := range hosts.all(d.catalog) {
+		if d.mayRun(pki.Identity{Role: h.Role, Name: h.Name}) == nil {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+func noRunner(name string) error {
+	return &redoubt.Error{Op: "find runner", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt vm check names the runners"}
+}
+
+// call asks a runner.
+func call[A any](ctx context.Context, d *Dispatcher, name, method string, question any) (answer A, _ error) {
+	h, err := hosts.get(d.catalog, name)
+	if err != nil {
+		return answer, err
+	}
+	if h == nil {
+		return answer, noRunner(name)
+	}
+	there := rpc.Any{Pool: d.o.Runners, Addrs: func() []string { return []string{netmux.At(name, h.Addr)} }, Patience: patience}
+	err = there.Call(ctx, method, question, &answer)
+	return answer, err
+}

@@ -1,0 +1,226 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+const (
+	maxProblem = 2000 // bytes
+	// silence is how long a runner may not answer before that is news: it may be upgraded.
+	silence = 30 * time.Second
+)
+
+// tender brings one machine to where its placement wants it.
+type tender struct {
+	*Dispatcher
+	in     *export.Instance
+	turn   sync.Mutex
+	looked time.Time
+	heard  time.Time // from its runner
+}
+
+// tend works for as long as the export is open and has a placement.
+func (t *tender) tend(ctx context.Context) {
+	defer t.tended.Delete(t.in)
+	for t.look(ctx) && uptime.Sleep(ctx, pace) == nil {
+	}
+}
+
+func (t *tender) look(ctx context.Context) (goOn bool) {
+	t.turn.Lock()
+	defer t.turn.Unlock()
+	p, _ := placements.get(t.catalog, nameOf(t.in))
+	if p == nil || t.instance(p) != t.in || t.over(p) {
+		return false
+	}
+	if p.State == runner.Starting || p.State == runner.Booting || t.o.Now().Sub(t.looked) >= easy {
+		t.complain(ctx, p.Group, t.step(ctx, p))
+		t.looked = t.o.Now()
+	}
+	return true
+}
+
+// holdOff waits until no order for an export's machine is on its way, and lets none begin.
+func (d *Dispatcher) holdOff(in *export.Instance) (release func()) {
+	t, ok := d.tended.Load(in)
+	if !ok {
+		return func() {}
+	}
+	t.(*tender).turn.Lock()
+	return t.(*tender).turn.Unlock
+}
+
+func (t *tender) step(ctx context.Context, p *Placement) error {
+	m, err := t.mapping(p.Group)
+	switch {
+	case err != nil:
+		return err
+	case p.Halted:
+		return t.resume(ctx, p)
+	case p.Runner != "" && p.Boot != t.o.Boot && p.State != runner.Off:
+		// Writes that the guest has not flushed are gone, so it needs a power cut too.
+		t.remove(ctx, p)
+		return t.update(ctx, p, func(p *Placement) { p.disown(); p.restart(t.o.Now()) })
+	case p.Runner == "":
+		if err := t.place(ctx, p, m); err != nil {
+			return t.record(ctx, p, func(p *Placement) { p.fail(runner.Failed, err) })
+		}
+		return nil
+	}
+	report, err := call[runner.Report](ctx, t.Dispatcher, p.Runner, runner.MethodRun, runner.Order{
+		ID: p.ID, Start: p.Start, Group: string(p.Group), Node: netmux.At(t.o.Node.ID(), t.o.Advertise), Exports: t.in.ExportNames(), Test: p.test(), Network: p.Network, Mapping: m})
+	switch now := t.o.Now(); {
+	case err == nil:
+		t.heard = now
+		if p.Epoch != 0 && report.State != p.State && (report.State == runner.Ready || report.State == runner.Off) {
+			t.complain(ctx, p.Group, t.collect(ctx, p, t.in)) // for a start at another runner
+		}
+		return t.record(ctx, p, func(p *Placement) { p.see(report, now, m.ReadyLimit()) })
+	case now.Sub(t.heard) > silence:
+		return t.record(ctx, p, func(p *Placement) {
+			p.fail(runner.Unreachable, &redoubt.Error{Op: "ask runner", Object: p.Runner, Err: err, Hint: "if it is lost: " + p.startIt() + " --runner OTHER"})
+		})
+	}
+	return nil
+}
+
+// record is update that spares the cluster what is no news.
+func (t *tender) record(ctx context.Context, p *Placement, change func(*Placement)) error {
+	next := *p
+	if change(&next); reflect.DeepEqual(*p, next) {
+		return nil
+	}
+	if next.State != p.State {
+		t.o.Logger.Info("machine", "group", string(p.Group), "export", p.Export, "runner", p.Runner, "state", string(next.State), "problem", next.Problem)
+	}
+	return t.update(ctx, p, change)
+}
+
+// see takes in what the runner reports.
+func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
+	before := p.Report
+	p.Report, p.Hint, p.Problem = r, "", redoubt.Clip(r.Problem, maxProblem)
+	if p.Started.IsZero() && r.State != runner.Failed {
+		p.Started = now
+	}
+	switch {
+	case r.State == runner.Failed:
+		if before.State == runner.Failed && redoubt.Clip(before.Problem, 60) == redoubt.Clip(p.Problem, 60) {
+			p.Problem = before.Problem // QEMU's words differ by their time
+		}
+		p.Hint = "it is tried again; elsewhere: " + p.startIt() + " --runner OTHER"
+	case r.State == runner.Ready:
+		p.ReadyAfter = cmp.Or(p.ReadyAfter, max(1, now.Sub(p.Asked)))
+	case r.State == runner.Booting && now.Sub(p.Started) < limit:
+		p.Problem = ""
+	case r.State == runner.Booting:
+		p.State, p.Problem = runner.Unproven, fmt.Sprintf("no proof of boot (%s) within %s: %s", r.Proof, limit, p.Problem)
+		p.Hint = "another proof, or more time: redoubt vm map --group " + string(p.Group) + " ready=PROOF ready.limit=TIME"
+	case r.State == runner.Crashed && p.Epoch != 0 && p.ReadyAfter != 0 && !p.Halted:
+		p.restart(now)
+	case r.State == runner.Crashed, r.State == runner.Off:
+		p.Hint = p.startIt() + " starts it"
+	}
+}
+
+func (p *Placement) fail(s runner.State, err error) {
+	p.State, p.Problem, p.Hint = s, redoubt.Clip(err.Error(), maxProblem), redoubt.Hint(err)
+}
+
+func (p *Placement) test() string {
+	if p.Epoch != 0 {
+		return ""
+	}
+	return p.Export
+}
+
+func (p *Placement) startIt() string {
+	if p.Epoch != 0 {
+		return "redoubt vm start " + string(p.Group)
+	}
+	return "redoubt vm start " + string(p.Group) + " " + p.Export
+}
+
+const opStart = "start the machine of"
+
+// place chooses the runner.
+func (t *tender) place(ctx context.Context, p *Placement, m runner.Mapping) error {
+	def, err := definitionOf(t.in)
+	if err != nil {
+		return err
+	}
+	m["runner"] = cmp.Or(p.Pinned, m["runner"])
+	fits := t.try(ctx, p.Group, def, m, p.Epoch == 0)
+	if why := unfit(fits); why != "" {
+		return refuse(opStart, p.Group, redoubt.ErrState, "it starts when that is mended; its disks are open", "%s", why)
+	}
+	if err := t.makeWay(ctx, p); err != nil {
+		return err
+	}
+	t.heard = t.o.Now()
+	return t.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		turn := c.Documents(string(hosts))[:1] // put as it is: nodes choose one after the other
+		name, err := choose(p, fits, slices.DeleteFunc(placements.all(c), t.over), string(t.o.Node.ID()))
+		if err != nil {
+			return nil, err
+		}
+		docs, err := placements.edit(c, p.name(), func(now *Placement) *Placement {
+			if now != nil && now.ID == p.ID && !now.Halted {
+				now.Runner, now.Boot, now.Report, now.Hint = name, t.o.Boot, runner.Report{State: runner.Starting}, ""
+			}
+			return now
+		})
+		return append(turn, docs...), err
+	})
+}
+
+// makeWay ends the machine's predecessors, and refuses disks that still have a user.
+func (t *tender) makeWay(ctx context.Context, p *Placement) error {
+	for _, old := range t.placed() {
+		if old.UUID == p.UUID && old.Epoch != 0 && old.Epoch < p.Epoch {
+			t.remove(ctx, old)
+		}
+	}
+	t.cutOff()
+	for began := t.o.Now(); slices.ContainsFunc(t.in.Disks, func(d redoubt.Disk) bool { return t.in.Clients(d.Name) > 0 }); {
+		if t.o.Now().Sub(began) > 3*easy || uptime.Sleep(ctx, pace) != nil {
+			return refuse(opStart, p.Group, redoubt.ErrState, "it starts when they are free: redoubt export list, at "+string(t.o.Node.ID()), "another program uses its disks")
+		}
+	}
+	return nil
+}
+
+// choose returns the runner that has the test's network already; else, of those that fit,
+// the node with the disks if it has the memory, else the one with most of it.
+func choose(p *Placement, fits []Fit, others []*Placement, node string) (string, error) {
+	fits = slices.DeleteFunc(slices.Clone(fits), func(f Fit) bool { return len(f.Lacks) > 0 })
+	for _, o := range others {
+		i := slices.IndexFunc(fits, func(f Fit) bool { return f.Runner == o.Runner })
+		neighbour := p.Network != "" && o.Network == p.Network && o.Runner != "" && p.Pinned == ""
+		switch {
+		case neighbour && i >= 0:
+			return o.Runner, nil
+		case neighbour:
+			return "", refuse(opStart, p.Group, redoubt.ErrState, "give them one that can run all: redoubt vm check, redoubt vm map runner=NAME", "the other machines of the test run at %s, and it cannot", o.Runner)
+		case i >= 0 && o.State == runner.Starting:
+			fits[i].Free -= fits[i].Needs // a guess at what that one is about to take
+		}
+	}
+	if slices.ContainsFunc(fits, func(f Fit) bool { return f.Runner == node && f.Free >= 2*f.Needs }) {
+		return node, nil
+	}
+	return slices.MaxFunc(fits, func(a, b Fit) int { return cmp.Compare(a.Free, b.Free) }).Runner, nil
+}

@@ -1,0 +1,69 @@
+package libvirt
+
+import (
+	"bytes"
+	"context"
+
+	golibvirt "github.com/digitalocean/go-libvirt"
+)
+
+// Screen returns a picture of a domain's first screen, as PNG or PPM.
+func (c *Conn) Screen(ctx context.Context, name string) ([]byte, error) {
+	var b bytes.Buffer
+	err := c.onDomain(ctx, "take a screenshot of", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		_, err := l.DomainScreenshot(d, &b, 0, 0)
+		return err
+	})
+	return b.Bytes(), err
+}
+
+// Addresses returns a guest's IP addresses, from each of DHCP, ARP and its agent that knows any.
+func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err error) {
+	err = c.onDomain(ctx, "ask for the addresses of", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		for _, source := range []golibvirt.DomainInterfaceAddressesSource{
+			golibvirt.DomainInterfaceAddressesSrcLease, golibvirt.DomainInterfaceAddressesSrcArp, golibvirt.DomainInterfaceAddressesSrcAgent,
+		} {
+			interfaces, _ := l.DomainInterfaceAddresses(d, uint32(source), 0)
+			for _, i := range interfaces {
+				for _, a := range i.Addrs {
+					out = append(out, a.Addr)
+				}
+			}
+		}
+		return nil
+	})
+	return out, err
+}
+
+// Written returns how many bytes a guest has written to its disks since its start.
+func (c *Conn) Written(ctx context.Context, name string) (n int64, err error) {
+	err = c.onDomain(ctx, "count the writes of", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		_, live, err := describe(l, d, 0)
+		if err != nil {
+			return err
+		}
+		for _, disk := range live.Devices.Disks {
+			_, _, _, written, _, _ := l.DomainBlockStats(d, disk.Target.Dev) // an empty drive has none
+			n += max(0, written)
+		}
+		return nil
+	})
+	return n, err
+}
+
+// Crashed reports whether a domain is off because its QEMU has died.
+func (c *Conn) Crashed(ctx context.Context, name string) (crashed bool, err error) {
+	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		state, reason, err := l.DomainGetState(d, 0)
+		crashed = state == int32(golibvirt.DomainShutoff) && reason == int32(golibvirt.DomainShutoffCrashed)
+		return err
+	})
+	return crashed, err
+}
+
+// Undefine deletes a domain that is off, with its firmware variables, TPM and saved memory.
+func (c *Conn) Undefine(ctx context.Context, name string) error {
+	return c.onDomain(ctx, "delete machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+		return l.DomainUndefineFlags(d, golibvirt.DomainUndefineNvram|golibvirt.DomainUndefineManagedSave|golibvirt.DomainUndefineSnapshotsMetadata)
+	})
+}

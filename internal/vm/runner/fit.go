@@ -1,0 +1,147 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/beevik/etree"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Fit says what this host lacks to start a machine.
+func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
+	o := Order{Group: t.Group, Mapping: t.Mapping}
+	if t.Test {
+		o.Test, o.Network = "test", "test"
+	}
+	b, err := r.draft(ctx, o, &t.Definition)
+	if err != nil {
+		return Fit{}, err
+	}
+	if err := r.makeDir(r.o.Dir); err != nil {
+		b.lack("a folder for machines: %v", err)
+	}
+	return b.Fit, nil
+}
+
+// draft builds the domain for an order, and holds it against this host.
+func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition) (*builder, error) {
+	b := &builder{Order: o, def: def, dir: r.dir(o.ID), socket: r.socket(o.ID)}
+	if err := b.build(); err != nil {
+		return nil, err
+	}
+	offer, err := r.o.Libvirt.Offer(ctx)
+	if err != nil {
+		return nil, err
+	}
+	b.checkNeeds(offer)
+	b.checkProof()
+	if emulator := b.checkPlatform(offer); emulator != "" {
+		caps, err := r.o.Libvirt.Capabilities(ctx, emulator, attr(b.domain, "os/type", "arch"), attr(b.domain, "os/type", "machine"), attr(b.domain, ".", "type"))
+		if err != nil {
+			return nil, err
+		}
+		b.checkCPU(caps)
+		b.checkDevices(caps)
+	}
+	switch d, err := r.o.Libvirt.Inspect(ctx, b.name); {
+	case errors.Is(err, redoubt.ErrNotFound):
+	case err != nil:
+		return nil, err
+	case !slices.ContainsFunc(r.all(), func(m *machine) bool { return m.group == o.Group && m.is(d) }):
+		b.lack("the name %s is that of another domain: virsh domrename one of them", b.name)
+	}
+	return b, nil
+}
+
+func (b *builder) checkNeeds(offer libvirt.Offer) {
+	for _, n := range b.needs {
+		switch n.kind {
+		case "file":
+			if _, err := os.Stat(n.name); err != nil {
+				b.lack("no file %s: install it, or %s", n.name, mapIt(n.key, "PATH"))
+			}
+		case "network":
+			if !slices.Contains(offer.Networks, n.name) {
+				b.lack("no active network %s: start one, or %s", n.name, mapIt(n.key, "NETWORK"))
+			}
+		default:
+			if _, err := net.InterfaceByName(n.name); err != nil {
+				b.lack("no %s %s: %s", n.kind, n.name, mapIt(n.key, "bridge:NAME"))
+			}
+		}
+	}
+	kib, _ := strconv.ParseInt(text(b.domain, "memory"), 10, 48) // libvirt writes no other unit
+	b.Needs, b.Free = kib<<10, offer.Free
+	switch {
+	case b.Needs > offer.Memory:
+		b.lack("it needs %d MiB of memory, and the host has %d", b.Needs>>20, offer.Memory>>20)
+	case b.Needs > offer.Free && b.Test != "":
+		b.lack("it needs %d MiB of memory, and running machines leave %d for a test", b.Needs>>20, max(0, offer.Free>>20))
+	}
+}
+
+// checkPlatform returns the emulator, unless it lacks the domain's type or machine type.
+func (b *builder) checkPlatform(offer libvirt.Offer) (emulator string) {
+	arch, machine, typ := attr(b.domain, "os/type", "arch"), attr(b.domain, "os/type", "machine"), attr(b.domain, ".", "type")
+	i := slices.IndexFunc(offer.Guests, func(g libvirtxml.CapsGuest) bool { return g.Arch.Name == arch })
+	switch {
+	case b.Mapping["emulator"] != "":
+		return b.Mapping["emulator"]
+	case i < 0:
+		b.lack("no QEMU for %s: install it, or %s", arch, mapIt("emulator", "PATH"))
+		return ""
+	}
+	has := offer.Guests[i].Arch
+	if !slices.ContainsFunc(has.Domains, func(d libvirtxml.CapsGuestDomain) bool { return d.Type == typ }) {
+		b.lack("no %s: enable it, or emulate, which is slow: %s", typ, mapIt("type", "qemu"))
+		has.Emulator = ""
+	}
+	if !slices.ContainsFunc(has.Machines, func(m libvirtxml.CapsGuestMachine) bool { return m.Name == machine }) {
+		b.lack("no machine type %s: %s", machine, mapIt("machine."+machine, "TYPE"))
+		has.Emulator = ""
+	}
+	return has.Emulator
+}
+
+func (b *builder) checkCPU(caps *libvirtxml.DomainCaps) {
+	if n, _ := strconv.Atoi(text(b.domain, "vcpu")); n > int(caps.VCPU.Max) {
+		b.lack("it has %d CPUs, and the host allows %d", n, caps.VCPU.Max)
+	}
+	cpu := cpuOf(b.domain)
+	// Such a domain starts without some features of its model.
+	lenient := caps.Domain != "kvm" || attr(b.domain, "cpu", "check") == "none" || b.domain.FindElement("cpu/feature[@policy='disable']") != nil
+	if cpu != "" && !slices.ContainsFunc(caps.CPU.Modes, func(m libvirtxml.DomainCapsCPUMode) bool {
+		return m.Supported == "yes" && (m.Name == cpu || m.Name == "custom" &&
+			slices.ContainsFunc(m.Models, func(m libvirtxml.DomainCapsCPUModel) bool { return m.Name == cpu && (lenient || m.Usable != "no") }))
+	}) {
+		b.lack("no CPU %s: %s", cpu, mapIt("cpu."+cpu, "host-model"))
+	}
+}
+
+func (b *builder) checkDevices(caps *libvirtxml.DomainCaps) {
+	offers := func(enums []libvirtxml.DomainCapsEnum, value string) bool {
+		return slices.ContainsFunc(enums, func(e libvirtxml.DomainCapsEnum) bool { return slices.Contains(e.Values, value) })
+	}
+	if attr(b.domain, "os", "firmware") == "efi" && !offers(caps.OS.Enums, "efi") {
+		b.lack("no UEFI firmware: install ovmf or edk2")
+	}
+	if tpm := caps.Devices.TPM; tpm != nil && b.domain.FindElement("devices/tpm") != nil && !offers(tpm.Enums, "emulator") {
+		b.lack("no emulated TPM: install swtpm and its tools")
+	}
+	for _, model := range b.domain.FindElements("devices/video/model") {
+		if typ := attr(model, ".", "type"); !offers(cmp.Or(caps.Devices.Video, &libvirtxml.DomainCapsDevice{}).Enums, typ) {
+			b.leaveOut("video model %s, for which it has vga", typ)
+			model.Attr = []etree.Attr{{Key: "type", Value: "vga"}}
+		}
+	}
+}

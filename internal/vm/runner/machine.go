@@ -1,0 +1,263 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	retryStart    = 20 * time.Second // unless the order changes
+	retryShutdown = 5 * time.Second  // a guest that boots does not listen yet
+	// shutdownEcho is for how long a guest that goes off does so because it was asked to.
+	shutdownEcho = 5 * time.Minute
+)
+
+// machine is one that is placed on this host.
+type machine struct {
+	r                  *Runner
+	libvirt            *libvirt.Conn
+	id, group, network string
+	node               atomic.Pointer[string] // Order.Node
+	left               bool                   // its network; under Runner.networks
+
+	mu sync.Mutex // held through each call
+	record
+	broken   error // it is removed, or its record is lost
+	hangUp   func()
+	process  int32 // libvirt.Domain.Run, as it was last seen
+	proved   Proof // in that process
+	failure  error // of the last start
+	failedAt time.Time
+	askedAt  time.Time // to shut down
+}
+
+func (m *machine) is(d *libvirt.Domain) bool { return strings.Contains(d.XML, m.id) }
+
+// inspect returns the domain; nil if there is none, or another one has its name.
+func (m *machine) inspect(ctx context.Context) (*libvirt.Domain, error) {
+	if m.Domain == "" {
+		return nil, nil
+	}
+	d, err := m.libvirt.Inspect(ctx, m.Domain)
+	if errors.Is(err, redoubt.ErrNotFound) || err == nil && !m.is(d) {
+		return nil, nil
+	}
+	return d, err
+}
+
+func isOff(d *libvirt.Domain) bool { return d == nil || d.State == libvirt.Off }
+
+// obey starts the machine if the order has not been carried out yet, and says how it is.
+func (m *machine) obey(ctx context.Context, o Order) (Report, error) {
+	if o.Start != m.Start || !maps.Equal(o.Mapping, m.Mapping) || m.r.o.Now().Sub(m.failedAt) > retryStart {
+		m.failure = nil
+	}
+	m.Order = o
+	m.node.Store(&o.Node)
+	d, err := m.inspect(ctx)
+	switch {
+	case err != nil || m.Started >= o.Start:
+	case isOff(d):
+		if m.failure == nil {
+			m.failure = m.start(ctx, d)
+			m.failedAt = m.r.o.Now()
+		}
+		if m.failure != nil {
+			return m.report(Failed, m.failure), nil
+		}
+		d, err = m.inspect(ctx)
+	case m.r.o.Now().Sub(m.askedAt) > shutdownEcho:
+		m.Started = o.Start
+		err = m.save()
+	}
+	if err != nil {
+		return Report{}, err
+	}
+	return m.observe(ctx, d)
+}
+
+func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
+	if d == nil || m.Started == 0 || !maps.Equal(m.Mapping, m.Defined) {
+		if err := m.define(ctx); err != nil {
+			return err
+		}
+		if d, err = m.libvirt.Inspect(ctx, m.Domain); err != nil {
+			return err
+		}
+	}
+	if m.network != "" && len(d.Config.Devices.Interfaces) > 0 {
+		if err := m.joinNetwork(ctx); err != nil {
+			return err
+		}
+	}
+	if err := m.listen(); err != nil {
+		return err
+	}
+	if err := m.libvirt.Start(ctx, m.Domain); err != nil {
+		return err
+	}
+	m.Started, m.Boot, m.process = m.Start, m.r.o.Boot, 0
+	return m.save()
+}
+
+// define lays out the machine's files, and gives libvirt the domain.
+func (m *machine) define(ctx context.Context) error {
+	def, err := m.fetch(ctx)
+	if err != nil {
+		return err
+	}
+	b, err := m.r.draft(ctx, m.Order, def)
+	if err != nil {
+		return err
+	}
+	if len(b.Lacks) > 0 {
+		return errors.New(strings.Join(b.Lacks, "; "))
+	}
+	m.Domain, m.UUID, m.DefaultProof, m.LeftOut = b.name, b.uuid, b.defaultProof(), b.LeftOut
+	if d, err := m.libvirt.Inspect(ctx, m.Domain); err == nil && !m.is(d) {
+		return errors.New("the machine of an earlier failover is still being removed")
+	}
+	xml, err := b.xml()
+	if err = errors.Join(err, m.r.makeDir(m.r.o.Dir), m.r.makeDir(b.dir), m.save()); err != nil {
+		return err
+	}
+	// Before the TPM's state is stored by the UUID: libvirt refuses that of another domain.
+	if err := m.libvirt.Define(ctx, xml); err != nil {
+		return err
+	}
+	for name, content := range directBoot(def) {
+		if len(content) > 0 {
+			err = errors.Join(err, vfs.WriteAtomic(vfs.OS, filepath.Join(b.dir, name), content))
+		}
+	}
+	if b.domain.FindElement("devices/tpm") == nil {
+		def.TPM = nil
+	}
+	if _, gone := os.Stat(m.statePaths().NVRAM); m.Started == 0 || gone != nil && len(def.NVRAM) > 0 {
+		err = errors.Join(err, m.statePaths().Store(def.State))
+	}
+	if err == nil {
+		m.Defined = m.Mapping
+	}
+	return err
+}
+
+func (m *machine) statePaths() vm.StatePaths {
+	return vm.StatePaths{NVRAM: filepath.Join(m.r.dir(m.id), nvramFile), TPM: filepath.Join(m.r.o.TPMDir, m.UUID)}
+}
+
+func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error) {
+	if isOff(d) {
+		m.process = 0
+		if crashed, _ := m.libvirt.Crashed(ctx, m.Domain); crashed || m.Boot != "" && m.Boot != m.r.o.Boot {
+			return m.report(Crashed, errors.New("QEMU has died, or its host was restarted")), nil
+		}
+		return m.report(Off, nil), m.runsIn("")
+	}
+	if d.Run != m.process {
+		if err := errors.Join(m.listen(), m.runsIn(m.r.o.Boot), m.libvirt.KeepConnected(ctx, m.Domain, m.r.socket(m.id))); err != nil {
+			return Report{}, err
+		}
+		m.process, m.proved = d.Run, ""
+	}
+	switch {
+	case d.State == libvirt.Stalled:
+		return m.report(Paused, errors.New("it waits for its disks")), m.libvirt.Resume(ctx, m.Domain)
+	case d.State == libvirt.Paused:
+		return m.report(Paused, nil), nil
+	case m.proved != m.proof():
+		if err := m.prove(ctx); err != nil {
+			return m.report(Booting, err), nil
+		}
+	}
+	m.proved = m.proof()
+	return m.report(Ready, nil), nil
+}
+
+func (m *machine) runsIn(boot string) error {
+	if m.Boot == boot {
+		return nil
+	}
+	m.Boot = boot
+	return m.save()
+}
+
+func (m *machine) report(s State, problem error) Report {
+	r := Report{State: s, Domain: m.Domain, Proof: m.proof(), LeftOut: m.LeftOut}
+	if problem != nil {
+		r.Problem = printable(strings.TrimSuffix(problem.Error()+": "+redoubt.Hint(problem), ": "))
+	}
+	return r
+}
+
+// shutdown asks the guest to shut down, and reports whether it has.
+func (m *machine) shutdown(ctx context.Context) (off bool, _ error) {
+	d, err := m.inspect(ctx)
+	if err != nil || isOff(d) {
+		return err == nil, err
+	}
+	if now := m.r.o.Now(); now.Sub(m.askedAt) > retryShutdown {
+		m.askedAt = now
+		_ = m.libvirt.AskShutdown(ctx, m.Domain) // a guest that obeys may not answer any more
+	}
+	return false, nil
+}
+
+func (m *machine) collect(context.Context) (vm.State, error) {
+	if m.Started == 0 {
+		return vm.State{}, nil
+	}
+	return m.statePaths().Load()
+}
+
+func (m *machine) screenshot(ctx context.Context) ([]byte, error) {
+	if d, err := m.inspect(ctx); err != nil {
+		return nil, err
+	} else if isOff(d) || len(d.Live.Devices.Videos) == 0 {
+		return nil, &redoubt.Error{Op: "take a screenshot of", Object: m.group, Err: redoubt.NewRemoteError("it is off, or has no screen", redoubt.ErrState),
+			Hint: "a machine needs a <video> device for that"}
+	}
+	dump, err := m.libvirt.Screen(ctx, m.Domain)
+	if err != nil {
+		return nil, err
+	}
+	return asPNG(dump)
+}
+
+// remove destroys the machine and all that was made for it.
+func (m *machine) remove(ctx context.Context) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.broken = redoubt.ErrClosed
+	d, err := m.inspect(ctx)
+	if d != nil {
+		if err = m.libvirt.Destroy(ctx, m.Domain); err == nil {
+			err = m.libvirt.Undefine(ctx, m.Domain)
+		}
+	}
+	if m.hangUp != nil {
+		m.hangUp()
+	}
+	if err == nil {
+		err = m.leaveNetwork(ctx)
+	}
+	if err == nil {
+		err = os.RemoveAll(m.r.dir(m.id))
+	}
+	if err == nil {
+		m.r.machines.Delete(m.id)
+	}
+	return err
+}

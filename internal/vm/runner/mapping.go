@@ -1,0 +1,95 @@
+package runner
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// Mapping says what a machine gets at this site in place of what it has at home. What it
+// does not name stays as it is. docs/RUNNERS.md has the keys.
+type Mapping map[string]string
+
+const defaultLimit = 5 * time.Minute
+
+// Check refuses keys and values that mean nothing.
+func (m Mapping) Check() error {
+	for key, value := range m {
+		if ok, want := valid(key, value); !ok || value == "" || len(key+value) > 4096 || strings.ContainsFunc(key+value, unicode.IsControl) {
+			return &redoubt.Error{Op: "map", Object: strconv.Quote(key + "=" + value), Err: redoubt.ErrInvalid, Hint: want}
+		}
+	}
+	return nil
+}
+
+func valid(key, value string) (ok bool, want string) {
+	switch family, of, _ := strings.Cut(key, "."); {
+	case family == "network":
+		return of != "" && value != "bridge:", "network.NAME is a network of libvirt, bridge:NAME or none"
+	case family == "path":
+		return path.IsAbs(of) && path.IsAbs(value), "both are whole paths, as in path./srv/iso=/mnt/iso"
+	case family == "cpu", family == "machine":
+		return of != "", family + ".NAME=OTHER for one, '" + family + ".*=OTHER' for all"
+	case key == "emulator":
+		return path.IsAbs(value), "the whole path of QEMU at the runners"
+	case key == "type":
+		return value == "kvm" || value == "qemu", "kvm, or qemu for emulation"
+	case key == "runner":
+		return redoubt.ValidName("runner", value) == nil, "redoubt vm check names the runners"
+	case key == "ready":
+		return Proof(value).valid(), "agent, port:[ADDRESS:]PORT, serial:TEXT, mount:PATH, write or running"
+	case key == "ready.limit":
+		d, err := timeline.ParseSpan(value)
+		return err == nil && d > 0, "a span of time, such as 10m"
+	case key == "test.subnet":
+		p, err := netip.ParsePrefix(value)
+		return value == "none" || err == nil && p.Addr().Is4() && p.Bits() >= 16 && p.Bits() <= 29 && p != p.Masked() && p.Contains(p.Addr().Next()),
+			"the runner's address in it, from /16 to /29, such as 10.0.0.1/24; or none"
+	}
+	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, runner, ready, ready.limit, test.subnet"
+}
+
+// NamesFiles reports whether it has runners run a program, or show a file to a guest.
+func (m Mapping) NamesFiles() bool {
+	for key := range m {
+		if key == "emulator" || strings.HasPrefix(key, "path.") {
+			return true
+		}
+	}
+	return false
+}
+
+// ReadyLimit returns how long a boot may take.
+func (m Mapping) ReadyLimit() time.Duration {
+	d, _ := timeline.ParseSpan(m["ready.limit"])
+	return cmp.Or(d, defaultLimit)
+}
+
+// of returns what stands for a network, a CPU model or a machine type; empty: itself.
+func (m Mapping) of(family, name string) string { return cmp.Or(m[family+"."+name], m[family+".*"]) }
+
+// path maps a file by itself or by the nearest folder above it that is named.
+func (m Mapping) path(home string) (here string, ok bool) {
+	home = path.Clean("/" + home)
+	for dir := home; ; dir = path.Dir(dir) {
+		if to := cmp.Or(m["path."+dir], m["path."+dir+"/"]); to != "" {
+			return path.Join(to, strings.TrimPrefix(home, dir)), true
+		}
+		if dir == "/" {
+			return home, false
+		}
+	}
+}
+
+// mapIt is the command that helps.
+func mapIt(key, value string) string {
+	return fmt.Sprintf("redoubt vm map '%s=%s'", strings.ReplaceAll(key, "'", `'\''`), value)
+}

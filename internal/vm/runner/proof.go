@@ -1,0 +1,115 @@
+package runner
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Proof is what shows that a guest has booted, as the key ready of a Mapping has it.
+type Proof string
+
+func (p Proof) split() (kind, argument string) {
+	kind, argument, _ = strings.Cut(string(p), ":")
+	return kind, argument
+}
+
+func (p Proof) valid() bool {
+	switch kind, argument := p.split(); kind {
+	case "port":
+		to, _ := netip.ParseAddrPort(argument)
+		port, err := strconv.ParseUint(argument, 10, 16)
+		return err == nil && port != 0 || to.Port() != 0 && to.Addr().IsGlobalUnicast()
+	case "serial", "mount":
+		return argument != ""
+	}
+	return p == "agent" || p == "write" || p == "running"
+}
+
+// defaultProof is the best one that needs no knowledge of the guest.
+func (b *builder) defaultProof() Proof {
+	if b.domain.FindElement("devices/channel") != nil {
+		return "agent"
+	}
+	return "write"
+}
+
+// checkProof notes a proof that cannot come. That keeps no machine from starting.
+func (b *builder) checkProof() {
+	kind, _ := Proof(b.Mapping["ready"]).split()
+	device := map[string]string{"agent": "channel", "mount": "channel", "port": "interface", "serial": "serial"}[kind]
+	if device != "" && b.domain.FindElement("devices/"+device) == nil {
+		b.leaveOut("the proof %s, for want of the device %s", b.Mapping["ready"], device)
+	}
+}
+
+func (m *machine) proof() Proof { return cmp.Or(Proof(m.Mapping["ready"]), m.DefaultProof) }
+
+// prove returns what is missing of the proof.
+func (m *machine) prove(ctx context.Context) error {
+	switch kind, argument := m.proof().split(); kind {
+	case "agent":
+		return m.libvirt.Agent(ctx, m.Domain, "guest-ping", nil, nil)
+	case "mount":
+		type mount struct{ Mountpoint string }
+		var mounts []mount
+		err := m.libvirt.Agent(ctx, m.Domain, "guest-get-fsinfo", nil, &mounts)
+		return unless(slices.Contains(mounts, mount{argument}) || slices.Contains(mounts, mount{filepath.Clean(argument)}), err, "nothing is mounted there")
+	case "serial":
+		said, err := os.ReadFile(filepath.Join(m.r.dir(m.id), serialFile))
+		return unless(bytes.Contains(said, []byte(argument)), err, "the first serial port has not said so")
+	case "write":
+		n, err := m.libvirt.Written(ctx, m.Domain)
+		return unless(n > 0, err, "it has written to no disk")
+	case "port":
+		return m.knock(ctx, argument)
+	}
+	return nil
+}
+
+func unless(proved bool, err error, why string) error {
+	if proved {
+		return nil
+	}
+	return cmp.Or(err, errors.New(why))
+}
+
+// knock connects to a port of the guest. In a test it can leave by the test's bridge alone:
+// production may answer at the same address.
+func (m *machine) knock(ctx context.Context, where string) error {
+	host, port, err := net.SplitHostPort(where)
+	hosts := []string{host}
+	if err != nil {
+		port = where
+		if hosts, err = m.libvirt.Addresses(ctx, m.Domain); err != nil {
+			return err
+		}
+	}
+	dialer := net.Dialer{Timeout: 2 * time.Second}
+	if m.Network != "" {
+		dialer.Control = func(_, _ string, c syscall.RawConn) (err error) {
+			closed := c.Control(func(fd uintptr) { err = syscall.BindToDevice(int(fd), bridgeOf(m.Network)) })
+			return cmp.Or(closed, err)
+		}
+	}
+	hosts = slices.DeleteFunc(hosts, func(h string) bool { return !net.ParseIP(h).IsGlobalUnicast() })
+	for _, host := range hosts[:min(len(hosts), 8)] {
+		if c, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(host, port)); err == nil {
+			// A bridge in the guest, such as Docker's, may have an address that this host has too.
+			if c.Close(); !c.LocalAddr().(*net.TCPAddr).IP.Equal(net.ParseIP(host)) {
+				return nil
+			}
+		}
+	}
+	return errors.New("no answer from " + cmp.Or(strings.Join(hosts, ", "), "the guest, whose address is not known") + "; in a test a fixed address needs the key test.subnet")
+}

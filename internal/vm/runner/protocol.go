@@ -1,0 +1,87 @@
+// Package runner starts machines at the secondary site, on a host with libvirt. The master
+// target that has their disks gives the orders (package dispatch); the disks come through
+// the daemon's TLS port. A definition is from a host that may be compromised, so the
+// domain is built from a list of what is allowed. docs/RUNNERS.md is the manual.
+package runner
+
+import "github.com/redoubt-dr/redoubt/internal/vm"
+
+// What a master target asks of a runner, and with MethodHello a runner of the site. Each
+// may be asked again.
+const (
+	MethodFit        = "runner.fit"        // Trial, Fit
+	MethodRun        = "runner.run"        // Order, Report
+	MethodShutdown   = "runner.shutdown"   // Order.ID, whether it is off
+	MethodCollect    = "runner.collect"    // Order.ID, vm.State
+	MethodScreenshot = "runner.screenshot" // Order.ID, PNG
+	MethodRemove     = "runner.remove"     // Order.ID, nothing
+	MethodHello      = "runner.hello"      // Hello, those of Holds that are over
+)
+
+// Hello tells the site of a runner.
+type Hello struct {
+	Addr  string   `json:"addr"`
+	Holds []string `json:"holds"` // Order.ID of its machines
+}
+
+// Trial asks whether a machine could start.
+type Trial struct {
+	Group      string        `json:"group"`
+	Definition vm.Definition `json:"definition"` // without its files
+	Mapping    Mapping       `json:"mapping"`
+	Test       bool          `json:"test"`
+}
+
+// Fit answers a Trial.
+type Fit struct {
+	Lacks   []string `json:"lacks"` // each with what helps
+	LeftOut []string `json:"left_out"`
+	Free    int64    `json:"free"`  // bytes of memory that no running domain has
+	Needs   int64    `json:"needs"` // of them
+}
+
+// Order has a machine run.
+type Order struct {
+	ID      string            `json:"id"`    // never used again
+	Start   int               `json:"start"` // it is started once for each value, from 1
+	Group   string            `json:"group"`
+	Node    string            `json:"node"`              // that has the disks, as NAME@HOST:PORT
+	Exports map[string]string `json:"exports"`           // NBD names, by disk of the group
+	Test    string            `json:"test,omitempty"`    // the test failover; empty: production
+	Network string            `json:"network,omitempty"` // of the test
+	Mapping Mapping           `json:"mapping"`
+}
+
+// State is how far a machine is.
+type State string
+
+// The states. Starting, Unproven and Unreachable are the site's words, never a runner's.
+const (
+	Booting     State = "booting"
+	Ready       State = "ready"
+	Paused      State = "paused"
+	Off         State = "off"
+	Crashed     State = "crashed" // QEMU or its host
+	Starting    State = "starting"
+	Failed      State = "failed"   // to start
+	Unproven    State = "unproven" // booting for too long
+	Unreachable State = "unreachable"
+)
+
+// Report answers an Order.
+type Report struct {
+	State   State    `json:"state"`
+	Domain  string   `json:"domain,omitempty"`
+	Proof   Proof    `json:"proof,omitempty"`
+	Problem string   `json:"problem,omitempty"`
+	LeftOut []string `json:"left_out,omitempty"`
+}
+
+// IDLength is that of Order.ID, which consists of base 32 digits.
+const IDLength = 16
+
+// A tunnel begins with one of these bytes and an Order.ID.
+const (
+	TunnelDisks      = 'N' // NBD follows
+	TunnelDefinition = 'D' // the answer is a vm.Definition by encoding/gob
+)

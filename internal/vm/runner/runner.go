@@ -1,0 +1,198 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/complaint"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/rpc"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Between two hellos: with machines, or until the site has answered; else.
+const (
+	helloBusy = 2 * time.Second
+	helloIdle = time.Minute
+)
+
+// Options are what a Runner needs; all are required.
+type Options struct {
+	Libvirt   *libvirt.Conn
+	Dir       string // for the files of machines, which QEMU reads; made when first needed
+	RunDir    string // for sockets
+	TPMDir    string
+	Admit     func(socket string) error // lets QEMU connect
+	Dial      func(ctx context.Context, node string) (net.Conn, error)
+	Site      func(ctx context.Context, method string, question, answer any) error
+	Advertise string
+	Boot      string // changes when this host starts
+	Optional  bool   // without libvirt the site does not hear of it
+	Logger    *slog.Logger
+	Now       func() time.Time
+}
+
+// Runner has the machines that are placed on this host. Its methods may be called concurrently.
+type Runner struct {
+	o          Options
+	machines   sync.Map // *machine, by Order.ID
+	networks   sync.Mutex
+	complaints complaint.Causes
+}
+
+var idForm = regexp.MustCompile(`^[A-Z2-7]{16}$`)
+
+// Open serves their disks again to the machines of an earlier life.
+func Open(o Options) *Runner {
+	r := &Runner{o: o}
+	folders, _ := os.ReadDir(o.Dir) // Fit says what is wrong with it
+	for _, f := range folders {
+		if !idForm.MatchString(f.Name()) {
+			continue
+		}
+		var rec record
+		b, err := os.ReadFile(filepath.Join(r.dir(f.Name()), recordFile))
+		if err == nil {
+			rec, err = decodeRecord(b)
+		} else if errors.Is(err, fs.ErrNotExist) && os.Remove(r.dir(f.Name())) == nil {
+			continue // empty: it was about to be defined
+		}
+		rec.ID = f.Name()
+		if m := r.hold(rec); err == nil {
+			err = m.listen()
+		} else {
+			m.broken = &redoubt.Error{Op: "read the record in", Object: r.dir(m.id), Err: err,
+				Hint: "virsh destroy and undefine its machine, delete that folder and restart redoubtd there: the machine is started again"}
+			err = m.broken
+		}
+		r.complain(context.Background(), "a machine does not get its disks", err)
+	}
+	return r
+}
+
+// hold returns the machine of a record, which it takes unless there is one.
+func (r *Runner) hold(rec record) *machine {
+	m := &machine{r: r, libvirt: r.o.Libvirt, id: rec.ID, group: rec.Group, network: rec.Network, record: rec}
+	m.node.Store(&rec.Node)
+	held, _ := r.machines.LoadOrStore(m.id, m)
+	return held.(*machine)
+}
+
+func (r *Runner) all() (out []*machine) {
+	for _, m := range r.machines.Range {
+		out = append(out, m.(*machine))
+	}
+	return out
+}
+
+func (r *Runner) dir(id string) string    { return filepath.Join(r.o.Dir, id) }
+func (r *Runner) socket(id string) string { return filepath.Join(r.o.RunDir, "vm@"+id+".sock") }
+
+// makeDir makes a folder that QEMU can pass through; libvirt gives it the files.
+func (r *Runner) makeDir(dir string) error {
+	if err := vfs.MakeDir(vfs.OS, dir, 1); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o711)
+}
+
+// Serve has s answer master targets.
+func (r *Runner) Serve(s *rpc.Server) {
+	rpc.HandleJSON(s, MethodFit, func(ctx context.Context, _ pki.Identity, t Trial) (Fit, error) { return r.Fit(ctx, t) })
+	rpc.HandleJSON(s, MethodRun, func(ctx context.Context, _ pki.Identity, o Order) (Report, error) { return r.obey(ctx, o) })
+	rpc.HandleJSON(s, MethodRemove, func(ctx context.Context, _ pki.Identity, id string) (struct{}, error) {
+		return struct{}{}, r.remove(ctx, id)
+	})
+	rpc.HandleJSON(s, MethodShutdown, on(r, (*machine).shutdown))
+	rpc.HandleJSON(s, MethodCollect, on(r, (*machine).collect))
+	rpc.HandleJSON(s, MethodScreenshot, on(r, (*machine).screenshot))
+}
+
+// on makes a handler of a machine's method. A machine that is not here is one that never ran.
+func on[A any](r *Runner, do func(*machine, context.Context) (A, error)) func(context.Context, pki.Identity, string) (A, error) {
+	return func(ctx context.Context, _ pki.Identity, id string) (none A, _ error) {
+		m := &machine{}
+		if held, ok := r.machines.Load(id); ok {
+			m = held.(*machine)
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if m.broken != nil {
+			return none, m.broken
+		}
+		return do(m, ctx)
+	}
+}
+
+func (r *Runner) obey(ctx context.Context, o Order) (Report, error) {
+	if !idForm.MatchString(o.ID) {
+		return Report{}, &redoubt.Error{Op: "run machine", Object: o.ID, Err: redoubt.ErrInvalid}
+	}
+	m := r.hold(record{Order: o})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.broken != nil {
+		return m.report(Failed, m.broken), nil
+	}
+	return m.obey(ctx, o)
+}
+
+func (r *Runner) remove(ctx context.Context, id string) error {
+	if m, ok := r.machines.Load(id); ok {
+		return m.(*machine).remove(ctx)
+	}
+	return nil
+}
+
+// Run tells the site of this runner, and removes the machines that are over, until ctx is done.
+func (r *Runner) Run(ctx context.Context) {
+	began, heard := r.o.Now(), time.Time{}
+	for pause := time.Duration(0); uptime.Sleep(ctx, pause) == nil; pause = min(2*pause+helloBusy/16, helloBusy) {
+		hello := Hello{Addr: r.o.Advertise}
+		for _, m := range r.all() {
+			hello.Holds = append(hello.Holds, m.id)
+		}
+		unused := r.o.Optional && len(hello.Holds) == 0
+		if len(hello.Holds) == 0 && r.o.Now().Sub(heard) < helloIdle || unused && !r.o.Libvirt.Present() {
+			continue
+		}
+		var over []string
+		if err := r.o.Site(ctx, MethodHello, hello, &over); err == nil {
+			heard = r.o.Now()
+		} else if !unused && r.o.Now().Sub(began) > helloIdle {
+			r.complain(ctx, "the site does not hear this runner", err)
+		}
+		for _, id := range over {
+			r.complain(ctx, "a machine that is over could not be removed", r.remove(ctx, id))
+		}
+	}
+}
+
+// Close ends the tunnels. Machines run on, and wait for their disks.
+func (r *Runner) Close() error {
+	for _, m := range r.all() {
+		m.mu.Lock()
+		if m.hangUp != nil {
+			m.hangUp()
+		}
+		m.mu.Unlock()
+	}
+	return nil
+}
+
+func (r *Runner) complain(ctx context.Context, what string, err error) {
+	if err != nil && ctx.Err() == nil {
+		r.complaints.Warn(r.o.Logger, r.o.Now(), what+err.Error(), what, "err", err, "hint", redoubt.Hint(err))
+	}
+}
