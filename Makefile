@@ -149,6 +149,10 @@ PLAYWRIGHT = $(GO) test -count=1 -v -timeout 30m ./systest -run '^TestConsole$$'
 console-test: deps console ## the console in Chromium, on a real site: SPEC=timeline for one file
 	$(call PLAYWRIGHT,$(SPEC) --project=specs)
 
+.PHONY: console-groups
+console-groups: deps console ## the overview scrolls and searches GROUPS=1000 real groups
+	SITE_GROUPS=$(or $(GROUPS),1000) $(call PLAYWRIGHT,--grep=many.groups --project=specs)
+
 .PHONY: screenshots
 screenshots: deps console ## docs/images, from a live demo
 	@bash scripts/deps.sh pngquant=pngquant

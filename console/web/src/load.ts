@@ -1,4 +1,5 @@
 // Questions to the site and actions on it, as state of a component.
+import { Code, ConnectError } from "@connectrpc/connect";
 import { signal } from "@preact/signals";
 import { useEffect, useMemo, useState } from "preact/hooks";
 
@@ -41,6 +42,10 @@ export function useLoad<T>(
         answer.value = { value: await question.ask({ signal: abort.signal }) };
       } catch (error) {
         answer.value = { error };
+        if (ConnectError.from(error).code === Code.Unavailable) {
+          question.stale = true; // as during an election: it passes
+          await new Promise((resolve) => setTimeout(resolve, 1000));
+        }
       }
     }
     question.busy = false;

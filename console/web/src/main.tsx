@@ -5,7 +5,7 @@ import "./style/parts.css";
 import "./style/shell.css";
 import { render } from "preact";
 import { SignIn } from "./pages/signin";
-import { replace, route } from "./router";
+import { replace, restoreAddress, route } from "./router";
 import { readSession, session, signIn } from "./session";
 import { Shell } from "./shell";
 
@@ -24,6 +24,7 @@ function Console() {
   return person ? <Shell key={person.name} person={person} /> : <SignIn />;
 }
 
+restoreAddress();
 addEventListener("hashchange", redeem);
 if (!redeem()) void readSession();
 render(<Console />, document.body);

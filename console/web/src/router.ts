@@ -32,3 +32,14 @@ export function replace(address: string): void {
   history.replaceState(null, "", address);
   route.value = read();
 }
+
+/** Keeps the address through a visit to the identity provider, which leads back to the first page. */
+export function rememberAddress(): void {
+  sessionStorage.setItem("address", location.hash);
+}
+
+export function restoreAddress(): void {
+  const address = sessionStorage.getItem("address");
+  sessionStorage.removeItem("address");
+  if (address && !location.hash) replace(address);
+}

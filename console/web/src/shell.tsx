@@ -1,5 +1,5 @@
 // What stands around every page: navigation, the person, and whether the page is live.
-import { useEffect, useErrorBoundary, useRef } from "preact/hooks";
+import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { follow, groups, heard, lost } from "./live";
 import { useAction } from "./load";
 import { GroupPage } from "./pages/group";
@@ -22,7 +22,7 @@ export function Shell({ person }: { person: Person }) {
   const main = useRef<HTMLElement>(null);
   const leaving = useAction();
   useEffect(follow, []);
-  useEffect(() => {
+  useLayoutEffect(() => {
     // As after a link to another document: a screen reader begins with the new page.
     if (!main.current?.contains(document.activeElement)) main.current?.focus({ preventScroll: true });
     scrollTo(0, 0);

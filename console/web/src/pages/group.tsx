@@ -39,9 +39,9 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
       <Heading title={name} actions={mend(group) ?? (allows(group, "Pause") && <Pause group={group} />)}>
         <State of={group.health?.level} />
         <span>
-          {stateName(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site · RPO{" "}
-          {rpo(group)}
+          {stateName(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site
         </span>
+        <strong>RPO {rpo(group)}</strong>
       </Heading>
       <Reasons of={group.health?.reasons.filter(({ code }) => current !== "Failover" || !ofFailover.includes(code))} />
       <Tabs

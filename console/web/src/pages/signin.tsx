@@ -1,4 +1,5 @@
 // What a visitor without a session sees.
+import { rememberAddress } from "../router";
 import { session } from "../session";
 import { Heading } from "../ui/layout";
 import { Problem } from "../ui/notice";
@@ -14,7 +15,7 @@ export function SignIn() {
       <Heading title="Sign in" />
       <Problem error={problem} />
       {oidc && (
-        <a class="button primary" href="/signin/oidc">
+        <a class="button primary" href="/signin/oidc" onClick={rememberAddress}>
           Sign in with your organisation
         </a>
       )}

@@ -118,7 +118,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
           kind={kind === "unplanned" ? "danger" : "primary"}
           name={group.id}
           disabled={!!refusal || (kind !== "planned" && !(at.trim() && point.value))}
-          run={start}
+          run={() => start().then(() => scrollTo(0, 0))}
         >
           {kind !== "test" && (
             <>

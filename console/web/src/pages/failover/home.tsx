@@ -3,8 +3,6 @@ import { api } from "../../api";
 import { bytes } from "../../format";
 import type { Group, Reverse } from "../../gen/admin/v1/admin_pb";
 import { allows, writer } from "../../group";
-import { every } from "../../live";
-import { useLoad } from "../../load";
 import { Action } from "../../ui/action";
 import { Card, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
@@ -20,10 +18,8 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
         <Notice tone="warn">
           <strong>No other site has the new writes.</strong> Replicate back as soon as {source} runs.
         </Notice>
-      ) : group.reverse ? (
-        <CatchingUp source={source} reverse={group.reverse} />
       ) : (
-        <CatchingUpElsewhere group={group} />
+        <CatchingUp source={source} reverse={group.reverse} />
       )}
       <div class="row">
         {allows(group, "ReverseReplicate") && (
@@ -75,10 +71,4 @@ function CatchingUp({ source, reverse }: { source: string; reverse?: Reverse }) 
       <Progress label="Reverse replication" done={reverse.bytesCopied} total={reverse.bytesToCopy} />
     </div>
   );
-}
-
-/** The stream tells only of what this node ships. */
-function CatchingUpElsewhere({ group: { id, source } }: { group: Group }) {
-  const status = useLoad((o) => api.getStatus({ group: id }, o), [id], [every(1)]).value;
-  return status ? <CatchingUp source={source} reverse={status.groups.find((group) => group.reverse)?.reverse} /> : null;
 }

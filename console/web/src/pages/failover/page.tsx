@@ -57,10 +57,11 @@ export function Failover({ group, query }: GroupProps) {
           <strong>The last job did not finish.</strong> {sentence(job.error)}
         </Notice>
       )}
+      <Tests group={group} />
       {(stage === "Choose" || productionLost) && (
         <Begin key={query.toString()} group={group} query={query} warn={warn} />
       )}
-      <Tests group={group} />
+
       <div class="columns">
         {stage === "Commit" && <Decide group={group} at={query.get("at")} planned={planned} />}
         {committed && <Home group={group} warn={warn} />}

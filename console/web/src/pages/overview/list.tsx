@@ -71,6 +71,7 @@ export function GroupList({ groups }: { groups: Group[] }) {
 }
 
 function Row({ group, index, lags = [], step }: { group: Group; index: number; lags?: number[]; step: number }) {
+  const { machine } = group;
   const reason = group.health?.reasons[0]?.text;
   return (
     <tr aria-rowindex={index + 2}>
@@ -79,7 +80,8 @@ function Row({ group, index, lags = [], step }: { group: Group; index: number; l
           {group.id}
         </a>
         <small>
-          {stateName(group)} · {bytes(group.disks.reduce((sum, disk) => sum + disk.size, 0n))}
+          {stateName(group)} ·{" "}
+          {machine ? `machine ${machine.state}` : bytes(group.disks.reduce((sum, disk) => sum + disk.size, 0n))}
         </small>
       </td>
       <td>
@@ -108,7 +110,7 @@ function Row({ group, index, lags = [], step }: { group: Group; index: number; l
       </td>
       <td>
         {atSecondary(group) ? <strong class="tinted warn">Secondary</strong> : "Primary"}
-        <small>{writer(group)}</small>
+        <small>{machine?.host || writer(group)}</small>
       </td>
       <td>
         <Remedy group={group} />

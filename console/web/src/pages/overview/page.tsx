@@ -19,7 +19,17 @@ const rank = (group: Group) => ["Critical", "Warning", "Normal"].indexOf(group.h
 const worstFirst = (a: Group, b: Group) => rank(a) - rank(b) || names.compare(a.id, b.id);
 
 function matches(group: Group, words: string[]): boolean {
-  const text = [group.id, group.source, writer(group), stateName(group), group.health?.level].join(" ").toLowerCase();
+  const text = [
+    group.id,
+    group.source,
+    group.machine?.name,
+    group.machine?.host,
+    writer(group),
+    stateName(group),
+    group.health?.level,
+  ]
+    .join(" ")
+    .toLowerCase();
   return words.every((word) => text.includes(word));
 }
 

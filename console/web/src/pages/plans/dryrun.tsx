@@ -14,7 +14,7 @@ import { Card, Facts } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { Step } from "../../ui/state";
 import { runAddress } from "./run";
-import { byStage, stepTitle } from "./steps";
+import { byStage, isGroup, stepTitle } from "./steps";
 
 const ways = {
   test: {
@@ -110,7 +110,7 @@ function Prediction({ of }: { of: PredictPlanResponse }) {
             <ol class="steps">
               {steps.map((step) => (
                 <Step key={step.key} title={stepTitle(step)}>
-                  {step.what && <p>{step.what}</p>}
+                  {!isGroup(step) && <p>{step.what}</p>}
                   <small>
                     {[
                       step.node && `on ${step.node}`,

@@ -1,4 +1,5 @@
 // A run of a plan: live while it goes on, and afterwards the record for an auditor.
+import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import { api } from "../../api";
 import { bytes, sentence } from "../../format";
 import type { PlanRun, PlanStep } from "../../gen/admin/v1/plan_pb";
@@ -70,7 +71,7 @@ function RunRecord({ run }: { run: PlanRun }) {
             Begun: <Time at={run.started} />,
             Ended: run.ended && <Time at={run.ended} />,
             Took: took(run.started, run.ended),
-            "Recovery point": run.point,
+            "Recovery point": <Moment text={run.point} />,
             "Carried out on": run.node,
             Steps: `${run.done} of ${run.total} done, ${run.failed} failed`,
           }}
@@ -119,7 +120,12 @@ function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
           <Hint text={step.hint} />
         </Notice>
       )}
-      {step.output && <pre>{step.output}</pre>}
+      {step.output &&
+        (step.type === "group" && step.output.includes("\t") ? (
+          <Opened exports={step.output} />
+        ) : (
+          <pre>{step.output}</pre>
+        ))}
       {step.type !== "group" && step.outputBytes > 0n && (
         <small>
           All output: {bytes(step.outputBytes)}, SHA-256 {step.outputSha256}
@@ -128,6 +134,37 @@ function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
       {step.state === "failed" && run.next.includes("resume") && <Skip run={run} step={step} />}
     </Step>
   );
+}
+
+/** The disks that a step has opened, from lines like those of REDOUBT_EXPORTS. */
+function Opened({ exports }: { exports: string }) {
+  const disks = exports
+    .trim()
+    .split("\n")
+    .map((line) => line.split("\t"));
+  return (
+    <>
+      {disks.map(([, disk, , uri = "-", position = "-", time = "-"]) => (
+        <div key={disk}>
+          Disk {disk}
+          {time !== "-" && (
+            <>
+              {" "}
+              in the state of <Moment text={time} />
+            </>
+          )}
+          {position !== "-" && `, last write ${position}`}
+          {uri !== "-" && <pre class="screen-only">{uri}</pre>}
+        </div>
+      ))}
+    </>
+  );
+}
+
+/** A recovery point as the site writes it. A time is shown like all others. */
+function Moment({ text }: { text: string }) {
+  const ms = /^\d{4}-/.test(text) ? Date.parse(text) : NaN;
+  return ms ? <Time at={timestampFromMs(ms)} exact /> : <>{text || "latest"}</>;
 }
 
 function Imprint() {

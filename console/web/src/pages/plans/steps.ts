@@ -14,6 +14,7 @@ export function byStage<T extends Step>(steps: T[]): [string, T[]][] {
   return [...stages];
 }
 
+export const isGroup = ({ type }: Step) => type === "group" || type === "close";
 export const isCleanup = ({ type }: Step) => type === "cleanup" || type === "close";
 
 const nouns: Record<string, string> = { group: "Group", confirm: "Confirmation", close: "Close" };

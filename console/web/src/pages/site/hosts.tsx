@@ -41,7 +41,8 @@ export function Hosts() {
               ),
               Role: (host) => sentence(host.role),
               Groups: (host) => host.groups.length > 0 && count(host.groups.length),
-              "Certificate ends": (host) => host.expires && <Ago at={host.expires} />,
+              "Certificate ends": (host) =>
+                host.expires ? <Ago at={host.expires} /> : !host.key && <span class="muted">Issued by hand</span>,
               State: (host) => (waits(host) ? <Approval host={host} /> : <State of={host.state} />),
             }}
           />

@@ -1,10 +1,10 @@
 // The master targets: their disks, repair and scrub.
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { bytes, duration, plural, sentence } from "../../format";
-import type { ClusterNode, Repair, Scrub } from "../../gen/admin/v1/admin_pb";
-import { every, site } from "../../live";
-import { useLoad } from "../../load";
-import { may } from "../../session";
+import type { ClusterNode, Repair, Scrub, ScrubResponse } from "../../gen/admin/v1/admin_pb";
+import { heard, site } from "../../live";
 import { Action } from "../../ui/action";
 import { Card, Facts, Progress } from "../../ui/layout";
 import { Badge, Hint, Notice } from "../../ui/notice";
@@ -23,12 +23,10 @@ export function Nodes({ nodes }: { nodes: ClusterNode[] }) {
 
 function NodeCard({ node }: { node: ClusterNode }) {
   const { id, freeBytes, sizeBytes } = node;
-  const remote = useLoad(
-    async (o) => (!node.self && node.alive && may("operate") ? api.scrub({ node: id }, o) : undefined),
-    [id, node.alive],
-    [every(5)],
-  );
-  const { repair, scrub } = (node.self ? site.value?.healing : remote.value) ?? {};
+  // Another node is asked only on demand: the request counts as an action, and is recorded.
+  const [remote, setRemote] = useState<ScrubResponse & { at?: Timestamp }>();
+  const ask = async (now: boolean) => setRemote({ ...(await api.scrub({ node: id, now })), at: heard.peek() });
+  const { repair, scrub } = (node.self ? site.value?.healing : remote) ?? {};
   return (
     <Card
       title={`Node ${id}`}
@@ -66,7 +64,13 @@ function NodeCard({ node }: { node: ClusterNode }) {
         }}
       />
       <div class="row">
-        <Action label="Scrub now" disabled={!node.alive} run={() => api.scrub({ node: id, now: true })} />
+        <Action label="Scrub now" disabled={!node.alive} run={() => ask(true)} />
+        {!node.self && <Action label="Show repair and scrub" disabled={!node.alive} run={() => ask(false)} />}
+        {!node.self && remote && (
+          <small>
+            Asked <Ago at={remote.at} />
+          </small>
+        )}
       </div>
     </Card>
   );

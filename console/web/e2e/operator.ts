@@ -1,0 +1,34 @@
+// What an operator does on every page.
+import type { Locator, Page } from "@playwright/test";
+import { accessible, expect } from "./bed";
+
+export const card = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
+export const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
+
+/** Confirms the open dialog, typing the name that it asks for, and waits until the action has succeeded. */
+export async function confirm(page: Page, label: string, name?: string): Promise<void> {
+  const dialog = page.getByRole("dialog");
+  if (name) {
+    await expect(button(dialog, label)).toBeDisabled();
+    await dialog.getByLabel(`Type ${name} to confirm`).fill(name);
+  }
+  await button(dialog, label).click();
+  await expect(dialog).toBeHidden();
+}
+
+export async function act(page: Page, label: string, name?: string): Promise<void> {
+  await button(page, label).click();
+  await confirm(page, label, name);
+}
+
+/** The page as it is now passes axe, light at a desk and dark on a phone, where it does not scroll sideways. */
+export async function presentable(page: Page): Promise<void> {
+  const desk = page.viewportSize()!;
+  await accessible(page);
+  await page.setViewportSize({ width: 360, height: 740 });
+  await page.emulateMedia({ colorScheme: "dark" });
+  expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBeLessThanOrEqual(360);
+  await accessible(page);
+  await page.emulateMedia({ colorScheme: "light" });
+  await page.setViewportSize(desk);
+}

@@ -1,0 +1,81 @@
+// These change the site for good. Files run in the order of their names, and this is the last.
+import { truncateSync } from "node:fs";
+import { accessible, expect, test } from "./bed";
+import { button, card, confirm } from "./operator";
+
+test("a host that waits is approved", async ({ page, site }) => {
+  const [authority, home] = [`${site.dir}/site.key`, `${site.dir}/s2`];
+  await site.run("t1", "ca", "delegate", "--ca", `${site.dir}/ca`, "--out", authority);
+  await site.run("t1", "site", "rotate", "--authority", authority);
+  await expect(async () => {
+    const { key, rotation_step } = (await site.json("t1", "host", "list")).authority;
+    expect(key && !rotation_step).toBe(true);
+  }).toPass();
+  const { token } = await site.json("t1", "token", "create");
+  const flags = {
+    name: "s2",
+    advertise: "127.0.0.1:1",
+    listen: "127.0.0.1:0",
+    identity: `${home}/pki`,
+    config: `${home}/redoubtd.yaml`,
+    "data-dir": `${home}/data`,
+    "run-dir": `${home}/run`,
+  };
+
+  async function approve() {
+    await page.getByRole("link", { name: "Review" }).click();
+    await button(page, "Approve").click();
+    await confirm(page, "Approve");
+  }
+
+  await Promise.all([
+    site.run("s2", "join", token, "--no-start", ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)),
+    approve(),
+  ]);
+  await expect(card(page, "Hosts").getByRole("row", { name: "s2" })).toContainText("Approved");
+});
+
+test("many groups scroll and are searched, of which only those near the screen are drawn", async ({ page, site }) => {
+  const total = Number(process.env.SITE_GROUPS ?? 50);
+  test.setTimeout(300_000 + 2000 * total);
+  await page.goto("about:blank");
+  for (let i = 1; i <= total; i++) {
+    const image = site.file(`vm-${i}.img`, "");
+    truncateSync(image, 1 << 20);
+    await site.run(
+      "s1",
+      "group",
+      "create",
+      `vm-${i}`,
+      `data=${image}`,
+      "--set=journal.max=4MiB",
+      "--set=journal.segment=1MiB",
+    );
+  }
+  await page.goto("/");
+  const search = page.getByLabel("Search groups");
+  const names = page.locator("tbody a.name");
+  await search.fill("vm- protected normal");
+  await expect(page.getByRole("table")).toHaveAttribute("aria-rowcount", `${total + 1}`, { timeout: 300_000 });
+  expect(await names.count()).toBeLessThan(45);
+
+  for (const width of [360, 1280]) {
+    await page.setViewportSize({ width, height: 720 });
+    await expect(async () => {
+      await page.evaluate(() => scrollTo(0, document.body.scrollHeight));
+      await expect(names.filter({ hasText: `vm-${total}` })).toBeInViewport({ timeout: 5000 });
+    }).toPass();
+    await expect(names.first()).not.toHaveText("vm-1");
+  }
+  await accessible(page);
+
+  const took = await search.evaluate(async (input: HTMLInputElement, text) => {
+    const start = performance.now();
+    input.value = text;
+    input.dispatchEvent(new Event("input"));
+    await new Promise((drawn) => requestAnimationFrame(() => setTimeout(drawn)));
+    return performance.now() - start;
+  }, `vm-${total}`);
+  await expect(names).toHaveText([`vm-${total}`]);
+  console.log(`search among ${total} groups: ${took.toFixed(0)} ms from the input to the frame`);
+});
