@@ -21,6 +21,9 @@ export const rpo = (group: Group) => (group.lagSeconds === undefined ? "unknown"
 /** The host or node that has production. */
 export const writer = (group: Group) => group.writer.replace(/^\w+\//, "");
 
+/** Whether production has a machine at the secondary site. */
+export const placed = (group: Group) => group.placements.some(({ kind }) => kind !== "test");
+
 export function redundancy({ redundancy: r }: Group): string {
   if (r?.lostSegments) return "Segments lost";
   if (r?.bareSegments || !r?.parity) return "None";

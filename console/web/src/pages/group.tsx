@@ -6,7 +6,9 @@ import { groups } from "../live";
 import { href, route } from "../router";
 import { Action } from "../ui/action";
 import { Heading, Tabs } from "../ui/layout";
+import { Notice } from "../ui/notice";
 import { Reasons, State } from "../ui/state";
+import { Ago } from "../ui/time";
 import { Failover } from "./failover/page";
 import { Files } from "./files";
 import { mend } from "./remedy";
@@ -40,10 +42,12 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         <State of={group.health?.level} />
         <span>
           {stateName(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site
+          {group.machine && ` · machine ${group.machine.state}`}
         </span>
         <strong>RPO {rpo(group)}</strong>
       </Heading>
       <Reasons of={group.health?.reasons.filter(({ code }) => current !== "Failover" || !ofFailover.includes(code))} />
+      <Standing group={group} />
       <Tabs
         label="Group"
         current={current}
@@ -55,6 +59,21 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
       />
       <Page group={group} query={route.value.query} />
     </>
+  );
+}
+
+/** Who has stopped the replication, and why. */
+function Standing({ group: { state, standing } }: { group: Group }) {
+  if (!standing?.by || (state !== "Paused" && state !== "Unprotected")) return null;
+  return (
+    <Notice tone="plain">
+      {state} by {standing.by}, <Ago at={standing.since} />
+      {standing.reason && (
+        <>
+          : <q>{standing.reason}</q>
+        </>
+      )}
+    </Notice>
   );
 }
 

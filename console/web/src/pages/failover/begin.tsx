@@ -44,6 +44,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
   const [at, setAt] = useState(query.get("at") ?? "latest");
   const [node, setNode] = useState("");
   const [hydrate, setHydrate] = useState(false);
+  const [boot, setBoot] = useState(true);
   const point = useLoad(
     (o) => api.resolvePoint({ group: group.id, point: pointText(at) }, o),
     [group.id, at],
@@ -54,7 +55,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
   const refusal = obstacle(group, kind);
 
   async function start() {
-    const request = { group: group.id, node, hydrate };
+    const request = { group: group.id, node, hydrate, noMachine: !boot };
     if (kind === "planned") return warn((await api.plannedFailover(request)).warnings);
     // The very write that the operator was shown; but the newest is that of the last moment.
     const spec = pointSpec(at === "latest" ? at : (point.value?.point ?? at));
@@ -101,11 +102,17 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
             <input type="checkbox" checked={hydrate} onChange={(event) => setHydrate(event.currentTarget.checked)} />{" "}
             Copy the disks to that node in the background
           </label>
+          {group.machine && (
+            <label>
+              <input type="checkbox" checked={boot} onChange={(event) => setBoot(event.currentTarget.checked)} /> Start
+              the machine
+            </label>
+          )}
         </div>
         <div class="stack">
           <div>
             <h3>What will happen</h3>
-            <Course group={group} kind={kind} node={node || here} />
+            <Course group={group} kind={kind} node={node || here} boots={boot && !!group.machine} />
           </div>
           {refusal ? <Notice tone="warn">{refusal}</Notice> : loss}
         </div>

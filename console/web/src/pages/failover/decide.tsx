@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { position } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { writer } from "../../group";
+import { placed, writer } from "../../group";
 import { useLoad } from "../../load";
 import { pointSpec } from "../../point";
 import { Action } from "../../ui/action";
@@ -18,12 +18,15 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
   const time = useLoad((o) => api.resolvePoint({ group: id, point }, o), [id, point]).value?.time;
   const [other, setOther] = useState(at ?? "latest");
   const commit = <p>Point {point} becomes final: no other can be chosen, and the way home is a failback.</p>;
+  const off = placed(group) && " The machine at the secondary site is switched off.";
   const change = (
-    <p>Another point opens instead. Production loses what was written on {writer(group)} since the failover.</p>
+    <p>
+      Another point opens instead. Production loses what was written on {writer(group)} since the failover.{off}
+    </p>
   );
   const cancel = (
     <p>
-      {source} goes on where it was. What was written on {writer(group)} leaves production, and stays as a branch.
+      {source} goes on where it was. What was written on {writer(group)} leaves production, and stays as a branch.{off}
     </p>
   );
   return (
@@ -54,10 +57,21 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
           label="Change point"
           name={id}
           disabled={!!group.job}
-          run={() => api.changeRecoveryPoint({ group: id, point: pointSpec(other.trim()) })}
+          run={(fields) =>
+            api.changeRecoveryPoint({
+              group: id,
+              noMachine: !!group.machine && !fields.has("boot"),
+              point: pointSpec(other.trim()),
+            })
+          }
         >
           {change}
           <PointPicker group={id} at={other} onChange={setOther} />
+          {group.machine && (
+            <label>
+              <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the machine from that point
+            </label>
+          )}
         </Action>
         {change}
         <Action label="Cancel failover" name={id} run={() => api.cancelFailover({ group: id })}>

@@ -2,7 +2,7 @@
 import { api } from "../../api";
 import { bytes } from "../../format";
 import type { Group, Reverse } from "../../gen/admin/v1/admin_pb";
-import { allows, writer } from "../../group";
+import { allows, placed, writer } from "../../group";
 import { Action } from "../../ui/action";
 import { Card, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
@@ -43,7 +43,9 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
             lost.
           </p>
           <Notice tone="warn">
-            First stop or unmount what uses the disks on {writer(group)}: what it has not written out stays behind.
+            {placed(group)
+              ? `A machine that runs is shut down first, and starts again on ${source}.`
+              : `First stop or unmount what uses the disks on ${writer(group)}: what it has not written out stays behind.`}
           </Notice>
         </Action>
       </div>

@@ -8,22 +8,23 @@ import { Ago, Time } from "../../ui/time";
 
 export type Kind = "test" | "planned" | "unplanned";
 
-export function Course({ group, kind, node }: { group: Group; kind: Kind; node: string }) {
+export function Course({ group, kind, node, boots }: { group: Group; kind: Kind; node: string; boots: boolean }) {
   const from = writer(group);
+  const there = boots ? `${node}, and the machine starts` : node;
   const steps = {
     test: [
       `The point opens as writable disks on ${node}.`,
-      "You look at them, or start applications on them.",
+      boots ? "The machine starts on an isolated network." : "You look at them, or start applications on them.",
       "You end the test, and what it wrote is thrown away.",
     ],
     planned: [
-      `${from} stops taking writes, and ships the rest.`,
-      `The disks open as production on ${node}.`,
+      `${from} ${group.machine ? "shuts the machine down" : "stops taking writes"}, and ships the rest.`,
+      `The disks open as production on ${there}.`,
       `You commit, or cancel and go on at ${from}.`,
     ],
     unplanned: [
       `${from} loses the right to write.`,
-      `The point opens as production on ${node}.`,
+      `The point opens as production on ${there}.`,
       atSecondary(group) ? "That is final: no other point can be chosen." : "You commit, try another point, or cancel.",
     ],
   };
@@ -47,8 +48,10 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
   if (kind === "planned")
     return (
       <Notice tone="info">
-        <strong>No write is lost, or the failover is called off.</strong> First stop or unmount what uses the disks on{" "}
-        {from}, unless a hook freezes it: what it has not written out stays behind, and it is disconnected.
+        <strong>No write is lost, or the failover is called off.</strong>{" "}
+        {group.machine
+          ? "The machine is down from its shutdown until it has booted at the secondary site."
+          : `First stop or unmount what uses the disks on ${from}, unless a hook freezes it: what it has not written out stays behind, and it is disconnected.`}
       </Notice>
     );
   if (!point) return null;

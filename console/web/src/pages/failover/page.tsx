@@ -14,6 +14,7 @@ import { Begin } from "./begin";
 import { Decide } from "./decide";
 import { Home } from "./home";
 import { History, JobSteps } from "./jobs";
+import { BootProof, Machine } from "./machine";
 import { Receipt } from "./receipt";
 import { Tests } from "./tests";
 
@@ -58,6 +59,9 @@ export function Failover({ group, query }: GroupProps) {
         </Notice>
       )}
       <Tests group={group} />
+      {group.placements.map((placement) => (
+        <Machine key={placement.export} group={group.id} placement={placement} />
+      ))}
       {(stage === "Choose" || productionLost) && (
         <Begin key={query.toString()} group={group} query={query} warn={warn} />
       )}
@@ -68,6 +72,7 @@ export function Failover({ group, query }: GroupProps) {
         {job && <JobSteps job={job} />}
       </div>
       {answer.value && group.promotion && !planned && !cancelled && <Receipt group={group} />}
+      {group.machine && <BootProof group={group} />}
       <Problem error={answer.error} />
       {jobs.length > 0 && <History jobs={jobs} />}
     </>

@@ -1,0 +1,103 @@
+// The machine of a group at the secondary site: where it runs, and the proof that it boots.
+import { base64Encode } from "@bufbuild/protobuf/wire";
+import { api, explain } from "../../api";
+import { duration, position, seconds, sentence } from "../../format";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import type { Placement } from "../../gen/admin/v1/runner_pb";
+import { every } from "../../live";
+import { type Loaded, useLoad } from "../../load";
+import { Action } from "../../ui/action";
+import { Card, Facts } from "../../ui/layout";
+import { Empty, Hint, Notice } from "../../ui/notice";
+import { State } from "../../ui/state";
+import { Time } from "../../ui/time";
+
+const withScreen = ["booting", "ready", "unproven", "paused"];
+const startable = ["off", "crashed"];
+
+export function Machine({ group, placement }: { group: string; placement: Placement }) {
+  const { state, proof, readyAfter, problem } = placement;
+  const test = placement.kind === "test" ? placement.export : "";
+  return (
+    <Card title={test ? `Machine of ${test}` : "Machine"} actions={<State of={state} />}>
+      {problem && (
+        <Notice tone="warn">
+          <strong>{sentence(problem)}</strong>
+          <Hint text={placement.hint} />
+        </Notice>
+      )}
+      <div class="columns">
+        <div class="stack">
+          <Facts
+            of={{
+              Runner: placement.runner,
+              Domain: placement.domain,
+              "Proof of boot": proof,
+              "Ready after": readyAfter && duration(seconds(readyAfter)),
+              "Isolated network": placement.network,
+              "Left out": placement.leftOut.join(", "),
+            }}
+          />
+          {startable.includes(state) && (
+            <div class="row">
+              <Action
+                label="Start machine"
+                kind="primary"
+                name={test ? undefined : group}
+                run={() => api.startMachine({ group, export: test })}
+              >
+                <p>It boots from its disks as they are now.</p>
+              </Action>
+            </div>
+          )}
+        </div>
+        {withScreen.includes(state) && <LiveScreen group={group} test={test} />}
+      </div>
+    </Card>
+  );
+}
+
+function LiveScreen({ group, test }: { group: string; test: string }) {
+  const shot = useLoad((o) => api.getScreenshot({ group, export: test }, o), [group, test], [every(3)]);
+  return <Screen shot={shot} label="The machine's screen now" />;
+}
+
+/** The newest recovery check that started the machine. */
+export function BootProof({ group: { id: group, lastCheck } }: { group: Group }) {
+  const check = useLoad((o) => api.listChecks({ group }, o), [group], [lastCheck?.id]).value?.checks.find(
+    ({ boot }) => boot,
+  );
+  if (!check?.boot) return null;
+  const { runner, proof, readyAfter, screenshotSha256 } = check.boot;
+  return (
+    <Card
+      title="Last boot check"
+      actions={<State of={check.notRun ? "not run" : check.passed ? "passed" : "failed"} />}
+    >
+      <div class="columns">
+        <div>
+          <Facts
+            of={{
+              Checked: <Time at={check.time} />,
+              Point: position(check),
+              Runner: runner,
+              "Proof of boot": proof,
+              "Ready after": readyAfter && duration(seconds(readyAfter)),
+            }}
+          />
+        </div>
+        {screenshotSha256 && <CheckedScreen group={group} check={check.id} />}
+      </div>
+    </Card>
+  );
+}
+
+function CheckedScreen({ group, check }: { group: string; check: string }) {
+  const shot = useLoad((o) => api.getScreenshot({ group, check }, o), [group, check]);
+  return <Screen shot={shot} label="The machine's screen as the check saw it" />;
+}
+
+function Screen({ shot, label }: { shot: Loaded<{ png: Uint8Array }>; label: string }) {
+  if (!shot.value) return <Empty>{shot.error ? sentence(explain(shot.error).message) : "Loading…"}</Empty>;
+  return <img class="screen" alt={label} src={`data:image/png;base64,${base64Encode(shot.value.png)}`} />;
+}
