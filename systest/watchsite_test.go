@@ -36,6 +36,7 @@ func TestWatchSite(t *testing.T) {
 	b.must(b.site.Call(b.ctx, other, nil, "failover", "planned", groupName))
 	hear("the job", func(m *adminv1.WatchSiteResponse) bool { return slices.Contains(m.Changed, "jobs") })
 	b.must(b.site.Call(b.ctx, other, nil, "failover", "commit", groupName))
+	b.fenced()
 	b.must(b.site.Call(b.ctx, other, nil, "reverse", groupName))
 	hear("the way home", func(m *adminv1.WatchSiteResponse) bool { return len(m.Groups) == 1 && m.Groups[0].Reverse.GetInSync() })
 

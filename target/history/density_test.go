@@ -43,3 +43,23 @@ func TestDensityOfAMillionSegments(t *testing.T) {
 		t.Errorf("before the gap: %+v, %v", es, err)
 	}
 }
+
+func TestManyBookmarksAreOneForEachBucket(t *testing.T) {
+	at := func(i int) time.Time { return time.Unix(1.7e9+int64(i), 0) }
+	h, do := written(t, 1000, at)
+	marks := make([]catalog.Bookmark, 1000)
+	for i := range marks {
+		marks[i].Position, marks[i].Time, marks[i].Name = redoubt.Position{Epoch: 1, LSN: redoubt.LSN(i + 1)}, at(i).UnixNano(), "hourly"
+	}
+	do(catalog.AddMarks{Group: "g", Marks: marks})
+	l, err := h.List(t.Context(), "g")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for seconds, want := range map[int]int{1000: 10, maxBookmarks: maxBookmarks} {
+		es, err := l.Events(t.Context(), Buckets{at(0).UnixNano(), at(seconds).UnixNano(), 10})
+		if err != nil || len(es) != want || int(es[0].Position.LSN) != seconds/want || es[0].More != (want < seconds) {
+			t.Errorf("of %d: %+v, %v", seconds, es, err)
+		}
+	}
+}

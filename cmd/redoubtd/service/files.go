@@ -20,6 +20,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/guestfs"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 
@@ -162,6 +163,9 @@ func (p *openPoint) volumes(d redoubt.Disk) ([]guestfs.Volume, error) {
 
 func (p *openPoint) volumeEntries() (out []*adminv1.FileEntry) {
 	for _, d := range p.view.Disks() {
+		if d.Name == vm.DefinitionDisk {
+			continue
+		}
 		all, tableErr := p.volumes(d)
 		for _, v := range all {
 			format, _ := v.Format() // Open meets the same error

@@ -2,7 +2,8 @@ import type { Page } from "@playwright/test";
 import { readFileSync } from "node:fs";
 import { accessible, expect, test } from "./bed";
 
-const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).last();
+const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+const confirm = (page: Page, name: string) => page.getByRole("dialog").getByRole("button", { name }).click();
 const chosen = (page: Page) => page.getByText("The state of").first();
 const event = (page: Page, text: string) => page.getByRole("row").filter({ hasText: text });
 
@@ -22,7 +23,7 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
 
   await event(page, "sound").getByRole("button").click(); // it came without a reload
   await expect(chosen(page)).toContainText(`last write ${at}`);
-  await expect(page.getByText("it lacks 3 later writes")).toBeVisible();
+  await expect(page.getByText("It lacks 3 later writes")).toBeVisible();
   await button(page, "Second").click();
   await expect(page.getByText(/recovery points? in 1 s from/)).toBeVisible();
   await expect(page.getByTitle(at, { exact: true })).toBeVisible();
@@ -41,13 +42,14 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
 
   await button(page, "Pin").click();
   await page.getByLabel("Name", { exact: true }).fill("evidence");
-  await button(page, "Pin").click();
+  await confirm(page, "Pin");
   await expect(event(page, "evidence")).toContainText("alice");
+  await expect(page.getByRole("dialog")).toBeHidden();
   await button(page, "Hold").click();
-  await page.getByLabel("Name", { exact: true }).fill("lawsuit");
+  await page.getByRole("dialog").getByLabel("Name", { exact: true }).fill("lawsuit");
   await page.getByLabel("Last day").fill(`${new Date().getFullYear() + 1}-06-30`);
   await page.getByLabel("to confirm").fill("past");
-  await button(page, "Hold").click();
+  await confirm(page, "Hold");
   await expect(event(page, "lawsuit")).toContainText("-06-30 23:59:59");
   const { pins } = await site.json<{ pins: { position: unknown }[] }>("t1", "retention", "show", "past");
   expect(pins.map((pin) => pin.position)).toEqual([mark.position, mark.position]);
@@ -57,7 +59,7 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
   expect(readFileSync(await download.path()).equals(readFileSync(`${site.dir}/past-export.img`))).toBe(true);
 
   await button(page, "Open as a test").click();
-  await button(page, "Open as a test").click();
+  await confirm(page, "Open as a test");
   await expect(button(page, "End test")).toBeVisible();
   expect((await site.json("t1", "export", "list", "past")).exports[0].position).toEqual(mark.position);
   await site.run("t1", "failover", "cleanup", "past");

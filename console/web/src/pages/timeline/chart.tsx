@@ -22,7 +22,7 @@ export function Chart(props: Props) {
   const [labels, setLabels] = useState(2);
   useLayoutEffect(() => {
     const observer = new ResizeObserver(([entry]) =>
-      setLabels(clamp(Math.floor((entry?.contentRect.width ?? 0) / 100), 2, 12)),
+      setLabels(clamp(Math.floor((entry?.contentRect.width ?? 0) / 100), 3, 12)),
     );
     if (plot.current) observer.observe(plot.current);
     return () => observer.disconnect();
@@ -44,6 +44,7 @@ export function Chart(props: Props) {
         {marks.map(({ at }) => (
           <i key={at} class="rule" style={left(range, at)} />
         ))}
+        <span class="caption">Writes</span>
         <Bars past={past} range={range} />
         {past.events
           .filter((e) => e.kind === "gap")
@@ -108,7 +109,8 @@ function Hover({ past, range, at }: { past: GetTimelineResponse; range: Range; a
   return (
     <span class="hover" style={left(range, at)}>
       <span style={{ translate: `-${percent(range, at)}%` }}>
-        {dateTime(at, true)} · {plural(past.writes[bucket] ?? 0, "write")}
+        {dateTime(at, true)} · {past.estimated && "about "}
+        {plural(past.writes[bucket] ?? 0, "write")}
       </span>
     </span>
   );
@@ -123,7 +125,7 @@ function Lane({
 }: { name: string; events: TimelineEvent[] } & Pick<Props, "range" | "choose">) {
   return (
     <div class="lane" aria-hidden="true">
-      {name}
+      <span class="caption">{name}</span>
       {events
         .filter((e) => e.kind === "branch" || within(range, instant(e.time)))
         .map((e) => (

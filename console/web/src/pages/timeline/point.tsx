@@ -1,7 +1,7 @@
 // The chosen point, and what can be done with it.
 import { api } from "../../api";
 import { now } from "../../clock";
-import { bytes, dateTime, plural, zone } from "../../format";
+import { bytes, dateTime, plural } from "../../format";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
 import { pointSpec } from "../../point";
 import { go, href } from "../../router";
@@ -9,7 +9,7 @@ import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Badge } from "../../ui/notice";
 import { Time } from "../../ui/time";
-import { day, instant, timestamp } from "./scale";
+import { day, timestamp } from "./scale";
 
 /** The time that a point was asked for by, if it was; without a zone, of the browser's. */
 export const timeOf = (at: string) =>
@@ -48,14 +48,14 @@ interface Props {
 
 export function Point({ group, at, point, choose }: Props) {
   const { bookmark, check, laterWrites } = point;
-  const ms = timeOf(at) ?? instant(point.time);
+  const asked = timeOf(at); // in a gap, or where points are thinned, the state is older
   const page = (name: string) => href(["groups", group, name], { at: point.point });
   const request = { group, point: pointSpec(point.point) };
   const state = (
     <p class="chosen">
       The state of{" "}
       <strong>
-        {dateTime(ms, true)} {zone(ms)}
+        <Time at={point.time} exact />
       </strong>
       , last write <strong>{point.point}</strong>
     </p>
@@ -71,8 +71,8 @@ export function Point({ group, at, point, choose }: Props) {
       <div aria-live={at === "latest" ? "off" : "polite"}>{state}</div>
       <div class="row muted">
         <span>
-          Written <Time at={point.time} exact />;{" "}
-          {laterWrites ? `it lacks ${plural(laterWrites, "later write")}` : "the site has no later write"}.
+          {asked && `This is the last point up to ${dateTime(asked, true)}. `}
+          {laterWrites ? `It lacks ${plural(laterWrites, "later write")}` : "The site has no later write"}.
         </span>
         <Badge tone={bookmark?.appConsistent ? "good" : "plain"}>
           {bookmark?.appConsistent ? "App" : "Crash"}-consistent
@@ -87,8 +87,8 @@ export function Point({ group, at, point, choose }: Props) {
         )}
         {point.onBranch && <Badge tone="warn">On a branch</Badge>}
       </div>
-      {/* The newest point stands still once it is acted on. */}
-      <div class="row" onClickCapture={() => at === "latest" && choose(point.point)}>
+      {/* What a time or "latest" means may change; the point that is acted on must not. */}
+      <div class="row" onClickCapture={() => choose(point.point)}>
         <Action
           label="Open as a test"
           kind="primary"
