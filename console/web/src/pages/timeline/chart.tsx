@@ -27,7 +27,8 @@ export function Chart(props: Props) {
     if (plot.current) observer.observe(plot.current);
     return () => observer.disconnect();
   }, []);
-  const marks = ticks(range, labels);
+  // A label at an edge would be cut off.
+  const marks = ticks(range, labels).filter(({ at }) => Math.abs(percent(range, at) - 50) < 50 - 40 / labels);
   return (
     <div class="timeline">
       <div
