@@ -97,12 +97,8 @@ func (d *Definition) setFile(name string, data []byte) bool {
 	return true
 }
 
-// Dump verifies the definition on disk as Read does, and writes it as text.
-func Dump(w io.Writer, disk io.ReaderAt) error {
-	d, err := Read(disk)
-	if err != nil {
-		return err
-	}
+// Dump writes the definition as text.
+func (d *Definition) Dump(w io.Writer) error {
 	text := fmt.Appendf(nil, "machine %q\n", d.Name)
 	for _, disk := range d.Disks {
 		text = fmt.Appendf(text, "disk %q is %q\n", disk.Name, disk.Target)
@@ -110,6 +106,6 @@ func Dump(w io.Writer, disk io.ReaderAt) error {
 	for _, f := range d.files() {
 		text = fmt.Appendf(text, "%s: %d bytes\n", f.Name, f.Size)
 	}
-	_, err = w.Write(append(text, d.XML...))
+	_, err := w.Write(append(text, d.XML...))
 	return err
 }

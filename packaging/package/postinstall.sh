@@ -6,6 +6,7 @@ case $1 in configure | [1-9]) ;; *) exit 0 ;; esac
 
 systemd-sysusers redoubt.conf
 systemd-tmpfiles --create redoubt.conf || true # it needs /proc, and runs again at boot
+/usr/share/redoubt/libvirt/allow-qemu || echo "redoubt: QEMU may not reach protected disks: see /usr/share/doc/redoubt/docs/HYPERVISORS.md"
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 

@@ -18,4 +18,5 @@ if [ -d /run/systemd/system ]; then
 	fi
 	systemctl stop redoubtd.socket redoubtd.service
 fi
+/usr/share/redoubt/libvirt/allow-qemu --undo || true
 systemctl --quiet disable redoubtd.socket redoubtd.service || true # a masked unit

@@ -91,11 +91,14 @@ func (k *Keeper) takeBack(d *libvirt.Domain) (start bool, err error) {
 	return !def.StayOff, paths.Store(def.State)
 }
 
-// inherit is takeBack for a host that has lost its record, or was installed anew, while the
-// machine was away: its own state is older than the disks, or gone.
+// inherit is takeBack for a host that was installed anew while the machine was away, and has
+// no state of its own.
 func (k *Keeper) inherit(d *libvirt.Domain) error {
 	if k.records.now().Name != "" || d.State != libvirt.Off {
 		return nil
+	}
+	if own, err := k.statePaths(d).Load(); err != nil || !own.Equal(vm.State{}) {
+		return err
 	}
 	def, _ := k.read() // none, or a damaged one, is replaced
 	if def == nil || !strings.Contains(def.XML, "<uuid>"+d.Config.UUID+"</uuid>") {

@@ -21,6 +21,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/source"
@@ -185,6 +186,7 @@ func (k *Keeper) keepConnected(ctx context.Context, d *libvirt.Domain) (err erro
 		}
 	}
 	if disks != k.connected {
+		crashpoint.Here("home.started")
 		if err = k.libvirt.KeepConnected(ctx, d.Name, k.socket); err == nil {
 			k.connected = disks
 		}

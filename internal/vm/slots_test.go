@@ -1,0 +1,129 @@
+package vm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// image is a definition disk that tells of each write.
+type image struct {
+	*os.File
+	wrote func(n int)
+}
+
+func newImage(t *testing.T) *image {
+	f, err := os.Create(filepath.Join(t.TempDir(), "image"))
+	must(t, err)
+	t.Cleanup(func() { f.Close() })
+	must(t, f.Truncate(DefinitionSize))
+	return &image{f, func(int) {}}
+}
+
+func (im *image) WriteAt(p []byte, off int64) (int, error) {
+	defer im.wrote(len(p))
+	return im.File.WriteAt(p, off)
+}
+
+func (im *image) definition(t *testing.T) *Definition {
+	t.Helper()
+	d, err := Read(im)
+	if errors.Is(err, ErrNoDefinition) != Blank(im) || err != nil && !Blank(im) {
+		t.Fatalf("%v; blank: %t", err, Blank(im))
+	}
+	return d
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func sample(kernel int, variable byte) *Definition {
+	return &Definition{Name: "büro 1", XML: "<domain/>", Disks: []Disk{{"root", "vda"}}, Kernel: bytes.Repeat([]byte{7}, kernel),
+		State: State{NVRAM: append(bytes.Repeat([]byte{255}, 9000), variable), TPM: map[string][]byte{tpm2File: {1}}}}
+}
+
+func TestEachWriteLeavesAWholeDefinition(t *testing.T) {
+	im := newImage(t)
+	var before *Definition
+	for i, next := range []*Definition{sample(maxWrite+1, 1), sample(block, 2), sample(2*maxWrite, 3), nil, sample(1, 4), sample(1, 5)} {
+		im.wrote = func(int) {
+			if d := im.definition(t); !reflect.DeepEqual(d, before) && !reflect.DeepEqual(d, next) {
+				t.Fatalf("on the way to definition %d there is a third one", i)
+			}
+		}
+		must(t, Write(im, next))
+		if before = next; !reflect.DeepEqual(im.definition(t), next) {
+			t.Fatalf("definition %d reads back as another", i)
+		}
+	}
+}
+
+func TestOnlyChangedBlocksAreWritten(t *testing.T) {
+	im := newImage(t)
+	must(t, Write(im, sample(maxWrite, 1)))
+	must(t, Write(im, sample(maxWrite, 2)))
+	for _, want := range []int{2 * block, 0} {
+		got := 0
+		im.wrote = func(n int) { got += n }
+		if must(t, Write(im, sample(maxWrite, 3))); got != want {
+			t.Errorf("%d bytes were written, want %d", got, want)
+		}
+	}
+}
+
+func TestDamageIsReportedAndReplaced(t *testing.T) {
+	for _, at := range []int64{0, slotSize + 11, slotSize + 19, slotSize + 20, slotSize + block, slotSize + 6*block + 3} {
+		im := newImage(t)
+		must(t, Write(im, sample(1, 1)))
+		must(t, Write(im, sample(1, 2)))
+		_, err := im.WriteAt([]byte{0xAA}, at)
+		must(t, err)
+		if _, err := Read(im); !errors.Is(err, redoubt.ErrCorrupt) {
+			t.Errorf("damage at %d: %v", at, err)
+		}
+		if must(t, Write(im, sample(1, 2))); !reflect.DeepEqual(im.definition(t), sample(1, 2)) {
+			t.Errorf("damage at %d stays", at)
+		}
+	}
+}
+
+func TestANewerVersionIsLeftAlone(t *testing.T) {
+	im := newImage(t)
+	b, err := binary.Append(nil, binary.BigEndian, header{Magic: [8]byte([]byte(magic)), Version: version + 1, Serial: 1})
+	must(t, err)
+	_, err = im.WriteAt(binary.BigEndian.AppendUint32(b, redoubt.Checksum(b)), 0)
+	must(t, err)
+	if _, err := Read(im); !errors.Is(err, redoubt.ErrVersion) || !errors.Is(Write(im, sample(1, 1)), redoubt.ErrVersion) {
+		t.Error(err)
+	}
+}
+
+func FuzzDefinition(f *testing.F) {
+	h, body, err := encode(sample(1, 1))
+	must(f, err)
+	f.Add(body[:h.Files], body[h.Files:])
+	f.Add(body[:block], []byte(`{"files":[{"name":"../etc/passwd","size":1}]}`))
+	f.Add(body[:10], []byte(`{"files":[{"name":"nvram","size":10}]}`))
+	f.Fuzz(func(t *testing.T, files, text []byte) {
+		_, _ = readHeader(bytes.NewReader(files), 0)
+		d, err := decode(files, text)
+		if err != nil {
+			return
+		}
+		h, body, err := encode(d)
+		must(t, err)
+		if again, err := decode(body[:h.Files], body[h.Files:]); err != nil || !reflect.DeepEqual(d, again) {
+			t.Fatalf("it does not survive being stored: %v", err)
+		}
+	})
+}
