@@ -113,7 +113,9 @@ func moveThreeDisks(b *hypervisorBed) {
 	}
 	m.Log(m.on(m.away, "vm", "status", m.name), m.on(m.home, "vm", "list"))
 	m.write()
-	m.Log(m.move("release"))
+	if said := m.move("release"); strings.Count(said, "needs 96.0 MiB") > 1 {
+		m.Errorf("room is demanded for holes: %s", said)
+	}
 	m.write()
 	m.sparse()
 

@@ -105,6 +105,9 @@ func (m *moved) storage(flags ...string) (out []string) {
 
 func (m *moved) holds(i int, storage string) {
 	m.Helper()
+	if strings.HasSuffix(storage, ".img") { // QEMU shares a mirror with no reader
+		storage = fmt.Sprintf(`json:{"file":{"driver":"file","filename":%q,"locking":"off"}}`, storage)
+	}
 	if out, err := m.home.Command(m.ctx, "qemu-img", "compare", "-U", m.models[i], storage).CombinedOutput(); err != nil {
 		m.Fatalf("%s lacks writes: %v: %s", storage, err, out)
 	}

@@ -85,6 +85,10 @@ func (m *mover) folders(beside string) []string {
 
 // allocated returns the bytes that a sparse copy of an image takes; its size if that is not known.
 func allocated(ctx context.Context, path, format string, size uint64) uint64 {
+	var st unix.Stat_t
+	if format == "raw" && unix.Stat(path, &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFREG { // the daemon's lock keeps qemu-img out
+		return min(uint64(st.Blocks)*512, size)
+	}
 	var m struct{ Required uint64 } // asked of qcow2: for raw the answer is always the size
 	if askTool(ctx, &m, "qemu-img", "measure", "--force-share", "--output=json", "-O", "qcow2", "-f", format, path) != nil {
 		return size
