@@ -54,6 +54,7 @@ licences() { # ARCH DIR
 		[ ${#texts[@]} -gt 0 ] || { echo "package: $module has no licence text" >&2; exit 1; }
 		install -D -m 0644 -t "$2/$module" "${texts[@]}"
 	done
+	install -D -m 0644 -t "$2/console" console/dist/licenses.txt
 }
 
 git rev-parse HEAD >/dev/null || { echo "package: packages are built from a git clone" >&2; exit 1; }
