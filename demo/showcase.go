@@ -86,7 +86,7 @@ func (s *Showcase) start(ctx context.Context, others []string) error {
 		return err
 	}
 	o := site.Options{BinDir: s.BinDir, Dir: s.Dir, Group: group, Disks: []site.Disk{{Name: showcaseDisk, Path: image}},
-		JournalMax: "256MiB", Segment: "4MiB", Checks: filepath.Join(s.Dir, "checks")}
+		JournalMax: "256MiB", Segment: "4MiB", Checks: filepath.Join(s.Dir, "checks"), CheckTime: "2m"}
 	for _, name := range others { // in the file: a command would leave a list outside of the folder
 		if image, err = s.makeDisk(ctx, name); err != nil {
 			return err

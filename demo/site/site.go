@@ -1,6 +1,7 @@
 package site
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type Options struct {
 	Clients []string
 	Hooks   string // folder of the group's freeze hooks
 	Checks  string // folder of the targets' check scripts
+	// CheckTime is the limit of a check script; empty: 8s.
+	CheckTime string
 	// Hosts are where the nodes live, the source first; empty: all on loopback.
 	// NewTarget takes those behind the first targets.
 	Hosts []Host
@@ -308,7 +311,7 @@ func (s *Site) config(n *Node) error {
 		}
 	}
 	if n != s.Source && s.Checks != "" {
-		fmt.Fprintf(&b, "  checks: {scripts: %s, time: 8s}\n", s.Checks)
+		fmt.Fprintf(&b, "  checks: {scripts: %s, time: %s}\n", s.Checks, cmp.Or(s.CheckTime, "8s"))
 	}
 	return os.WriteFile(n.Config(), []byte(b.String()), 0o600)
 }
