@@ -1,0 +1,39 @@
+// The pictures of the manual: `make screenshots`.
+import { expect, test } from "./bed";
+
+test("screenshots", async ({ page, site }) => {
+  async function shoot(name: string, sign: string, height: number): Promise<void> {
+    await page.setViewportSize({ width: 1280, height });
+    await expect(page.getByRole("main")).toContainText(sign);
+    await page.waitForTimeout(1500);
+    await page.screenshot({ path: `../../docs/images/console-${name}.png` });
+  }
+
+  // A past to look at.
+  for (const bookmark of ["price-import", "release-4.2"]) {
+    await page.waitForTimeout(40_000);
+    await site.run("s1", "bookmark", "shop", bookmark);
+    await page.waitForTimeout(20_000);
+    await site.run("t1", "check", "run", "shop", "--script", "e2fsck");
+  }
+  await site.run("t1", "group", "pause", "wiki", "--reason", "storage maintenance");
+  await page.waitForTimeout(12_000);
+  await shoot("overview", "Paused", 700);
+  await site.run("t1", "group", "resume", "wiki");
+
+  await page.goto("/#/groups/shop?at=bookmark:release-4.2");
+  await shoot("timeline", "last write", 920);
+  await page.goto("/#/groups/shop/failover?at=bookmark:release-4.2");
+  await shoot("failover", "last write", 920);
+
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.goto("/#/site");
+  await shoot("site", "gold", 920);
+
+  await page.emulateMedia({ colorScheme: "light" });
+  const start = { name: "webshop", kind: "test" };
+  await expect(await page.request.post("/redoubt.admin.v1.AdminService/StartPlan", { data: start })).toBeOK();
+  await page.goto("/#/runs/webshop/1");
+  await expect(page.getByRole("button", { name: "Confirm", exact: true })).toBeVisible();
+  await shoot("plan", "Does the shop answer?", 920);
+});
