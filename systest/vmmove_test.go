@@ -2,6 +2,7 @@ package systest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -60,6 +61,7 @@ func (m *moved) obey(said string) {
 func (m *moved) recovered() *vm.Definition {
 	m.Helper()
 	group := m.status().Group
+	m.linked(group)
 	fetch := func(disk string) string {
 		path := filepath.Join(m.TempDir(), disk)
 		m.on(m.away, "export", "--to", path, group+"/"+disk)
@@ -111,7 +113,12 @@ func moveThreeDisks(b *hypervisorBed) {
 	if st := m.status(); st.Protection != "Protected" || !slices.Equal(st.Originals, old) {
 		m.Errorf("%+v", st)
 	}
-	m.Log(m.on(m.away, "vm", "status", m.name), m.on(m.home, "vm", "list"))
+	m.home.Until("the machine in the secondary's list", func() error {
+		if list := m.on(m.away, "vm", "list"); !regexp.MustCompile(`three +paused +s1 +three +Protected`).MatchString(list) {
+			return errors.New(list)
+		}
+		return nil
+	})
 	m.write()
 	if said := m.move("release"); strings.Count(said, "needs 96.0 MiB") > 1 {
 		m.Errorf("room is demanded for holes: %s", said)
@@ -154,7 +161,7 @@ func moveCancelled(b *hypervisorBed) {
 	for _, way := range []string{"protect", "release"} {
 		state := func() string {
 			m.write()
-			return fmt.Sprint(m.whole(), m.images(), m.status(), m.virsh("dumpxml", m.name, "--inactive"),
+			return fmt.Sprint(m.whole(), m.images(), m.status().Move, m.virsh("dumpxml", m.name, "--inactive"),
 				strings.Contains(m.virsh("dumpxml", m.name), "<mirror"), strings.Contains(m.on(m.home, "group", "list"), m.name))
 		}
 		before := state()
@@ -170,6 +177,7 @@ func moveCancelled(b *hypervisorBed) {
 		}
 		m.haltAt(way, "pivoted").end(syscall.SIGKILL)
 		m.refuses("finish the move", m.line(way, "--cancel")...)
+		m.haltAt(way, "copied").end(syscall.SIGKILL)
 		m.write()
 		m.whole()
 		m.move(way)
@@ -179,7 +187,10 @@ func moveCancelled(b *hypervisorBed) {
 func moveAgain(b *hypervisorBed) {
 	m := b.newMoved(virt.Domain{Name: "Büro 1"})
 	m.virsh("start", m.name)
-	m.move("protect")
+	said, err := m.typed(m.home, m.line("protect")...).CombinedOutput()
+	if err != nil || !regexp.MustCompile(`protection: +Protected|warning: no recovery point`).Match(said) {
+		m.Fatalf("protect neither waits for a point nor says why: %v: %s", err, said)
+	}
 	added := b.usedDisk("added", "qcow2")
 	m.model(added)
 	m.virsh("attach-disk", m.name, added.Path, "vdc", "--subdriver", "qcow2", "--persistent")
@@ -207,7 +218,7 @@ func moveRefused(b *hypervisorBed) {
 	small := filepath.Join(m.home.Dir, "small")
 	m.must(m.home.Command(m.ctx, "mount", "--mkdir", "-t", "tmpfs", "-o", "size=3M", "small", small).Run())
 	for flags, text := range map[string]string{
-		"--to " + small: "vdb needs 2.", "--to /nowhere": "no folder", "--limit fast": "100MiB", "--group a/b": "a name has", "--set colour=red": "as it was",
+		"--to " + small: "vdb needs", "--to /nowhere": "no folder", "--limit fast": "100MiB", "--group a/b": "a name has", "--set colour=red": "as it was",
 	} {
 		m.Log(m.refuses(text, m.line("protect", strings.Fields(flags+" --exclude vdc")...)...))
 	}

@@ -67,7 +67,7 @@ func (m *mover) fallBack(ctx context.Context) error {
 		return err
 	}
 	for _, k := range m.Plan.Disks {
-		if m.mirror(d, k) != nil {
+		if m.mirror(d, k) != nil && !m.following(d, k) {
 			err = errors.Join(err, m.virt.AbortCopy(ctx, m.name, k.Target))
 		}
 	}

@@ -130,13 +130,13 @@ func (m *mover) failed(ctx context.Context, cause error) error {
 	if interrupted {
 		out.Err = context.Canceled
 	} else if hint := redoubt.Hint(cause); hint != "" {
-		out.Hint = hint + "; "
+		out.Hint = hint + "\n      "
 	}
 	retreat := m.fallBack
 	if interrupted || !m.Plan.Made || m.Plan.Socket == "" && !errors.Is(cause, redoubt.ErrUnavailable) {
 		retreat = m.cancel
 	}
-	if err := retreat(ctx); err != nil {
+	if err := retreat(ctx); err != nil && err.Error() != cause.Error() {
 		m.report.Warn(err.Error())
 	}
 	if m.Plan == nil {

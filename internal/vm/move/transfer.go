@@ -108,14 +108,23 @@ func (m *mover) settled(ctx context.Context) (d *libvirt.Domain, err error) {
 	return d, err
 }
 
-// align makes the definition name the disks that the machine runs from, and returns it.
+// following reports whether a disk needs only its pivot, after another one has had its own.
+func (m *mover) following(d *libvirt.Domain, k disk) bool {
+	mirror := m.mirror(d, k)
+	return mirror != nil && mirror.Ready == "yes" && m.arrived(d.Config, k) && m.switched(d)
+}
+
+// align makes the definition name the disks that the machine runs from, but for those that are
+// following, and returns the machine.
 func (m *mover) align(ctx context.Context) (*libvirt.Domain, error) {
 	for {
 		d, err := m.settled(ctx)
 		if err != nil {
 			return nil, err
 		}
-		astray := slices.DeleteFunc(slices.Clone(m.Plan.Disks), func(k disk) bool { return m.arrived(d.Live, k) == m.arrived(d.Config, k) })
+		astray := slices.DeleteFunc(slices.Clone(m.Plan.Disks), func(k disk) bool {
+			return m.arrived(d.Live, k) == m.arrived(d.Config, k) || m.following(d, k)
+		})
 		if len(astray) == 0 {
 			return d, nil
 		}
@@ -137,7 +146,7 @@ func (m *mover) unchanged(ctx context.Context, was *libvirt.Domain, todo []disk)
 		return err
 	}
 	for _, k := range todo {
-		if address(attached(d.Live, k.Target).Source) != k.From || address(attached(d.Config, k.Target).Source) != k.From {
+		if address(attached(d.Live, k.Target).Source) != k.From || address(attached(d.Config, k.Target).Source) != k.From && !m.following(d, k) {
 			return m.changed(k)
 		}
 	}
