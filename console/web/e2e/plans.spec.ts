@@ -46,6 +46,8 @@ test("a plan is written, run, confirmed from a phone and printed", async ({ page
 
   await page.emulateMedia({ media: "print" });
   await expect(page.getByText(/Confirmed by .*alice/)).toBeVisible();
+  await expect(page.getByRole("main")).toContainText("DoneTest failover");
+  await expect(card(page, "Stage database")).toContainText(/Disk data in the state of .* UTC, last write 1:/);
   await expect(page.getByText("Printed by alice")).toBeVisible();
   await expect(page.getByRole("button")).toHaveCount(0);
 });

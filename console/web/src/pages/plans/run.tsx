@@ -16,7 +16,13 @@ import { byStage, isCleanup, stepTitle } from "./steps";
 
 export const runAddress = (run: PlanRun) => href(["runs", ...run.id.split("/")]);
 export const runKind = (run: PlanRun) => sentence(`${run.kind} ${run.direction}`);
-export const runState = (run: PlanRun) => (run.next.includes("confirm") ? "waiting" : run.state);
+
+/** Of a test that was cleaned up, an auditor wants to know how it went. */
+export function runState(run: PlanRun): string {
+  if (run.next.includes("confirm")) return "waiting";
+  if (run.kind !== "test" || run.state !== "undone") return run.state;
+  return run.failed ? "failed" : run.done < run.total ? "cancelled" : "done";
+}
 
 export function Run({ id }: { id: string }) {
   const answer = useLoad(async (o) => (await api.getPlanRun({ id }, o)).run, [id], [changed.plans.value]);
@@ -126,7 +132,7 @@ function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
         ) : (
           <pre>{step.output}</pre>
         ))}
-      {step.type !== "group" && step.outputBytes > 0n && (
+      {step.outputSha256 && step.outputBytes > 0n && (
         <small>
           All output: {bytes(step.outputBytes)}, SHA-256 {step.outputSha256}
         </small>
