@@ -1,0 +1,112 @@
+package runner
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+func sample(t testing.TB, name string) *vm.Definition {
+	text, err := os.ReadFile("testdata/" + name + ".xml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &vm.Definition{Name: "web", XML: string(text), Disks: []vm.Disk{{Name: "root", Target: "vda"}}}
+}
+
+func wantAll(t *testing.T, got string, want ...string) {
+	t.Helper()
+	if missing := slices.DeleteFunc(want, func(s string) bool { return strings.Contains(got, s) }); len(missing) > 0 {
+		t.Errorf("no %q in %s", missing, got)
+	}
+}
+
+// Everything in the sample that leads to the host has the word HOST.
+func TestNothingOfTheHostIsTakenOver(t *testing.T) {
+	b := &builder{def: sample(t, "hostile"), Order: Order{Mapping: Mapping{"path./srv/iso": "/mnt/iso"}}}
+	b.def.NVRAM = []byte("QFI\xfb\x00\x00\x00\x03\x00\x00\x00\x00\x00\x00\x02\x10")
+	if err := b.build(); err != nil {
+		t.Fatal(err)
+	}
+	xml, _ := b.xml()
+	if strings.Contains(xml, "HOST") {
+		t.Error(xml)
+	}
+	wantAll(t, xml, `protocol="nbd"`, agentChannel)
+	wantAll(t, strings.Join(b.LeftOut, ";"), "qemu:commandline", "devices/hostdev", "devices/filesystem", "disk vdb", "interface/script", "fwcfg")
+	wantAll(t, strings.Join(b.Lacks, ";"), "not below /usr/share", "type ethernet", "names another file")
+}
+
+func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
+	h := virt.NewHost(t)
+	r := Open(Options{Libvirt: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
+	def, m := sample(t, "installed"), Mapping{}
+	lacks := func() string {
+		fit, err := r.Fit(t.Context(), Trial{Definition: *def, Mapping: m})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Join(fit.Lacks, "\n")
+	}
+	wantAll(t, lacks(), "'type=qemu'", "'machine.pc-q35-rhel9.2.0=TYPE'", "'network.br-home=bridge:NAME'", "'path./usr/share/elsewhere/OVMF_CODE_4M.fd=PATH'")
+	h.AddNetwork("dr")
+	m = Mapping{"type": "qemu", "machine.*": "q35", "network.br-home": "dr", "path./usr/share/elsewhere/": "/usr/share/OVMF"}
+	wantAll(t, lacks(), "'cpu.host-passthrough=host-model'")
+	if m["cpu.host-passthrough"] = "host-model"; lacks() != "" {
+		t.Fatal(lacks())
+	}
+
+	// libvirt takes it and starts it, also with a firmware of its own choice.
+	def.Disks = nil
+	if err := r.makeDir(r.dir("id")); err != nil {
+		t.Fatal(err)
+	}
+	for _, def.XML = range []string{def.XML, strings.NewReplacer("<os>", "<os firmware='efi'>", "loader", "x", "nvram", "y").Replace(def.XML)} {
+		b, err := r.draft(t.Context(), Order{ID: "id", Mapping: m}, def)
+		if err != nil {
+			t.Fatal(err)
+		}
+		xml, _ := b.xml()
+		if err := r.o.Libvirt.Define(t.Context(), xml); err != nil {
+			t.Fatal(err, xml)
+		}
+		h.Virsh("start", "web", "--paused")
+		wantAll(t, h.Virsh("dumpxml", "web"), "52:54:00:12:34:56", "<spinlocks state='on' retries='8191'/>", "cores='2'", "pflash", r.dir("id")+"/nvram")
+		h.Virsh("destroy", "web")
+	}
+	wantAll(t, lacks(), "the name web is that of another domain")
+}
+
+func FuzzBuild(f *testing.F) {
+	for _, xml := range []string{sample(f, "hostile").XML, sample(f, "installed").XML, "", "<domain/>"} {
+		f.Add(xml)
+	}
+	f.Fuzz(func(t *testing.T, xml string) {
+		b := &builder{def: &vm.Definition{Name: "web", XML: xml}, Order: Order{Test: "test", Network: "isolated"}}
+		if b.build() != nil {
+			return
+		}
+		for _, source := range b.domain.FindElements("devices/*/source") {
+			if len(source.Attr) != 1 || attr(source, ".", "network") != "isolated" {
+				t.Errorf("a test reaches %v", source.Attr)
+			}
+		}
+	})
+}
+
+func TestMappingRefusesNonsense(t *testing.T) {
+	for _, s := range []string{"netwrok.a=b", "network=b", "network.a=bridge:", "path.a=/b", "emulator=qemu", "type=xen", "ready=port:0", "ready=port:70000",
+		"ready=port:127.0.0.1:22", "ready=serial:", "ready=agent:x", "ready.limit=soon", "test.subnet=10.0.0.0/24", "test.subnet=10.0.0.255/24", "cpu.*=a\nb"} {
+		if key, value, _ := strings.Cut(s, "="); (Mapping{key: value}).Check() == nil {
+			t.Errorf("%q is taken", s)
+		}
+	}
+	if err := (Mapping{"network.eth0.10": "none", "ready": "port:[2001:db8::1]:22", "test.subnet": "none"}).Check(); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,183 @@
+package systest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+// runnerBed is a hypervisorBed whose failovers are looked at.
+type runnerBed struct{ *hypervisorBed }
+
+// enrolledWithRunner founds a site by tokens. Its host t4, on kvm, is a runner and no node.
+func enrolledWithRunner(t *testing.T) (b runnerBed, kvm *virt.Host) {
+	b = runnerBed{&hypervisorBed{bed: &bed{T: t, ctx: t.Context()}, home: virt.NewHost(t), away: virt.NewHost(t)}}
+	kvm = virt.NewHost(t)
+	b.dir = filepath.Join(kvm.Dir, "st")
+	b.must(os.Mkdir(b.dir, 0o755))
+	const here = "127.0.0.1"
+	var err error
+	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName, Targets: 4,
+		Hosts: []site.Host{{Addr: here, In: b.home.In()}, {Addr: here, In: b.away.In()}, {Addr: here}, {Addr: here}, {Addr: here, In: kvm.In()}}})
+	b.must(err)
+	t.Cleanup(b.end)
+	for _, n := range b.site.Nodes() {
+		b.must(errors.Join(os.RemoveAll(filepath.Join(n.Dir, "id")), os.Remove(n.Config()), os.Chmod(n.Dir, 0o755)))
+	}
+	hosts := append(b.site.Targets[1:4:4], b.site.Source)
+	b.enrol(b.site.Targets[0], "site", "init")
+	for i, role := range []string{"target", "target", "runner", "source"} {
+		b.enrol(hosts[i], "join", b.token(b.site.Targets[0], "--role", role, "--approved"))
+	}
+	return b, kvm
+}
+
+// prints waits until a command at the secondary, whether it fails or not, prints all of texts.
+func (b runnerBed) prints(line string, texts ...string) {
+	b.Helper()
+	b.away.Until(line, func() error {
+		out, _ := b.typed(b.away, strings.Fields(line)...).CombinedOutput()
+		for _, text := range texts {
+			if !strings.Contains(string(out), text) {
+				return fmt.Errorf("no %q in: %s", text, out)
+			}
+		}
+		return nil
+	})
+}
+
+// placed waits for the state of the one machine of vmName at the secondary.
+func (b runnerBed) placed(runner, state, problem string) (p *adminv1.Placement) {
+	b.Helper()
+	b.away.Until("a machine that is "+state, func() error {
+		_, g, err := b.site.Status(b.ctx, b.site.Targets[0])
+		for _, p = range g.GetPlacements() {
+			if p.Runner == runner && p.State == state && strings.Contains(p.Problem, problem) {
+				return nil
+			}
+		}
+		return fmt.Errorf("%v, %v", g.GetPlacements(), err)
+	})
+	return p
+}
+
+// clean waits until a runner has nothing left of any machine.
+func (b runnerBed) clean(h *virt.Host, n *site.Node) {
+	b.Helper()
+	h.Until("a clean runner", func() error {
+		files, _ := filepath.Glob(n.Dir + "/data-machines/*")
+		sockets, _ := filepath.Glob(n.Dir + "/run/vm@*")
+		if left := h.Virsh("list", "--all", "--name") + h.Virsh("net-list", "--transient", "--name") + strings.Join(append(files, sockets...), " "); left != "" {
+			return errors.New(left)
+		}
+		return nil
+	})
+}
+
+// A machine without a guest goes through what can happen to it at the secondary.
+func TestMachineAtRunners(t *testing.T) {
+	b, kvm := enrolledWithRunner(t)
+	t1, t2, t4 := b.site.Targets[0], b.site.Targets[1], b.site.Targets[3]
+	b.home.AddNetwork("lan")
+	b.home.Define(virt.Domain{Name: vmName, UEFI: true, Network: "lan", Disks: []virt.Disk{b.home.NewDisk("a", "raw", 16<<20)}})
+	b.on(b.home, "vm", "protect", vmName)
+	write := func(h *virt.Host, mib int) {
+		for _, io := range []string{fmt.Sprintf("write -P %d %dM 4k", mib, mib), "flush"} {
+			h.Virsh("qemu-monitor-command", vmName, "--hmp", `qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "`+io+`"`)
+		}
+	}
+
+	t.Log("what is lacking is said before the disaster, and can be mended after it")
+	b.prints("vm check", "cannot start at t1", "cannot start at t4", "redoubt vm map 'network.lan=NETWORK'", "no runner could start vm1")
+	b.prints("status --json", "machine-unfit")
+	b.on(b.away, "failover", "unplanned", vmName, "--node", t2.Name)
+	b.placed("", "failed", "no active network lan")
+	kvm.AddNetwork("dr")
+	b.on(b.away, "vm", "map", "network.lan=dr", "ready=running")
+	b.placed(t4.Name, "ready", "")
+	if here, home := kvm.Virsh("domuuid", vmName), b.home.Virsh("domuuid", vmName); here != home {
+		t.Errorf("production has the UUID %s, at home %s", here, home)
+	}
+	write(kvm, 1)
+
+	t.Log("another point, first without the machine")
+	b.on(b.away, "failover", "change", vmName, "--no-machine")
+	b.clean(kvm, t4)
+	b.prints("vm screenshot vm1 --to "+b.dir+"/none.png", "no such machine runs")
+	b.on(b.away, "vm", "start", vmName)
+	b.placed(t4.Name, "ready", "")
+
+	t.Log("it outlives the daemons at both ends of the tunnel")
+	process := kvm.Virsh("domid", vmName)
+	for i, n := range []*site.Node{t4, t2} {
+		n.Kill()
+		b.must(n.Start())
+		write(kvm, 2+i)
+	}
+	if kvm.Virsh("domid", vmName) != process {
+		t.Error("the machine was restarted")
+	}
+	kvm.KillQEMU(vmName)
+	kvm.Until("another QEMU", func() error {
+		if now := kvm.Virsh("domid", vmName); now == process || now == "-" {
+			return errors.New(now)
+		}
+		return nil
+	})
+
+	t.Log("its runner is lost, and comes back")
+	t4.Kill()
+	b.away.AddNetwork("dr")
+	b.prints("vm start vm1 --runner t1", "ready after")
+	b.must(t4.Start())
+	b.clean(kvm, t4)
+	write(b.away, 4)
+
+	t.Log("a failback that is called off leaves it running")
+	b.on(b.away, "failover", "commit", vmName)
+	b.on(b.away, "reverse", vmName, "--wait")
+	failback := func() func() error {
+		cmd := b.typed(b.away, "failback", vmName, "--timeout", "0")
+		b.must(cmd.Start())
+		b.prints("status --json", `"stopping"`)
+		return cmd.Wait
+	}
+	wait := failback()
+	b.on(b.away, "job", "cancel", vmName)
+	if wait() == nil {
+		t.Fatal("it was failed back while it ran")
+	}
+	b.prints("status --json", `"running"`)
+	write(b.away, 5)
+
+	t.Log("disks and firmware variables go home")
+	wait = failback()
+	b.away.Virsh("suspend", vmName)
+	files, _ := filepath.Glob(t1.Dir + "/data-machines/*/nvram")
+	vars, err := os.ReadFile(files[0])
+	b.must(err)
+	const mark = "set at the secondary"
+	copy(vars[200<<10:], mark)
+	b.must(os.WriteFile(files[0], vars, 0))
+	b.home.Virsh("net-destroy", "lan") // so that no firmware tidies the mark away
+	b.away.Virsh("destroy", vmName)
+	b.must(wait())
+	b.clean(b.away, t1)
+	b.home.Until("the variables", func() error {
+		if got, err := os.ReadFile(filepath.Join(b.home.Dir, vmName+".vars")); !bytes.Equal(got, vars) {
+			return fmt.Errorf("they differ: %v", err)
+		}
+		return nil
+	})
+	for mib, pattern := range []int{0, 0, 2, 3, 4, 5} {
+		tool(b.bed, "qemu-io", "-r", "-f", "raw", "-c", fmt.Sprintf("read -P %d %dM 4k", pattern, mib), "nbd+unix:///vda?socket="+b.site.Source.Dir+"/run/vm1.sock")
+	}
+}
