@@ -38,6 +38,8 @@ func TestProofOfBoot(t *testing.T) {
 	b.on(b.home, "vm", "protect", vmName)
 	b.on(b.home, "vm", "protect", "empty")
 	b.prints("vm check", "runners: t1")
+	b.on(b.home, "bookmark", vmName, "both") // a plan's instant is then one that has both
+	b.prints("points vm1", "both")
 
 	t.Log("a plan's stage waits for the guest, and its machines share a network")
 	b.on(b.away, "vm", "map", "test.subnet=192.0.2.1/24", "ready=running")

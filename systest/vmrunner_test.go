@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,8 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/systest/virt"
 )
 
@@ -82,6 +85,18 @@ func (b runnerBed) clean(h *virt.Host, n *site.Node) {
 	})
 }
 
+// getsDisks reports whether a daemon is served the disks of a placement by a node.
+func (b runnerBed) getsDisks(as, at *site.Node, id string) bool {
+	cred, err := pki.Load(as.Dir + "/id")
+	b.must(err)
+	c, err := netmux.Dial(b.ctx, at.Addr, netmux.ProtoTunnel, cred)
+	b.must(err)
+	defer c.Close()
+	fmt.Fprint(c, "N"+id)
+	greeting, _ := io.ReadAll(io.LimitReader(c, 8))
+	return string(greeting) == "NBDMAGIC"
+}
+
 // A machine without a guest goes through what can happen to it at the secondary.
 func TestMachineAtRunners(t *testing.T) {
 	b, kvm := enrolledWithRunner(t)
@@ -90,8 +105,8 @@ func TestMachineAtRunners(t *testing.T) {
 	b.home.Define(virt.Domain{Name: vmName, UEFI: true, Network: "lan", Disks: []virt.Disk{b.home.NewDisk("a", "raw", 16<<20)}})
 	b.on(b.home, "vm", "protect", vmName)
 	write := func(h *virt.Host, mib int) {
-		for _, io := range []string{fmt.Sprintf("write -P %d %dM 4k", mib, mib), "flush"} {
-			h.Virsh("qemu-monitor-command", vmName, "--hmp", `qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "`+io+`"`)
+		for _, request := range []string{fmt.Sprintf("write -P %d %dM 4k", mib, mib), "flush"} {
+			h.Virsh("qemu-monitor-command", vmName, "--hmp", `qemu-io -d /machine/peripheral/virtio-disk0/virtio-backend "`+request+`"`)
 		}
 	}
 
@@ -134,9 +149,18 @@ func TestMachineAtRunners(t *testing.T) {
 	})
 
 	t.Log("its runner is lost, and comes back")
+	held, err := os.ReadDir(t4.Dir + "/data-machines")
+	b.must(err)
+	if id := held[0].Name(); !b.getsDisks(t4, t2, id) || b.getsDisks(t1, t2, id) {
+		t.Error("the disks are not served to the machine's runner alone")
+	}
+	b.placed(t4.Name, "ready", "")
 	t4.Kill()
 	b.away.AddNetwork("dr")
 	b.prints("vm start vm1 --runner t1", "ready after")
+	if b.getsDisks(t4, t2, held[0].Name()) {
+		t.Error("two runners get the disks")
+	}
 	b.must(t4.Start())
 	b.clean(kvm, t4)
 	write(b.away, 4)
@@ -144,13 +168,13 @@ func TestMachineAtRunners(t *testing.T) {
 	t.Log("a failback that is called off leaves it running")
 	b.on(b.away, "failover", "commit", vmName)
 	b.on(b.away, "reverse", vmName, "--wait")
-	failback := func() func() error {
-		cmd := b.typed(b.away, "failback", vmName, "--timeout", "0")
+	failback := func(args ...string) func() error {
+		cmd := b.typed(b.away, append(args, "--timeout", "0")...)
 		b.must(cmd.Start())
 		b.prints("status --json", `"stopping"`)
 		return cmd.Wait
 	}
-	wait := failback()
+	wait := failback("failback", vmName)
 	b.on(b.away, "job", "cancel", vmName)
 	if wait() == nil {
 		t.Fatal("it was failed back while it ran")
@@ -159,7 +183,10 @@ func TestMachineAtRunners(t *testing.T) {
 	write(b.away, 5)
 
 	t.Log("disks and firmware variables go home")
-	wait = failback()
+	b.placed(t1.Name, "ready", "")
+	b.must(os.WriteFile(b.dir+"/plan", []byte("{version: 1, name: p, stages: [{name: a, groups: [{name: vm1}]}]}"), 0o600))
+	b.on(b.away, "plan", "put", b.dir+"/plan")
+	wait = failback("plan", "run", "p", "--kind", "planned", "--direction", "failback")
 	b.away.Virsh("suspend", vmName)
 	files, _ := filepath.Glob(t1.Dir + "/data-machines/*/nvram")
 	vars, err := os.ReadFile(files[0])
@@ -169,7 +196,6 @@ func TestMachineAtRunners(t *testing.T) {
 	b.must(os.WriteFile(files[0], vars, 0))
 	b.home.Virsh("net-destroy", "lan") // so that no firmware tidies the mark away
 	b.away.Virsh("destroy", vmName)
-	b.must(wait())
 	b.clean(b.away, t1)
 	b.home.Until("the variables", func() error {
 		if got, err := os.ReadFile(filepath.Join(b.home.Dir, vmName+".vars")); !bytes.Equal(got, vars) {
@@ -177,6 +203,10 @@ func TestMachineAtRunners(t *testing.T) {
 		}
 		return nil
 	})
+	b.home.Virsh("net-start", "lan")
+	if b.must(wait()); len(b.home.Running()) != 1 {
+		t.Error("the plan is done before the machine runs at home")
+	}
 	for mib, pattern := range []int{0, 0, 2, 3, 4, 5} {
 		tool(b.bed, "qemu-io", "-r", "-f", "raw", "-c", fmt.Sprintf("read -P %d %dM 4k", pattern, mib), "nbd+unix:///vda?socket="+b.site.Source.Dir+"/run/vm1.sock")
 	}

@@ -30,7 +30,7 @@ func (p planSite) move(ctx context.Context, m plan.Move) ([]plan.Disk, error) {
 	}
 	switch {
 	case m.Direction == catalog.RunFailback:
-		return nil, p.failback(ctx, m)
+		return nil, p.goHome(ctx, m)
 	case m.Kind == catalog.RunTest:
 		r, err := ask(ctx, p.router, "TestFailover", &adminv1.TestFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine, Label: m.Run}, p.tests.TestFailover)
 		if err != nil {
@@ -223,14 +223,6 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 		return nil
 	}
 	return err
-}
-
-// ready returns the disks of an export when its machine, if it has one, is ready.
-func (p planSite) ready(ctx context.Context, x *adminv1.Export) (_ []plan.Disk, err error) {
-	if x.GetPlacement() != nil {
-		_, err = p.target.Dispatcher.Await(ctx, redoubt.GroupID(x.Group), x.Id)
-	}
-	return planDisks(x), err
 }
 
 func planDisks(x *adminv1.Export) (out []plan.Disk) {

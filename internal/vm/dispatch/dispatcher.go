@@ -27,7 +27,7 @@ import (
 const (
 	pace      = 500 * time.Millisecond // between looks at what is about to change
 	easy      = 3 * time.Second        // and at the rest
-	patience  = 2 * time.Minute        // with a runner that is there
+	patience  = 5 * time.Minute        // with a runner that is there
 	sweepTime = time.Minute
 )
 
@@ -66,7 +66,12 @@ func New(o Options) *Dispatcher { return &Dispatcher{o: o, catalog: o.Node.Catal
 func (d *Dispatcher) Attach(exports *export.Manager) { d.exports = exports }
 
 // Serve has s answer runners.
-func (d *Dispatcher) Serve(s *rpc.Server) { rpc.HandleJSON(s, runner.MethodHello, d.hello) }
+func (d *Dispatcher) Serve(s *rpc.Server) {
+	rpc.HandleJSON(s, runner.MethodHello, d.hello)
+	rpc.HandleJSON(s, runner.MethodMember, func(ctx context.Context, _ pki.Identity, name string) (any, error) {
+		return nil, d.o.Node.Belongs(ctx, name)
+	})
+}
 
 // Run works until ctx is done. Machines run on without it.
 func (d *Dispatcher) Run(ctx context.Context) {

@@ -39,6 +39,8 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 	if len(names) == 0 {
 		return lacking(id, "the site has no runner: install libvirt on a master target, or have a host join by redoubt token create --role runner")
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	fits := make([]Fit, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
@@ -46,6 +48,8 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 			fit, err := call[runner.Fit](ctx, d, name, runner.MethodFit, runner.Trial{Group: string(id), Definition: *def, Mapping: m, Test: test})
 			if err != nil {
 				fit.Lacks = []string{withHint(err)}
+			} else if len(fit.Lacks) == 0 {
+				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
 			}
 			fits[i] = Fit{id, name, fit}
 		})
@@ -92,7 +96,7 @@ func protected(g catalog.Group) bool {
 }
 
 func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) {
-	m, err := d.mapping(g.ID)
+	m, err := d.Mapping(g.ID)
 	if err != nil {
 		return nil, err
 	}

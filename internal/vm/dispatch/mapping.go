@@ -53,8 +53,8 @@ func (d *Dispatcher) Mappings(ctx context.Context) ([]*Mapped, error) {
 	return mappings.all(d.catalog), err
 }
 
-// mapping returns what holds for a group.
-func (d *Dispatcher) mapping(id redoubt.GroupID) (runner.Mapping, error) {
+// Mapping returns what holds for a group.
+func (d *Dispatcher) Mapping(id redoubt.GroupID) (runner.Mapping, error) {
 	out := runner.Mapping{}
 	for _, name := range []string{allGroups, string(id)} {
 		if m, err := mappings.get(d.catalog, name); err != nil {

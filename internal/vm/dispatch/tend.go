@@ -64,7 +64,7 @@ func (d *Dispatcher) holdOff(in *export.Instance) (release func()) {
 }
 
 func (t *tender) step(ctx context.Context, p *Placement) error {
-	m, err := t.mapping(p.Group)
+	m, err := t.Mapping(p.Group)
 	switch {
 	case err != nil:
 		return err

@@ -24,6 +24,12 @@ func (p Proof) split() (kind, argument string) {
 	return kind, argument
 }
 
+// NeedsAgent reports whether the guest agent gives it.
+func (p Proof) NeedsAgent() bool {
+	kind, _ := p.split()
+	return kind == "agent" || kind == "mount"
+}
+
 func (p Proof) valid() bool {
 	switch kind, argument := p.split(); kind {
 	case "port":

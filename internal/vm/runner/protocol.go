@@ -6,7 +6,7 @@ package runner
 
 import "github.com/redoubt-dr/redoubt/internal/vm"
 
-// What a master target asks of a runner, and with MethodHello a runner of the site. Each
+// What a master target asks of a runner, and with the last two a runner of the site. Each
 // may be asked again.
 const (
 	MethodFit        = "runner.fit"        // Trial, Fit
@@ -16,6 +16,7 @@ const (
 	MethodScreenshot = "runner.screenshot" // Order.ID, PNG
 	MethodRemove     = "runner.remove"     // Order.ID, nothing
 	MethodHello      = "runner.hello"      // Hello, those of Holds that are over
+	MethodMember     = "runner.member"     // a name, nothing; refused unless it is a master target's
 )
 
 // Hello tells the site of a runner.

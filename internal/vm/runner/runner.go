@@ -109,19 +109,27 @@ func (r *Runner) makeDir(dir string) error {
 
 // Serve has s answer master targets.
 func (r *Runner) Serve(s *rpc.Server) {
-	rpc.HandleJSON(s, MethodFit, func(ctx context.Context, _ pki.Identity, t Trial) (Fit, error) { return r.Fit(ctx, t) })
-	rpc.HandleJSON(s, MethodRun, func(ctx context.Context, _ pki.Identity, o Order) (Report, error) { return r.obey(ctx, o) })
-	rpc.HandleJSON(s, MethodRemove, func(ctx context.Context, _ pki.Identity, id string) (struct{}, error) {
-		return struct{}{}, r.remove(ctx, id)
+	handle(r, s, MethodFit, r.Fit)
+	handle(r, s, MethodRun, r.obey)
+	handle(r, s, MethodRemove, func(ctx context.Context, id string) (any, error) { return nil, r.remove(ctx, id) })
+	handle(r, s, MethodShutdown, on(r, (*machine).shutdown))
+	handle(r, s, MethodCollect, on(r, (*machine).collect))
+	handle(r, s, MethodScreenshot, on(r, (*machine).screenshot))
+}
+
+// handle answers members of the site alone: a node that was removed keeps its certificate.
+func handle[Q, A any](r *Runner, s *rpc.Server, method string, do func(context.Context, Q) (A, error)) {
+	rpc.HandleJSON(s, method, func(ctx context.Context, peer pki.Identity, question Q) (none A, _ error) {
+		if err := r.o.Site(ctx, MethodMember, peer.Name, new(any)); err != nil {
+			return none, err
+		}
+		return do(ctx, question)
 	})
-	rpc.HandleJSON(s, MethodShutdown, on(r, (*machine).shutdown))
-	rpc.HandleJSON(s, MethodCollect, on(r, (*machine).collect))
-	rpc.HandleJSON(s, MethodScreenshot, on(r, (*machine).screenshot))
 }
 
 // on makes a handler of a machine's method. A machine that is not here is one that never ran.
-func on[A any](r *Runner, do func(*machine, context.Context) (A, error)) func(context.Context, pki.Identity, string) (A, error) {
-	return func(ctx context.Context, _ pki.Identity, id string) (none A, _ error) {
+func on[A any](r *Runner, do func(*machine, context.Context) (A, error)) func(context.Context, string) (A, error) {
+	return func(ctx context.Context, id string) (none A, _ error) {
 		m := &machine{}
 		if held, ok := r.machines.Load(id); ok {
 			m = held.(*machine)
