@@ -85,6 +85,18 @@ func (b runnerBed) clean(h *virt.Host, n *site.Node) {
 	})
 }
 
+// startedAgain waits for the QEMU that follows the one which end ends.
+func startedAgain(h *virt.Host, end func()) {
+	process := h.Virsh("domid", vmName)
+	end()
+	h.Until("another QEMU", func() error {
+		if now := h.Virsh("domid", vmName); now == process || now == "-" {
+			return errors.New(now)
+		}
+		return nil
+	})
+}
+
 // getsDisks reports whether a daemon is served the disks of a placement by a node.
 func (b runnerBed) getsDisks(as, at *site.Node, id string) bool {
 	cred, err := pki.Load(as.Dir + "/id")
@@ -140,13 +152,7 @@ func TestMachineAtRunners(t *testing.T) {
 	if kvm.Virsh("domid", vmName) != process {
 		t.Error("the machine was restarted")
 	}
-	kvm.KillQEMU(vmName)
-	kvm.Until("another QEMU", func() error {
-		if now := kvm.Virsh("domid", vmName); now == process || now == "-" {
-			return errors.New(now)
-		}
-		return nil
-	})
+	startedAgain(kvm, func() { kvm.KillQEMU(vmName) })
 
 	t.Log("its runner is lost, and comes back")
 	held, err := os.ReadDir(t4.Dir + "/data-machines")
@@ -165,7 +171,7 @@ func TestMachineAtRunners(t *testing.T) {
 	b.clean(kvm, t4)
 	write(b.away, 4)
 
-	t.Log("a failback that is called off leaves it running")
+	t.Log("a failback that is called off starts it again, also if the guest obeys late")
 	b.on(b.away, "failover", "commit", vmName)
 	b.on(b.away, "reverse", vmName, "--wait")
 	failback := func(args ...string) func() error {
@@ -175,11 +181,12 @@ func TestMachineAtRunners(t *testing.T) {
 		return cmd.Wait
 	}
 	wait := failback("failback", vmName)
+	b.away.Virsh("qemu-monitor-event", vmName, "--event", "POWERDOWN")
 	b.on(b.away, "job", "cancel", vmName)
 	if wait() == nil {
 		t.Fatal("it was failed back while it ran")
 	}
-	b.prints("status --json", `"running"`)
+	startedAgain(b.away, func() { b.away.Virsh("destroy", vmName) })
 	write(b.away, 5)
 
 	t.Log("disks and firmware variables go home")

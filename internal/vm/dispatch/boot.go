@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,11 +31,13 @@ func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot
 		return nil, cmp.Or(verdict, redoubt.ErrClosed)
 	}
 	boot := &check.Boot{Runner: p.Runner, Proof: redoubt.Clip(string(p.Proof), 200), ReadySeconds: p.ReadyAfter.Seconds()}
-	if png, err := d.Screenshot(ctx, in.Group, in.ID); err == nil { // it may have no screen, or be off
+	if png, err := d.Screenshot(ctx, in.Group, in.ID); err == nil {
 		if err := d.keep(ctx, in, png); err != nil {
 			return nil, err
 		}
 		boot.ScreenshotSHA256 = fmt.Sprintf("%x", sha256.Sum256(png))
+	} else if verdict == nil && !errors.Is(err, redoubt.ErrState) { // it has a screen
+		return nil, err
 	}
 	return boot, verdict
 }

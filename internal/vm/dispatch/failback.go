@@ -82,7 +82,7 @@ func (t *tender) resume(ctx context.Context, p *Placement) error {
 	}
 	return t.update(ctx, p, func(p *Placement) {
 		if !t.failsBack(p.Group) {
-			p.restart(t.o.Now())
+			p.Halted, p.Start = false, p.Start+1
 		}
 	})
 }

@@ -37,7 +37,7 @@ type Placement struct {
 
 	runner.Report
 	Hint       string        `json:"hint,omitempty"`
-	Started    time.Time     `json:"started,omitzero"`
+	Started    time.Time     `json:"started,omitzero"`      // to boot
 	ReadyAfter time.Duration `json:"ready_after,omitempty"` // since Asked
 }
 

@@ -113,7 +113,7 @@ func (t *tender) record(ctx context.Context, p *Placement, change func(*Placemen
 func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	before := p.Report
 	p.Report, p.Hint, p.Problem = r, "", redoubt.Clip(r.Problem, maxProblem)
-	if p.Started.IsZero() && r.State != runner.Failed {
+	if r.State == runner.Booting && before.State != runner.Booting && before.State != runner.Unproven {
 		p.Started = now
 	}
 	switch {
