@@ -36,9 +36,18 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err := p.server.Serve(l); !l.accepted { // the connection outlives Serve
 			return nil, err
 		}
-		return ours, nil
+		return callerConn{ours}, nil
 	}
 	return (&http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}).RoundTrip(r)
+}
+
+// callerConn lets no write fail: the server refuses a call without reading its body, and the
+// caller is to see that refusal. A server that has gone without an answer is seen by Read.
+type callerConn struct{ net.Conn }
+
+func (c callerConn) Write(p []byte) (int, error) {
+	_, _ = c.Conn.Write(p)
+	return len(p), nil
 }
 
 // peerConn is a connection whose other end this process vouches for.

@@ -150,6 +150,14 @@ func TestRolesAreThoseOfTheAdminService(t *testing.T) {
 	}
 }
 
+// A refusal is sent before the request is read, and must not lose the race against its writing.
+func TestEarlyRefusalArrives(t *testing.T) {
+	v := newBed(t).signedIn(Person{"vera", pki.RoleViewer})
+	for i := range 200 {
+		v.want(403, "POST "+rpcPath+"PutPlan", "{}"+strings.Repeat(" ", 100*i))
+	}
+}
+
 func TestOnePersonCannotCrowdOthersOut(t *testing.T) {
 	b := newBed(t)
 	v := b.signedIn(alice)
