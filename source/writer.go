@@ -127,5 +127,7 @@ func (m writer) onWelcome(w ship.Welcome) {
 	}
 	if w.Job != nil {
 		m.stopper.noteNews()
+	} else if w.Jobs { // one may have ended while this host was away
+		m.tenant().Stay()
 	}
 }

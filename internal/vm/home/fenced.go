@@ -91,7 +91,7 @@ func (k *Keeper) takeBack(d *libvirt.Domain) (start bool, err error) {
 	return !def.StayOff, paths.Store(def.State)
 }
 
-// inherit is takeBack for a host that was installed anew while the machine was away, and has
+// inherit is takeBack for a host that was reinstalled while the machine was away, and has
 // no state of its own.
 func (k *Keeper) inherit(d *libvirt.Domain) error {
 	if k.records.now().Name != "" || d.State != libvirt.Off {

@@ -176,7 +176,7 @@ func (k *Keeper) tend(ctx context.Context, d *libvirt.Domain, job uint64) error 
 // keepConnected has QEMU wait for this daemon when it restarts, and resumes a guest that was
 // paused because it did not.
 func (k *Keeper) keepConnected(ctx context.Context, d *libvirt.Domain) (err error) {
-	if d.State == libvirt.Off || !k.uses(d.Live) {
+	if d.State == libvirt.Off || d.Starting || !k.uses(d.Live) {
 		return nil
 	}
 	disks := fmt.Sprint(d.Run)

@@ -83,7 +83,7 @@ func (p *departure) answer(job uint64, gone bool, refusal error) {
 // unpublished is why its definition is out of date, if so.
 func (k *Keeper) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpublished error) error {
 	refusal := cmp.Or(k.astray(d), unpublished)
-	if refusal == nil && (d.Saved || d.State == libvirt.Paused && k.records.now().Stopping != d.Run) {
+	if refusal == nil && !d.Starting && (d.Saved || d.State == libvirt.Paused && k.records.now().Stopping != d.Run) {
 		refusal = &redoubt.Error{Op: "shut down machine", Object: d.Name, Err: errors.New("it is paused or saved, and what it has in memory would be lost"),
 			Hint: "let it run first: virsh resume, or virsh start"}
 	}

@@ -47,7 +47,7 @@ func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
 		if r.Start && r.Stopping == d.Run {
 			m.State = "stopping"
-		} else if r.Start && r.Stopping == 0 && d.State == libvirt.Off {
+		} else if d.Starting || r.Start && r.Stopping == 0 && d.State == libvirt.Off {
 			m.State = "starting"
 		}
 		if err := k.astray(d); err != nil {

@@ -29,6 +29,7 @@ type Domain struct {
 	Name       string
 	State      State
 	Run        int32 // libvirt's ID, another at each start; -1 while it is off
+	Starting   bool  // it is Paused only because libvirt is still setting QEMU up
 	ShutDown   bool  // it is off because its guest shut down; libvirt forgets that when it restarts
 	Destroyed  bool  // the same, because its plug was pulled through libvirt
 	Persistent bool
@@ -67,6 +68,7 @@ func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 	if err != nil {
 		return nil, err
 	}
+	out.Starting = state == int32(golibvirt.DomainPaused) && reason == int32(golibvirt.DomainPausedStartingUp)
 	if out.State = nameState(state, reason); out.State == Off {
 		why := golibvirt.DomainShutoffReason(reason)
 		out.ShutDown, out.Destroyed = why == golibvirt.DomainShutoffShutdown, why == golibvirt.DomainShutoffDestroyed
