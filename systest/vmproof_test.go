@@ -92,7 +92,8 @@ func TestProofOfBoot(t *testing.T) {
 
 	t.Log("a machine that does not boot fails the check, asked for as a schedule does")
 	b.on(b.away, "vm", "map", "--group", "empty", "ready=write", "ready.limit=1s")
-	b.prints("check run empty --script boot --screenshot "+bad, "FAILED", "it has written to no disk")
+	b.prints("check run empty --script boot", "FAILED", "it has written to no disk")
+	b.on(b.away, "check", "receipt", "empty", "--screenshot", bad)
 	b.prints(verify+bad, "it is not the one of check")
 	b.clean(b.away, t1)
 }

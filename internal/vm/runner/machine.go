@@ -178,7 +178,7 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 	case d.State == libvirt.Paused:
 		return m.report(Paused, nil), nil
 	case m.proved != m.proof():
-		if err := m.prove(ctx); err != nil {
+		if err := m.prove(ctx, d.HasAgent()); err != nil {
 			return m.report(Booting, err), nil
 		}
 	}

@@ -62,7 +62,10 @@ func (b *builder) checkProof() {
 func (m *machine) proof() Proof { return cmp.Or(Proof(m.Mapping["ready"]), m.DefaultProof) }
 
 // prove returns what is missing of the proof.
-func (m *machine) prove(ctx context.Context) error {
+func (m *machine) prove(ctx context.Context, agent bool) error {
+	if m.proof().NeedsAgent() && !agent { // libvirt would log each question
+		return errors.New("qemu-guest-agent does not run in the guest")
+	}
 	switch kind, argument := m.proof().split(); kind {
 	case "agent":
 		return m.libvirt.Agent(ctx, m.Domain, "guest-ping", nil, nil)
