@@ -1,25 +1,10 @@
 package libvirt
 
 import (
-	"bytes"
 	"context"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 )
-
-// Screen returns a picture of a domain's first screen, as PNG or PPM. Its decoder tells
-// whether it is whole.
-func (c *Conn) Screen(ctx context.Context, name string) ([]byte, error) {
-	var b bytes.Buffer
-	err := c.onDomain(ctx, "take a screenshot of", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		_, err := l.DomainScreenshot(d, &b, 0, 0)
-		if b.Len() > 0 { // go-libvirt fails to read the MIME type behind the picture
-			return nil
-		}
-		return err
-	})
-	return b.Bytes(), err
-}
 
 // Addresses returns a guest's IP addresses, from each of DHCP, ARP and its agent that knows any.
 func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err error) {

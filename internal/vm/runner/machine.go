@@ -231,7 +231,7 @@ func (m *machine) screenshot(ctx context.Context) ([]byte, error) {
 	}
 	dump, err := m.libvirt.Screen(ctx, m.Domain)
 	if err != nil {
-		return nil, err
+		return nil, &redoubt.Error{Op: "take a screenshot of", Object: m.Domain, Err: err}
 	}
 	return asPNG(dump)
 }

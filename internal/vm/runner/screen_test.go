@@ -6,6 +6,9 @@ import (
 	"image/color"
 	"image/png"
 	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/systest/virt"
 )
 
 func TestLargeScreenIsHalved(t *testing.T) {
@@ -22,5 +25,21 @@ func TestLargeScreenIsHalved(t *testing.T) {
 	}
 	if _, err := asPNG(dump[:len(dump)-1]); err == nil {
 		t.Error("a short dump is taken")
+	}
+}
+
+// libvirt sends the picture now before its reply, now behind it.
+func TestEveryScreenshotIsWhole(t *testing.T) {
+	h := virt.NewHost(t)
+	h.Define(virt.Domain{Name: "web"})
+	h.Virsh("start", "web", "--paused")
+	for i := range 100 {
+		dump, err := libvirt.New(h.Socket).Screen(t.Context(), "web")
+		if err == nil {
+			_, err = decodeScreen(dump)
+		}
+		if err != nil {
+			t.Fatal(i, err)
+		}
 	}
 }
