@@ -2,7 +2,7 @@
 import { api } from "../../api";
 import { position } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { changed } from "../../live";
+import { changed, every } from "../../live";
 import { useLoad } from "../../load";
 import { Action } from "../../ui/action";
 import { Card, Table } from "../../ui/layout";
@@ -12,7 +12,7 @@ import { Disks } from "./disks";
 
 export function Tests({ group: { id: group, retention } }: { group: Group }) {
   const kept = useLoad((o) => api.getRetention({ group }, o), [group], [retention?.pins, changed.exports.value]);
-  const here = useLoad((o) => api.listExports({ group }, o), [group], [changed.exports.value]).value?.exports;
+  const here = useLoad((o) => api.listExports({ group }, o), [group], [changed.exports.value, every(3)]).value?.exports;
   const tests = kept.value?.pins.filter((pin) => pin.kind === "export");
   if (!tests?.length) return <Problem error={kept.error} />;
   return (
