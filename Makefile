@@ -95,7 +95,7 @@ pushtest: deps ## one command installs HOSTS=20 booted machines through ssh, thr
 
 .PHONY: guest
 guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and loses its power
-	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown' ./systest
+	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest
 
 .PHONY: race
 race: deps ## tests of the concurrent packages under the race detector

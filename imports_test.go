@@ -48,6 +48,7 @@ var importTable = []importRule{
 	{"internal/vm/home", with(libraries, "internal/vm", "internal/config", "admin/v1", "blockdev", "source", "cluster")},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},
+	{"internal/attachment", with(libraries, "blockdev")},
 	{"ship", with(libraries, "journal")},
 	{"seed", with(libraries, "ship")},
 	{"link", with(libraries, "internal/config", "cluster")},

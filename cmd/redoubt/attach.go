@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/attachment"
 )
 
 type attached struct {
@@ -26,6 +27,7 @@ type attached struct {
 func attachCommand(a *app) *cobra.Command {
 	var o blockdev.AttachOptions
 	var export string
+	var persistent, keep bool
 	c := &cobra.Command{
 		Use: "attach GROUP DISK | URI", Short: "make a disk a block device of this host, /dev/nbdN", Args: args("GROUP|URI", "[DISK]"),
 		Long: "Attaches a disk through the kernel's NBD client, as root: a disk that this host's redoubtd serves, or the export\n" +
@@ -44,6 +46,14 @@ func attachCommand(a *app) *cobra.Command {
 				}
 			}
 			o.Warn = func(w string) { a.warn([]string{w}) }
+			switch {
+			case (persistent || keep) && got.Group == "":
+				return usage(c, "name GROUP DISK of this host's daemon", "an address cannot be kept attached")
+			case persistent:
+				return a.attachPersistent(c, got)
+			case keep:
+				return attachment.Disk{Group: got.Group, Name: got.Disk}.Keep(c.Context(), o)
+			}
 			if got.Device, err = blockdev.Attach(c.Context(), o); err != nil {
 				return err
 			}
@@ -57,6 +67,9 @@ func attachCommand(a *app) *cobra.Command {
 	c.Flags().DurationVar(&o.DeadTimeout, "dead-timeout", 5*time.Minute, "how long requests wait for --reconnect when the daemon died, before they fail")
 	c.Flags().IntVar(&o.BlockSize, "block-size", 0, "sector size of the device, 512 to 4096; default: that of the disk")
 	c.Flags().IntVar(&o.Connections, "connections", 1, "connections to the daemon")
+	c.Flags().BoolVar(&persistent, "persistent", false, "as /dev/redoubt/GROUP/DISK, at every boot and after a crash of the daemon, by a systemd unit")
+	c.Flags().BoolVar(&keep, "keep", false, "what that unit runs: stay, reconnect when needed, and detach at SIGTERM")
+	c.MarkFlagsMutuallyExclusive("persistent", "keep", "reconnect")
 	return c
 }
 
@@ -104,9 +117,11 @@ func detachCommand(a *app) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use: "detach DEVICE", Short: "give an attached block device back", Args: args("DEVICE"),
-		RunE: a.runE(func(_ *cobra.Command, args []string) error {
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			detach := blockdev.Detach
-			if force {
+			if d, ok := attachment.Installed(args[0]); ok {
+				detach = func(string) error { return d.Uninstall(c.Context(), force) }
+			} else if force {
 				detach = blockdev.DetachForce
 			}
 			if err := detach(args[0]); err != nil {

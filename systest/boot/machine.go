@@ -41,7 +41,7 @@ func New(ctx context.Context, dir string) (*Machine, error) {
 			return nil, fmt.Errorf("%w: %w", ErrNoSystem, err)
 		}
 	}
-	lower, err := fetch(ctx)
+	lower, err := Root(ctx)
 	if err != nil {
 		return nil, err
 	}

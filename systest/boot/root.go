@@ -14,13 +14,13 @@ import (
 // ErrNoSystem means that this host cannot boot one.
 var ErrNoSystem = errors.New("no system can be booted here")
 
-// packages are what a node of the secondary site has, beside systemd, and what a push
-// installation meets.
-const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm"
+// packages are what a node of the secondary site has, beside systemd, what a push
+// installation meets, and what a host with physical disks has.
+const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm,udev,lvm2"
 
-// fetch installs Debian into the user's cache folder, once, and returns its root,
+// Root installs Debian into the user's cache folder, once, and returns its root,
 // which nobody writes to. Remove the folder for newer packages.
-func fetch(ctx context.Context) (string, error) {
+func Root(ctx context.Context) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err

@@ -2,7 +2,6 @@ package guest
 
 import (
 	"context"
-	_ "embed"
 	"errors"
 	"maps"
 	"os"
@@ -10,9 +9,6 @@ import (
 	"slices"
 	"strings"
 )
-
-//go:embed init.sh
-var initScript []byte
 
 // Contents is what an initramfs has beside busybox.
 type Contents struct {

@@ -3,8 +3,10 @@ package guest
 import (
 	"bufio"
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -14,6 +16,12 @@ import (
 	"syscall"
 	"time"
 )
+
+//go:embed init.sh
+var initScript []byte
+
+//go:embed serve.sh
+var serveScript []byte
 
 // Host is the address under which a guest reaches this host's loopback.
 const Host = "10.0.2.2"
@@ -32,17 +40,28 @@ type Machine struct {
 // /bin/redoubt. The error wraps ErrNoPackages where there is no QEMU or no way
 // to get packages.
 func Boot(ctx context.Context, dir, redoubt string) (*Machine, error) {
+	return start(ctx, dir, Contents{
+		Init:     initScript,
+		Modules:  []string{"virtio_pci", "virtio_net", "virtio_console", "nbd", "ext4"},
+		Programs: []string{"sbin/mke2fs", "sbin/nbd-client"},
+		Files:    map[string]string{"bin/redoubt": redoubt},
+	}, "-netdev", "user,id=n", "-device", "virtio-net-pci,netdev=n,romfile=")
+}
+
+// start boots c, whose first process has /serve.sh run, with these further devices.
+func start(ctx context.Context, dir string, c Contents, devices ...string) (*Machine, error) {
 	qemu, err := exec.LookPath("qemu-system-x86_64")
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w (qemu-system-x86)", ErrNoPackages, err)
 	}
 	initramfs := filepath.Join(dir, "initramfs")
-	kernel, err := Image(ctx, initramfs, Contents{
-		Init:     initScript,
-		Modules:  []string{"virtio_pci", "virtio_net", "virtio_console", "nbd", "ext4"},
-		Programs: []string{"sbin/mke2fs", "sbin/nbd-client"},
-		Files:    map[string]string{"bin/redoubt": redoubt},
-	})
+	serve := filepath.Join(dir, "serve.sh")
+	if err := os.WriteFile(serve, serveScript, 0o644); err != nil {
+		return nil, err
+	}
+	c.Files = maps.Clone(c.Files)
+	c.Files["serve.sh"] = serve
+	kernel, err := Image(ctx, initramfs, c)
 	if err != nil {
 		return nil, err
 	}
@@ -54,10 +73,10 @@ func Boot(ctx context.Context, dir, redoubt string) (*Machine, error) {
 	defer l.Close()
 	m := &Machine{done: make(chan struct{}), console: filepath.Join(dir, "console")}
 	m.cmd = exec.Command(qemu, "-accel", "tcg", "-M", "pc", "-cpu", "max", "-m", "512", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
-		"-kernel", kernel, "-initrd", initramfs, "-append", "console=ttyS0 panic=-1 quiet loglevel=6",
+		"-kernel", kernel, "-initrd", initramfs, "-append", "console=ttyS0 panic=-1 no_timer_check quiet loglevel=6",
 		"-serial", "file:"+m.console,
-		"-netdev", "user,id=n", "-device", "virtio-net-pci,netdev=n,romfile=",
 		"-device", "virtio-serial-pci", "-chardev", "socket,id=c,path="+port, "-device", "virtserialport,chardev=c")
+	m.cmd.Args = append(m.cmd.Args, devices...)
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	var stderr strings.Builder
 	m.cmd.Stderr = &stderr

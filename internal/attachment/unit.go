@@ -1,0 +1,115 @@
+package attachment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+)
+
+const unitDir = "/etc/systemd/system"
+
+// Wants, not Requires: the device outlives a restart of the daemon.
+const unitText = `# Made by "redoubt disk attach --persistent". To remove it: redoubt disk detach %[1]s
+[Unit]
+Description=Redoubt disk %[1]s
+Wants=redoubtd.service modprobe@nbd.service
+After=redoubtd.service modprobe@nbd.service
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart=%[2]s
+Restart=on-failure
+RestartSec=5
+OOMScoreAdjust=-900
+
+[Install]
+WantedBy=multi-user.target
+`
+
+// Unit is the name of the disk's systemd unit.
+func (d Disk) Unit() string { return d.id() + ".service" }
+
+// MountOptions are those in fstab of a file system on the disk.
+func (d Disk) MountOptions() string { return "_netdev,nofail,x-systemd.requires=" + d.Unit() }
+
+// Install makes the unit, whose command line argv calls Keep, and returns when the disk is
+// attached. A new unit that does not start is removed.
+func (d Disk) Install(ctx context.Context, argv []string) error {
+	if err := d.valid(); err != nil {
+		return err
+	}
+	path := filepath.Join(unitDir, d.Unit())
+	_, absent := os.Stat(path)
+	if err := vfs.WriteAtomic(vfs.OS, path, fmt.Appendf(nil, unitText, d.Link(), commandLine(argv))); err != nil {
+		return &redoubt.Error{Op: "write unit", Object: path, Err: err, Hint: "it takes root, systemd and udev"}
+	}
+	err := errors.Join(os.Chmod(path, 0o644), run(ctx, "systemctl", "enable", "--now", d.Unit()))
+	if err == nil {
+		return vfs.OS.SyncDir(filepath.Join(unitDir, "multi-user.target.wants"))
+	}
+	if absent != nil {
+		_ = d.removeUnit(context.WithoutCancel(ctx)) // err says more
+	}
+	return &redoubt.Error{Op: "attach", Object: d.Link(), Err: err, Hint: "it takes systemd, udev and the kernel's NBD: journalctl -u " + d.Unit()}
+}
+
+// commandLine keeps systemd from splitting or expanding a word.
+func commandLine(argv []string) string {
+	var words []string
+	for _, word := range argv {
+		words = append(words, strconv.Quote(word))
+	}
+	return strings.NewReplacer("%", "%%", "$", "$$").Replace(strings.Join(words, " "))
+}
+
+// Installed returns the disk with a unit that path is the link or the device of.
+func Installed(path string) (Disk, bool) {
+	units, _ := filepath.Glob(filepath.Join(unitDir, Disk{"*", "*"}.Unit()))
+	for _, unit := range units {
+		var d Disk
+		d.Group, d.Name, _ = strings.Cut(strings.TrimSuffix(strings.TrimPrefix(filepath.Base(unit), "redoubt-disk-"), ".service"), ":")
+		if path == d.Link() || path == d.Device() {
+			return d, true
+		}
+	}
+	return Disk{}, false
+}
+
+// Uninstall detaches the disk, as blockdev.Detach or with force, and removes its unit.
+func (d Disk) Uninstall(ctx context.Context, force bool) error {
+	if err := d.detach(ctx, force); err != nil {
+		return err
+	}
+	return d.removeUnit(ctx)
+}
+
+func (d Disk) detach(ctx context.Context, force bool) error {
+	device, detach := d.Device(), blockdev.Detach
+	if device == "" {
+		return os.RemoveAll(d.rule())
+	}
+	if force {
+		detach = blockdev.DetachForce
+	}
+	// Volumes that are not mounted hold the device, too, and at shutdown they would wait for
+	// a daemon that is gone. Where this fails or LVM is missing, detach says what is left.
+	_ = run(ctx, "blkdeactivate", "--lvmoptions", "retry", device)
+	if err := detach(device); err != nil {
+		return err
+	}
+	return d.unname(ctx, device)
+}
+
+func (d Disk) removeUnit(ctx context.Context) error {
+	return errors.Join(run(ctx, "systemctl", "disable", "--now", d.Unit()),
+		os.Remove(filepath.Join(unitDir, d.Unit())), vfs.OS.SyncDir(unitDir), run(ctx, "systemctl", "daemon-reload"))
+}
