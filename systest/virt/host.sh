@@ -10,7 +10,7 @@ for dir in etc/libvirt var/lib/libvirt var/log/libvirt var/cache/libvirt; do
 	mount --bind "root/$dir" "/$dir"
 done
 mkdir -p /var/lib/libvirt/images
-[ ! -e /dev/kvm ] || mount --bind /dev/null /dev/kvm # emulation, wherever the tests run
+[ ! -e /dev/kvm ] || { install -m 0 /dev/null no-kvm && mount --bind no-kvm /dev/kvm; } # emulation, wherever the tests run
 ip link set lo up
 cat >/etc/libvirt/qemu.conf <<-END
 	security_driver = "none"
