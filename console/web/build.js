@@ -1,7 +1,7 @@
 // Builds ../dist, which redoubtd embeds. All pages are in one script, so that an open console
 // needs no further file from a daemon that is down or was upgraded meanwhile.
 import { build } from "esbuild";
-import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 
 const outdir = "../dist";
 rmSync(outdir, { recursive: true, force: true });
@@ -17,10 +17,21 @@ await build({
 });
 
 const read = (path) => readFileSync(path, "utf8");
+
+/** Packages without a file LICENSE, and the sources that begin with their notices. */
+const headers = {
+  "@bufbuild/protobuf": ["index.js", "wire/varint.js"],
+  "@connectrpc/connect": ["index.js"],
+  "@connectrpc/connect-web": ["index.js"],
+};
+const header = (path) => /^(\/\/.*\n)+/.exec(read(path))[0].replace(/^\/\/ ?/gm, "");
+
 const notices = Object.entries(JSON.parse(read("package-lock.json")).packages)
   .filter(([path, { dev }]) => path && !dev)
   .map(([path, { version, license }]) => {
-    const text = existsSync(`${path}/LICENSE`) ? read(`${path}/LICENSE`) : "";
-    return `${path.replace("node_modules/", "")} ${version}: ${license}\n\n${text}`;
+    const name = path.replace("node_modules/", "");
+    const texts = headers[name]?.map((file) => header(`${path}/dist/esm/${file}`)) ?? [read(`${path}/LICENSE`)];
+    return `${name} ${version}: ${license}\n\n${texts.join("\n")}`;
   });
-writeFileSync(`${outdir}/licenses.txt`, notices.join("\n"));
+const apache = read("../../LICENSE");
+writeFileSync(`${outdir}/licenses.txt`, [...notices, apache].join("\n"));

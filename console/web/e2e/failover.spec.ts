@@ -23,6 +23,7 @@ test("test failover, planned failover, commit and failback", async ({ page, site
 
   await page.getByRole("radio", { name: /^Planned/ }).check();
   await page.getByLabel("Open the disks on").selectOption("t2");
+  await expect(button(page, "Start planned failover")).toBeEnabled(); // press does not wait for that
   await button(page, "Start planned failover").press("Enter");
   await expect(page.getByLabel("Type orders to confirm")).toBeFocused();
   await page.keyboard.type("order\n"); // not its name
@@ -61,9 +62,10 @@ test("an unplanned failover loses what the page has said", async ({ page, site }
   await confirm(page, "Start unplanned failover", "ledger");
   await expect(card(page, "Loss receipt")).toContainText("At least 7 writes lost");
 
-  await button(page, "Change point").click();
-  await page.getByLabel("EPOCH:LSN").fill(`1:${head - 3}`);
-  await confirm(page, "Change point", "ledger");
+  await expect(page).toHaveURL(/failover$/);
+  await page.goto(`/#/groups/ledger/failover?at=1:${head - 3}`);
+  await expect(page.getByText(`Production has point 1:${head - 7} already`)).toBeVisible();
+  await act(page, "Change point", "ledger");
   await expect(card(page, "Check the disks, then decide")).toContainText(`Point 1:${head - 3} becomes final`);
   await expect(card(page, "Loss receipt")).toContainText("At least 3 writes lost");
   await act(page, "Commit", "ledger");
@@ -119,5 +121,6 @@ test.describe("in another time zone", () => {
     await expect(stage(page)).toHaveText("Choose");
     await expect(card(page, "Loss receipt")).toBeHidden();
     expect((await status(site, "t1", "stock")).writer).toBe("source/s1");
+    await expect(page.getByLabel("Recovery point")).toHaveValue("latest");
   });
 });

@@ -1,9 +1,8 @@
 import type { Page } from "@playwright/test";
 import { readFileSync } from "node:fs";
-import { accessible, expect, test } from "./bed";
+import { expect, test } from "./bed";
+import { button, card, confirm, presentable } from "./operator";
 
-const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
-const confirm = (page: Page, name: string) => page.getByRole("dialog").getByRole("button", { name }).click();
 const chosen = (page: Page) => page.getByText("The state of").first();
 const event = (page: Page, text: string) => page.getByRole("row").filter({ hasText: text });
 
@@ -44,12 +43,10 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
   await page.getByLabel("Name", { exact: true }).fill("evidence");
   await confirm(page, "Pin");
   await expect(event(page, "evidence")).toContainText("alice");
-  await expect(page.getByRole("dialog")).toBeHidden();
   await button(page, "Hold").click();
   await page.getByRole("dialog").getByLabel("Name", { exact: true }).fill("lawsuit");
   await page.getByLabel("Last day").fill(`${new Date().getFullYear() + 1}-06-30`);
-  await page.getByLabel("to confirm").fill("past");
-  await confirm(page, "Hold");
+  await confirm(page, "Hold", "past");
   await expect(event(page, "lawsuit")).toContainText("-06-30 23:59:59");
   const { pins } = await site.json<{ pins: { position: unknown }[] }>("t1", "retention", "show", "past");
   expect(pins.map((pin) => pin.position)).toEqual([mark.position, mark.position]);
@@ -84,9 +81,33 @@ test("a click means the point that the command finds for that time", async ({ pa
   }).toPass();
   for (const title of ["before-upgrade", "Check passed", "Hold audit"])
     await expect(page.getByTitle(title).first()).toBeVisible();
-  await accessible(page);
-  await page.setViewportSize({ width: 360, height: 740 });
-  await page.emulateMedia({ colorScheme: "dark" });
-  await accessible(page);
-  expect(await page.evaluate("document.documentElement.scrollWidth")).toBeLessThanOrEqual(360);
+  await presentable(page);
+});
+
+test("only the point that was chosen is acted on, also at a slow node and on the other tabs", async ({
+  page,
+  site,
+}) => {
+  const { point } = await site.json("t1", "files", "ls", "shop", "--at", "bookmark:before-upgrade");
+  await page.goto("/#/groups/shop");
+  await goTo(page, "2026-02-30 14:03:07");
+  await expect(page.getByRole("alert")).toContainText("2026-02-30");
+  await button(page, "Newest").click();
+  await expect(button(page, "Fail over to it")).toBeEnabled();
+
+  let answer!: () => void;
+  const delay = new Promise<void>((resolve) => (answer = resolve));
+  await page.route("**/ResolvePoint", (request) => delay.then(() => request.fallback()));
+  await goTo(page, "bookmark:before-upgrade");
+  await expect(button(page, "Fail over to it")).toBeDisabled();
+  await expect(page.getByText("Download data")).not.toHaveAttribute("href");
+  answer();
+  await expect(button(page, "Fail over to it")).toBeEnabled();
+
+  await page.getByRole("link", { name: "Files", exact: true }).click();
+  await expect(card(page, "Files").getByRole("link", { name: point, exact: true })).toBeVisible();
+  await page.getByRole("link", { name: "Failover", exact: true }).click();
+  await expect(card(page, "Start a failover")).toContainText(`last write ${point}.`);
+  await expect(button(page, "Start test failover")).toBeEnabled();
+  await page.unrouteAll({ behavior: "ignoreErrors" });
 });

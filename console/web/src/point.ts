@@ -4,6 +4,18 @@ import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import { dateTime } from "./format";
 import { type PointSpec, PointSpecSchema } from "./gen/admin/v1/admin_pb";
 
+const zoned = /(Z|[+-]\d\d:\d\d)$/;
+
+/** The time that a point is named by, if it is; without a zone, in that of the browser. */
+export function timeOf(at: string): number | undefined {
+  const iso = at.replace(" ", "T");
+  const ms = /^\d{4}-\d\d-\d\dT\d/.test(iso) ? Date.parse(iso) : NaN;
+  if (!(ms > 0)) return undefined;
+  // Date.parse takes 30 February, and the hour that summer time skips, for a later time.
+  const read = zoned.test(iso) ? new Date(iso.replace(zoned, "Z")).toISOString() : dateTime(ms).replace(" ", "T");
+  return read.startsWith(iso.slice(0, 13)) ? ms : undefined;
+}
+
 /** Reads latest, latest-app, EPOCH:LSN, bookmark:NAME or an ISO 8601 time. It throws at anything else. */
 export function pointSpec(at: string): PointSpec {
   if (at === "latest") return create(PointSpecSchema);
@@ -12,8 +24,8 @@ export function pointSpec(at: string): PointSpec {
   const [, epoch, lsn] = /^([1-9]\d*):([1-9]\d*)$/.exec(at) ?? [];
   if (epoch && lsn)
     return create(PointSpecSchema, { at: { case: "position", value: { epoch: BigInt(epoch), lsn: BigInt(lsn) } } });
-  const ms = /^\d{4}-\d\d-\d\d[T ]\d/.test(at) ? Date.parse(at.replace(" ", "T")) : NaN;
-  if (ms > 0) return create(PointSpecSchema, { at: { case: "time", value: timestampFromMs(ms) } });
+  const ms = timeOf(at);
+  if (ms) return create(PointSpecSchema, { at: { case: "time", value: timestampFromMs(ms) } });
   throw new Error(
     `"${at}" names no recovery point. Write a time such as 2026-03-01 14:03:07, or a position such as 1:48211.`,
   );
@@ -22,7 +34,6 @@ export function pointSpec(at: string): PointSpec {
 /** What an operator has typed as the site reads it: a time without a zone is in that of the browser. */
 export function pointText(typed: string): string {
   const at = typed.trim();
-  const ms = /^\d{4}-\d\d-\d\d[T ][\d:.]+$/.test(at) ? Date.parse(at.replace(" ", "T")) : NaN;
-  const exists = ms > 0 && dateTime(ms).startsWith(at.slice(0, 13).replace("T", " ")); // Date.parse takes 30 February
-  return exists ? new Date(ms).toISOString() : at;
+  const ms = !zoned.test(at) && timeOf(at);
+  return ms ? new Date(ms).toISOString() : at;
 }

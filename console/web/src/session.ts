@@ -15,7 +15,8 @@ interface Refusal {
   hint?: string;
 }
 
-const words = ({ message, hint }: Refusal) => (message && hint ? `${message}; ${hint}` : message);
+const words = ({ message, hint }: Refusal) =>
+  message && hint ? `${message}${message.endsWith(".") ? "" : ";"} ${hint}` : message;
 
 const unreachable = "The node does not answer. Try again, or open the console of another node.";
 

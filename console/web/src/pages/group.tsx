@@ -36,6 +36,8 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
     );
   const current = tab === "failover" ? "Failover" : tab === "files" ? "Files" : "Timeline";
   const Page = pages[current];
+  const { query } = route.value;
+  const at = query.get("at"); // the chosen point goes along to the other tabs
   return (
     <>
       <Heading title={name} actions={mend(group) ?? (allows(group, "Pause") && <Pause group={group} />)}>
@@ -52,12 +54,12 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         label="Group"
         current={current}
         links={{
-          Timeline: href(["groups", name]),
-          Failover: href(["groups", name, "failover"]),
-          Files: href(["groups", name, "files"]),
+          Timeline: href(["groups", name], at ? { at } : {}),
+          Failover: href(["groups", name, "failover"], at ? { at, kind: "test" } : {}),
+          Files: href(["groups", name, "files"], at ? { at } : {}),
         }}
       />
-      <Page group={group} query={route.value.query} />
+      <Page group={group} query={query} />
     </>
   );
 }

@@ -6,6 +6,7 @@ import { dateTime, duration, plural, zone } from "../format";
 import type { GetTimelineResponse } from "../gen/admin/v1/timeline_pb";
 import { every } from "../live";
 import { useLoad } from "../load";
+import { timeOf } from "../point";
 import { href, replace } from "../router";
 import { Card } from "../ui/layout";
 import { Answer, Empty, Notice } from "../ui/notice";
@@ -13,7 +14,7 @@ import type { GroupProps } from "./group";
 import { Chart } from "./timeline/chart";
 import { Events } from "./timeline/events";
 import { focus } from "./timeline/gestures";
-import { GoTo, Point, timeOf } from "./timeline/point";
+import { GoTo, Point } from "./timeline/point";
 import {
   around,
   day,
@@ -124,7 +125,7 @@ export function Timeline({ group, query }: GroupProps) {
         </Answer>
       </Card>
       <Card title="Recovery point" actions={<GoTo choose={choose} />}>
-        <Answer of={chosen}>{(value) => <Point group={group.id} choose={choose} {...value} />}</Answer>
+        <Answer of={chosen}>{(value) => <Point group={group.id} wanted={at} choose={choose} {...value} />}</Answer>
       </Card>
       {past.value && <Events group={group.id} events={past.value.events} choose={choose} />}
     </>

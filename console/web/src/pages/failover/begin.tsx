@@ -40,7 +40,8 @@ function obstacle(group: Group, kind: Kind): string | undefined {
 }
 
 export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: string[]) => void }) {
-  const [kind, setKind] = useState<Kind>(query.has("at") || query.get("kind") === "unplanned" ? "unplanned" : "test");
+  const unplanned = query.has("kind") ? query.get("kind") === "unplanned" : query.has("at");
+  const [kind, setKind] = useState<Kind>(unplanned ? "unplanned" : "test");
   const [at, setAt] = useState(query.get("at") ?? "latest");
   const [node, setNode] = useState("");
   const [hydrate, setHydrate] = useState(false);

@@ -8,6 +8,7 @@ import { useLoad } from "../../load";
 import { pointSpec } from "../../point";
 import { Action } from "../../ui/action";
 import { Card, Facts } from "../../ui/layout";
+import { Notice } from "../../ui/notice";
 import { Time } from "../../ui/time";
 import { Disks } from "./disks";
 import { PointPicker } from "./picker";
@@ -21,7 +22,8 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
   const off = placed(group) && " The machine at the secondary site is switched off.";
   const change = (
     <p>
-      Another point opens instead. Production loses what was written on {writer(group)} since the failover.{off}
+      Another point opens instead. Production loses all that {source} wrote after that point, and what was written on{" "}
+      {writer(group)} since the failover.{off}
     </p>
   );
   const cancel = (
@@ -31,6 +33,11 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
   );
   return (
     <Card title="Check the disks, then decide">
+      {at && at !== point && (
+        <Notice tone="warn">
+          <strong>Production has point {point} already.</strong> To open {at}, use Change point before you commit.
+        </Notice>
+      )}
       <Facts
         of={{
           "Production on": writer(group),

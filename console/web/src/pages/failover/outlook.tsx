@@ -57,6 +57,7 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
   if (!point) return null;
   const { head, committed, link } = group;
   const unreplicated = (head?.lsn ?? 0n) - (committed?.lsn ?? 0n);
+  const uncounted = !head || group.gap || ["ResyncRequired", "Unprotected"].includes(group.state);
   return (
     <>
       <Notice tone="bad">
@@ -69,6 +70,11 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
           {unreplicated > 0n && (
             <li>
               {plural(unreplicated, "write")} that {from} has reported and not replicated.
+            </li>
+          )}
+          {uncounted && (
+            <li>
+              All else that {from} has written after <Time at={point.time} />: this site cannot count it.
             </li>
           )}
           {link?.connected ? (

@@ -1,13 +1,15 @@
 // The way of production to the secondary site and home. The state of the group chooses what is
 // shown, so the page is right after a reload, and when another operator or a plan acts.
 import "./failover.css";
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { api } from "../../api";
 import { sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
+import type { Job } from "../../gen/admin/v1/job_pb";
 import { allows, atSecondary, suffers } from "../../group";
 import { changed } from "../../live";
 import { useLoad } from "../../load";
+import { href, replace } from "../../router";
 import { Notice, Problem } from "../../ui/notice";
 import type { GroupProps } from "../group";
 import { Begin } from "./begin";
@@ -27,6 +29,11 @@ function stageOf(group: Group): (typeof stages)[number] {
   return atSecondary(group) ? "Replicate back" : "Choose";
 }
 
+/** Whether a job has given production a point, or is about to. One that failed later has, too. */
+const promotes = ({ kind, state, steps }: Job) =>
+  /failover|change/.test(kind) &&
+  (state === "done" || state === "running" || steps.some(({ step }) => step === "promote"));
+
 export function Failover({ group, query }: GroupProps) {
   const [warnings, warn] = useState<string[]>([]);
   const answer = useLoad((o) => api.listJobs({ group: group.id }, o), [group.id], [changed.jobs.value, group.job?.id]);
@@ -35,10 +42,13 @@ export function Failover({ group, query }: GroupProps) {
   const stage = stageOf(group);
   const committed = stage === "Replicate back" || stage === "Fail back";
   const productionLost = committed && (suffers(group, "writer-down") || suffers(group, "failed"));
-  const planned =
-    jobs.findLast(({ kind, state }) => /failover|change/.test(kind) && (state === "done" || state === "running"))
-      ?.kind === "planned-failover";
+  const planned = jobs.concat(group.job ?? []).findLast(promotes)?.kind === "planned-failover";
   const cancelled = jobs.findLast(({ state }) => state === "done")?.kind === "cancel";
+  const opened = useRef(group.epoch);
+  useLayoutEffect(() => {
+    // Production has moved: the point of this failover must not be offered for the next.
+    if (group.epoch !== opened.current) replace(href(["groups", group.id, "failover"]));
+  }, [group.epoch]);
   return (
     <>
       <ol class="journey" aria-label="Stages">
@@ -67,7 +77,7 @@ export function Failover({ group, query }: GroupProps) {
       )}
 
       <div class="columns">
-        {stage === "Commit" && <Decide group={group} at={query.get("at")} planned={planned} />}
+        {stage === "Commit" && <Decide key={query.toString()} group={group} at={query.get("at")} planned={planned} />}
         {committed && <Home group={group} warn={warn} />}
         {job && <JobSteps job={job} />}
       </div>

@@ -2,7 +2,8 @@
 import { duration } from "../../format";
 
 /** Lags are in seconds, one for each step of so many seconds. The line is broken where one is negative: unknown. */
-export function LagLine({ lags, step }: { lags: number[]; step: number }) {
+export function LagLine({ lags: past, now = -1, step }: { lags: number[]; now?: number; step: number }) {
+  const lags = past.map((lag, i) => (i === past.length - 1 ? Math.max(lag, now) : lag));
   const worst = Math.max(...lags);
   if (worst < 0) return <small>–</small>;
   const top = Math.max(worst, 1); // so that milliseconds do not look like an outage

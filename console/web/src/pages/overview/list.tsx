@@ -100,7 +100,7 @@ function Row({ group, index, lags = [], step }: { group: Group; index: number; l
         <strong>{rpo(group)}</strong>
       </td>
       <td>
-        <LagLine lags={lags} step={step} />
+        <LagLine lags={lags} now={group.lagSeconds} step={step} />
       </td>
       <td>
         {redundancy(group)}

@@ -3,7 +3,7 @@ import { api } from "../../api";
 import { now } from "../../clock";
 import { bytes, dateTime, plural } from "../../format";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
-import { pointSpec } from "../../point";
+import { pointSpec, pointText, timeOf } from "../../point";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
@@ -11,16 +11,10 @@ import { Badge } from "../../ui/notice";
 import { Time } from "../../ui/time";
 import { day, timestamp } from "./scale";
 
-/** The time that a point was asked for by, if it was; without a zone, of the browser's. */
-export const timeOf = (at: string) =>
-  (/^\d{4}-\d\d-\d\d[T ]\d/.test(at) && Date.parse(at.replace(" ", "T"))) || undefined;
-
 export function GoTo({ choose }: { choose: (at: string) => void }) {
   function submit(event: SubmitEvent & { currentTarget: HTMLFormElement }) {
     event.preventDefault();
-    const text = (new FormData(event.currentTarget).get("at") as string).trim();
-    const ms = !/(Z|[+-]\d\d:\d\d)$/.test(text) && timeOf(text);
-    choose(ms ? new Date(ms).toISOString() : text || "latest");
+    choose(pointText(new FormData(event.currentTarget).get("at") as string) || "latest");
   }
   return (
     <form class="row" onSubmit={submit}>
@@ -43,10 +37,13 @@ interface Props {
   group: string;
   at: string;
   point: ResolvePointResponse;
+  /** What is chosen now. While the site is asked for it, at and point are those of the choice before. */
+  wanted: string;
   choose: (at: string) => void;
 }
 
-export function Point({ group, at, point, choose }: Props) {
+export function Point({ group, at, point, wanted, choose }: Props) {
+  const stale = wanted !== at && wanted !== point.point;
   const { bookmark, check, laterWrites } = point;
   const asked = timeOf(at); // in a gap, or where points are thinned, the state is older
   const page = (name: string) => href(["groups", group, name], { at: point.point });
@@ -88,23 +85,29 @@ export function Point({ group, at, point, choose }: Props) {
         {point.onBranch && <Badge tone="warn">On a branch</Badge>}
       </div>
       {/* What a time or "latest" means may change; the point that is acted on must not. */}
-      <div class="row" onClickCapture={() => choose(point.point)}>
+      <div class="row" onClickCapture={() => stale || choose(point.point)}>
         <Action
           label="Open as a test"
+          disabled={stale}
           kind="primary"
           run={() => api.testFailover(request).then(() => go(href(["groups", group, "failover"])))}
         >
           {state}
           <p>It opens as writable disks at the secondary site. Production and replication go on.</p>
         </Action>
-        <Action label="Fail over to it" run={async () => go(page("failover"))} />
-        <Action label="Pin" run={(fields) => api.pinPoint({ ...request, name: fields.get("name") as string })}>
+        <Action label="Fail over to it" disabled={stale} run={async () => go(page("failover"))} />
+        <Action
+          label="Pin"
+          disabled={stale}
+          run={(fields) => api.pinPoint({ ...request, name: fields.get("name") as string })}
+        >
           {state}
           <p>Retention keeps it until it is unpinned.</p>
           {name}
         </Action>
         <Action
           label="Hold"
+          disabled={stale}
           right="hold"
           name={group}
           run={(fields) =>
@@ -126,7 +129,7 @@ export function Point({ group, at, point, choose }: Props) {
           </label>
         </Action>
         {may("operate") && (
-          <a class="button" href={page("files")}>
+          <a class="button" href={stale ? undefined : page("files")}>
             Browse files
           </a>
         )}
@@ -136,7 +139,9 @@ export function Point({ group, at, point, choose }: Props) {
               key={disk.id}
               class="button"
               download
-              href={`/download/disk?${new URLSearchParams({ group, disk: disk.name, at: point.point })}`}
+              href={
+                stale ? undefined : `/download/disk?${new URLSearchParams({ group, disk: disk.name, at: point.point })}`
+              }
             >
               Download {disk.name} ({bytes(disk.size)})
             </a>
