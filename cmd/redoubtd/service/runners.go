@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -44,6 +45,9 @@ func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotReq
 	get := s.target.Dispatcher.Screenshot
 	if r.GetCheck() != "" {
 		get = s.target.Dispatcher.KeptScreenshot
+	} else if from, _ := admin.PeerFrom(ctx); from.Role == pki.RoleViewer || from.Role == pki.RoleKeeper {
+		return nil, &redoubt.Error{Op: "take a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("a screen may show data, which the role %s does not read: %w", from.Role, redoubt.ErrDenied),
+			Hint: "ask an operator, or look at the screenshot of a check"}
 	}
 	png, err := get(ctx, redoubt.GroupID(r.GetGroup()), cmp.Or(r.GetCheck(), r.GetExport()))
 	return &adminv1.GetScreenshotResponse{Png: png}, err
