@@ -89,7 +89,6 @@ var importTable = []importRule{
 	{"demo", []string{".", "internal/oracle", "admin/v1"}},
 	{"bench", []string{".", "internal/oracle", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site"}},
-	{"internal/vm", libraries},
 	{"bench/coldcache", nil},
 	{"bench/stats", nil},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},

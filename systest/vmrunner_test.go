@@ -154,6 +154,9 @@ func TestMachineAtRunners(t *testing.T) {
 	}
 	startedAgain(kvm, func() { kvm.KillQEMU(vmName) })
 
+	t.Log("it is not given up for a runner that cannot start it")
+	b.prints("vm start vm1 --runner t1", "no active network dr", "it stays at t4")
+
 	t.Log("its runner is lost, and comes back")
 	held, err := os.ReadDir(t4.Dir + "/data-machines")
 	b.must(err)

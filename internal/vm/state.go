@@ -78,7 +78,7 @@ func (p StatePaths) Store(s State) error {
 			if err := makePassable(p.TPM); err != nil {
 				return err
 			}
-		} else if namesOtherFiles(f.data) {
+		} else if s.NamesOtherFiles() {
 			return fmt.Errorf("the firmware variables are a qcow2 image that names other files: %w", redoubt.ErrInvalid)
 		}
 		if err := replace(path, f.data); err != nil {
@@ -88,10 +88,12 @@ func (p StatePaths) Store(s State) error {
 	return nil
 }
 
-// namesOtherFiles reports whether image is qcow2 with a backing file or an external data file,
+// NamesOtherFiles reports whether NVRAM is qcow2 with a backing file or an external data file,
 // through which a guest would see files of the host.
-func namesOtherFiles(image []byte) bool {
-	return len(image) >= 80 && string(image[:4]) == "QFI\xfb" && ([8]byte(image[8:]) != [8]byte{} || image[79]&4 != 0)
+func (s State) NamesOtherFiles() bool {
+	head := make([]byte, 80)
+	copy(head, s.NVRAM)
+	return string(head[:4]) == "QFI\xfb" && ([8]byte(head[8:]) != [8]byte{} || head[79]&4 != 0)
 }
 
 // makePassable makes the folders that are missing so that swtpm gets through, whatever the umask.

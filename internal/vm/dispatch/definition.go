@@ -69,6 +69,13 @@ func (d *Dispatcher) collect(ctx context.Context, p *Placement, in *export.Insta
 	})
 }
 
+// salvage is collect for a machine that is about to be removed from a runner, which may be lost.
+func (d *Dispatcher) salvage(ctx context.Context, p *Placement, in *export.Instance) {
+	brief, cancel := context.WithTimeout(ctx, 3*easy)
+	defer cancel()
+	d.complain(ctx, p.Group, d.collect(brief, p, in))
+}
+
 // redefine changes the definition on an export, durably.
 func (d *Dispatcher) redefine(ctx context.Context, in *export.Instance, change func(*vm.Definition)) error {
 	d.redefining.Lock()

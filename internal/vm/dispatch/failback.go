@@ -52,17 +52,20 @@ func (d *Dispatcher) ShutDown(ctx context.Context, in *export.Instance) error {
 
 func (d *Dispatcher) shutDown(ctx context.Context, p *Placement, in *export.Instance) error {
 	defer d.holdOff(in)()
-	for began := d.o.Now(); ; {
+	for began, heard := d.o.Now(), d.o.Now(); ; {
 		if now := d.Placement(p.Group, ""); now == nil || now.Abandoned {
 			return nil
 		}
 		off, err := call[bool](ctx, d, p.Runner, runner.MethodShutdown, p.ID)
-		switch waited := d.o.Now().Sub(began); {
+		if err == nil {
+			heard = d.o.Now()
+		}
+		switch now := d.o.Now(); {
 		case off:
 			return d.collect(ctx, p, in)
-		case err != nil && waited > silence:
+		case err != nil && now.Sub(heard) > silence:
 			return err
-		case waited > d.o.Shutdown:
+		case now.Sub(began) > d.o.Shutdown:
 			return redoubt.NewRemoteError("it still runs after "+d.o.Shutdown.String(), redoubt.ErrUnavailable)
 		case uptime.Sleep(ctx, pace) != nil:
 			return ctx.Err()

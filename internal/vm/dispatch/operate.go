@@ -45,7 +45,8 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 		return nil, err
 	}
 	fresh := d.newPlacement(g, cmp.Or(name, export.ProductionID(g.Epoch)), g.Epoch)
-	switch in := d.instance(fresh); {
+	in := d.instance(fresh)
+	switch {
 	case in == nil:
 		return nil, refuse(opStart, id, redoubt.ErrState, "redoubt failover test, planned or unplanned opens them, and starts it", "those disks are not open")
 	case at != "" && !slices.Contains(d.Runners(), at):
@@ -54,6 +55,12 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 		fresh.Epoch, fresh.Network = 0, testNetwork(cmp.Or(in.Label, nameOf(in)))
 	case d.failsBack(id):
 		return nil, refuse(opStart, id, redoubt.ErrState, "redoubt job cancel "+string(id)+" calls it off", "a failback is under way")
+	}
+	if old := d.Placement(id, in.ID); old != nil && old.Runner != "" && at != "" && at != old.Runner {
+		if err := d.mayMove(ctx, old, in, at); err != nil {
+			return nil, err
+		}
+		d.salvage(ctx, old, in)
 	}
 	var left Placement
 	err = placements.change(ctx, d, fresh.name(), func(old *Placement) *Placement {
@@ -71,6 +78,23 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 		d.remove(ctx, &left)
 	}
 	return p, err
+}
+
+// mayMove refuses to give a machine up for a runner that could not start it.
+func (d *Dispatcher) mayMove(ctx context.Context, p *Placement, in *export.Instance, to string) error {
+	def, err := definitionOf(in)
+	if err != nil {
+		return err
+	}
+	m, err := d.Mapping(p.Group)
+	if err != nil {
+		return err
+	}
+	m["runner"] = to
+	if why := unfit(d.try(ctx, p.Group, def, m, p.Epoch == 0)); why != "" {
+		return refuse("move the machine of", p.Group, redoubt.ErrState, "it stays at "+p.Runner+"; mend that and ask again", "%s", why)
+	}
+	return nil
 }
 
 // Await waits until the machine of an export is ready, or says why it will not be. Without

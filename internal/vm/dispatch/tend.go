@@ -21,15 +21,18 @@ const (
 	maxProblem = 2000 // bytes
 	// silence is how long a runner may not answer before that is news: it may be upgraded.
 	silence = 30 * time.Second
+	// collectEvery bounds what a lost runner takes along of firmware variables and TPM.
+	collectEvery = time.Minute
 )
 
 // tender brings one machine to where its placement wants it.
 type tender struct {
 	*Dispatcher
-	in     *export.Instance
-	turn   sync.Mutex
-	looked time.Time
-	heard  time.Time // from its runner
+	in        *export.Instance
+	turn      sync.Mutex
+	looked    time.Time
+	heard     time.Time // from its runner
+	collected time.Time
 }
 
 // tend works for as long as the export is open and has a placement.
@@ -72,6 +75,7 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 		return t.resume(ctx, p)
 	case p.Runner != "" && p.Boot != t.o.Boot && p.State != runner.Off:
 		// Writes that the guest has not flushed are gone, so it needs a power cut too.
+		t.salvage(ctx, p, t.in)
 		t.remove(ctx, p)
 		return t.update(ctx, p, func(p *Placement) { p.disown(); p.restart(t.o.Now()) })
 	case p.Runner == "":
@@ -85,7 +89,8 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 	switch now := t.o.Now(); {
 	case err == nil:
 		t.heard = now
-		if p.Epoch != 0 && report.State != p.State && (report.State == runner.Ready || report.State == runner.Off) {
+		if p.collects(report.State, now.Sub(t.collected)) {
+			t.collected = now
 			t.complain(ctx, p.Group, t.collect(ctx, p, t.in)) // for a start at another runner
 		}
 		return t.record(ctx, p, func(p *Placement) { p.see(report, now, m.ReadyLimit()) })
@@ -95,6 +100,13 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 		})
 	}
 	return nil
+}
+
+// collects reports whether it is time for collect, when the runner says s.
+func (p *Placement) collects(s runner.State, since time.Duration) bool {
+	arrived := s != p.State && (s == runner.Ready || s == runner.Off)
+	runs := p.State == runner.Ready || p.State == runner.Unproven
+	return p.Epoch != 0 && (arrived || runs && since >= collectEvery)
 }
 
 // record is update that spares the cluster what is no news.
@@ -129,7 +141,7 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	case r.State == runner.Booting:
 		p.State, p.Problem = runner.Unproven, fmt.Sprintf("no proof of boot (%s) within %s: %s", r.Proof, limit, p.Problem)
 		p.Hint = "another proof, or more time: redoubt vm map --group " + string(p.Group) + " ready=PROOF ready.limit=TIME"
-	case r.State == runner.Crashed && p.Epoch != 0 && p.ReadyAfter != 0 && !p.Halted:
+	case r.State == runner.Crashed && p.Epoch != 0 && !p.Halted && (p.ReadyAfter != 0 || now.Sub(p.Asked) >= limit):
 		p.restart(now)
 	case r.State == runner.Crashed, r.State == runner.Off:
 		p.Hint = p.startIt() + " starts it"

@@ -31,7 +31,7 @@ func TestChoiceOfRunner(t *testing.T) {
 	}
 }
 
-func TestOnlyProductionThatWasReadyIsStartedAgain(t *testing.T) {
+func TestOnlyProductionThatHadItsTimeIsStartedAgain(t *testing.T) {
 	for _, c := range []struct {
 		p        Placement
 		seen     []runner.State
@@ -40,6 +40,7 @@ func TestOnlyProductionThatWasReadyIsStartedAgain(t *testing.T) {
 		{Placement{Epoch: 2}, []runner.State{runner.Ready, runner.Crashed, runner.Booting, runner.Crashed}, 1},
 		{Placement{Epoch: 2}, []runner.State{runner.Ready, runner.Off}, 0},
 		{Placement{Epoch: 2, Halted: true}, []runner.State{runner.Ready, runner.Crashed}, 0},
+		{Placement{Epoch: 2, Asked: time.Now().Add(-2 * time.Hour)}, []runner.State{runner.Booting, runner.Crashed, runner.Crashed}, 1},
 		{Placement{}, []runner.State{runner.Ready, runner.Crashed}, 0},
 	} {
 		for _, s := range c.seen {

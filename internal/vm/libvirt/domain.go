@@ -3,8 +3,6 @@ package libvirt
 import (
 	"context"
 	"errors"
-	"fmt"
-	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"github.com/google/uuid"
@@ -168,32 +166,6 @@ func (c *Conn) Destroy(ctx context.Context, name string) error {
 // AskShutdown asks the guest to shut down, through its agent or else by the power button.
 func (c *Conn) AskShutdown(ctx context.Context, name string) error {
 	return c.onDomain(ctx, "shut down machine", name, (*golibvirt.Libvirt).DomainShutdown)
-}
-
-// Shutdown asks the guest to shut down, and waits until the domain is off or gone, or ctx ends.
-// It asks again every few seconds: a guest that boots does not listen yet.
-func (c *Conn) Shutdown(ctx context.Context, name string) error {
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	why := errors.New("the guest has not shut down")
-	for n := 0; ; n++ {
-		s, err := c.State(ctx, name)
-		if s == Off || errors.Is(err, redoubt.ErrNotFound) {
-			return nil
-		}
-		if err == nil && n%25 == 0 {
-			err = c.AskShutdown(ctx, name)
-		}
-		if err != nil && ctx.Err() == nil {
-			why = err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return &redoubt.Error{Op: "wait for machine", Object: name, Err: fmt.Errorf("%w: %w", why, ctx.Err()),
-				Hint: "install qemu-guest-agent or acpid in the guest, or shut it down yourself; libvirt.shutdown_timeout gives it more time"}
-		}
-	}
 }
 
 // SetAutostart says whether libvirt starts a domain when the host boots.

@@ -45,8 +45,8 @@ cpu/topology sockets dies clusters cores threads
 cpu/maxphysaddr mode bits limit
 cpu/numa
 cpu/numa/cell id cpus memory unit
-clock offset basis adjustment
-clock/timer name tickpolicy present track
+clock offset basis adjustment timezone start
+clock/timer name tickpolicy present track frequency mode
 pm
 pm/* enabled
 devices

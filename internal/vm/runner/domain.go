@@ -138,16 +138,9 @@ func (b *builder) boot(home *etree.Element) {
 	if loader("stateless") != "yes" {
 		add(os, "nvram", "template", b.firmware(attr(home, "os/nvram", "template")), "format", attr(home, "os/nvram", "format")).SetText(filepath.Join(b.dir, nvramFile))
 	}
-	if leadsOut(b.def.NVRAM) {
+	if b.def.NamesOtherFiles() {
 		b.lack("its firmware variables are a qcow2 image that names another file: flatten them at home with qemu-img convert")
 	}
-}
-
-// leadsOut reports whether an image is qcow2 with a backing file or an external data file.
-func leadsOut(image []byte) bool {
-	head := make([]byte, 80)
-	copy(head, image)
-	return string(head[:4]) == "QFI\xfb" && ([8]byte(head[8:]) != [8]byte{} || head[79]&4 != 0)
 }
 
 // firmware returns where a file of the firmware is here. Unless it is mapped it must be a package's.

@@ -82,6 +82,22 @@ func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
 	wantAll(t, lacks(), "the name web is that of another domain")
 }
 
+func TestMemoryCannotBeUnderstated(t *testing.T) {
+	for _, c := range [][3]string{
+		{"unit='KiB'", "unit='MiB'", "not in KiB"},
+		{">131072<", "> 99999999<", "not in KiB"},
+		{"</cpu>", "<numa><cell memory='1048576'/><cell memory='1048576'/></numa></cpu>", "needs 2048 MiB"},
+	} {
+		b := &builder{def: sample(t, "installed")}
+		b.def.XML = strings.Replace(b.def.XML, c[0], c[1], 1)
+		if err := b.build(); err != nil {
+			t.Fatal(err)
+		}
+		b.checkNeeds(libvirt.Offer{Memory: 1 << 30})
+		wantAll(t, strings.Join(b.Lacks, ";"), c[2])
+	}
+}
+
 func FuzzBuild(f *testing.F) {
 	for _, xml := range []string{sample(f, "hostile").XML, sample(f, "installed").XML, "", "<domain/>"} {
 		f.Add(xml)

@@ -80,14 +80,30 @@ func (b *builder) checkNeeds(offer libvirt.Offer) {
 			}
 		}
 	}
-	kib, _ := strconv.ParseInt(text(b.domain, "memory"), 10, 48) // libvirt writes no other unit
-	b.Needs, b.Free = kib<<10, offer.Free
+	b.Needs, b.Free = b.memory(), offer.Free
 	switch {
 	case b.Needs > offer.Memory:
 		b.lack("it needs %d MiB of memory, and the host has %d", b.Needs>>20, offer.Memory>>20)
 	case b.Needs > offer.Free && b.Test != "":
 		b.lack("it needs %d MiB of memory, and running machines leave %d for a test", b.Needs>>20, max(0, offer.Free>>20))
 	}
+}
+
+// memory returns the bytes that libvirt would give the domain: NUMA cells go before its total.
+func (b *builder) memory() int64 {
+	size := func(number, unit string) int64 {
+		kib, err := strconv.ParseUint(number, 10, 36)
+		if err != nil || unit != "" && unit != "KiB" {
+			b.lack("its memory is not in KiB, as libvirt writes it: choose another point")
+			return 0
+		}
+		return int64(kib) << 10
+	}
+	var cells int64
+	for _, cell := range b.domain.FindElements("cpu/numa/cell") {
+		cells += size(attr(cell, ".", "memory"), attr(cell, ".", "unit"))
+	}
+	return max(cells, size(text(b.domain, "memory"), attr(b.domain, "memory", "unit")))
 }
 
 // checkPlatform returns the emulator, unless it lacks the domain's type or machine type.

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -22,6 +23,8 @@ const (
 	retryShutdown = 5 * time.Second  // a guest that boots does not listen yet
 	// shutdownEcho is for how long a guest that goes off does so because it was asked to.
 	shutdownEcho = 5 * time.Minute
+	// hostShutdown is how long a host may take to go down after it has shut down a guest.
+	hostShutdown = 10 * time.Minute
 )
 
 // machine is one that is placed on this host.
@@ -41,6 +44,7 @@ type machine struct {
 	failure  error // of the last start
 	failedAt time.Time
 	askedAt  time.Time // to shut down
+	offSince time.Time
 }
 
 func (m *machine) is(d *libvirt.Domain) bool { return strings.Contains(d.XML, m.id) }
@@ -164,8 +168,12 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 		if crashed, _ := m.libvirt.Crashed(ctx, m.Domain); crashed || m.Boot != "" && m.Boot != m.r.o.Boot {
 			return m.report(Crashed, errors.New("QEMU has died, or its host was restarted")), nil
 		}
+		if m.offSince = cmp.Or(m.offSince, m.r.o.Now()); m.r.o.Now().Sub(m.offSince) < hostShutdown {
+			return m.report(Off, nil), nil
+		}
 		return m.report(Off, nil), m.runsIn("")
 	}
+	m.offSince = time.Time{}
 	if d.Run != m.process {
 		if err := errors.Join(m.listen(), m.runsIn(m.r.o.Boot), m.libvirt.KeepConnected(ctx, m.Domain, m.r.socket(m.id))); err != nil {
 			return Report{}, err

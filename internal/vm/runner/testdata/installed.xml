@@ -12,7 +12,7 @@
   </os>
   <features><acpi/><apic/><hyperv mode='custom'><spinlocks state='on' retries='8191'/></hyperv><vmport state='off'/></features>
   <cpu mode='host-passthrough' check='none' migratable='on'><topology sockets='1' dies='1' cores='2' threads='1'/></cpu>
-  <clock offset='utc'><timer name='rtc' tickpolicy='catchup'/><timer name='hpet' present='no'/></clock>
+  <clock offset='timezone' timezone='Europe/Paris'><timer name='rtc' tickpolicy='catchup'/><timer name='hpet' present='no'/></clock>
   <pm><suspend-to-mem enabled='no'/></pm>
   <devices>
     <emulator>/usr/libexec/qemu-kvm</emulator>
