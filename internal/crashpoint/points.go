@@ -61,6 +61,11 @@ func GroupPoints() []string {
 	}
 }
 
+// HomePoints are those of the daemon at a protected machine's host.
+func HomePoints() []string {
+	return []string{"home.guest.frozen", "home.shutdown.asked", "home.evict.autostart", "home.welcome.state", "home.started"}
+}
+
 // MoveSteps are those of `redoubt vm protect` and `release`; their points are
 // vm.protect.STEP and vm.release.STEP.
 func MoveSteps() []string {

@@ -24,6 +24,9 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 	if err != nil || g == nil {
 		return nil, err
 	}
+	if err := m.vetBranches(ctx, g.Id); err != nil {
+		return nil, err
+	}
 	p := &plan{Direction: release, Group: g.Id}
 	if p.Disks, err = m.choose(ctx, d, func(k libvirtxml.DomainDisk) bool { return m.servedBy(k.Source) != "" }); err != nil {
 		return nil, err
@@ -47,6 +50,18 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 		p.Definition = &image{Path: def.Path, Size: def.Size}
 	}
 	return p, m.place(ctx, d, p)
+}
+
+// vetBranches refuses before the copy what the deletion of the group would refuse after it.
+func (m *mover) vetBranches(ctx context.Context, group string) error {
+	r, err := ask(ctx, m.daemon.ListBranches, &adminv1.ListBranchesRequest{Group: group})
+	for _, b := range r.GetBranches() {
+		if strings.HasPrefix(b.KeptBy, "source/") {
+			return refusal(fmt.Sprintf("redoubt failover test %[1]s --branch %[2]s opens them; to give them up, at the secondary: redoubt branch drop %[1]s %[2]s", group, b.Id),
+				"this host has the only copy of writes of %s that a failover lost", m.name)
+		}
+	}
+	return err
 }
 
 func (m *mover) release(ctx context.Context) error {
