@@ -6,6 +6,7 @@ import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { Placement } from "../../gen/admin/v1/runner_pb";
 import { every } from "../../live";
 import { type Loaded, useLoad } from "../../load";
+import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Card, Facts } from "../../ui/layout";
 import { Empty, Hint, Notice } from "../../ui/notice";
@@ -51,7 +52,7 @@ export function Machine({ group, placement }: { group: string; placement: Placem
             </div>
           )}
         </div>
-        {withScreen.includes(state) && <LiveScreen group={group} test={test} />}
+        {withScreen.includes(state) && may("operate") && <LiveScreen group={group} test={test} />}
       </div>
     </Card>
   );
