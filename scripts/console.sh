@@ -7,9 +7,13 @@ set -euo pipefail
 cd "$(dirname "$0")/../console/web"
 
 command -v npm >/dev/null || bash ../../scripts/deps.sh
-PATH=$PWD/.node/node_modules/.bin:$PATH
+PATH=$PWD/.node/bin:$PWD/.node/node_modules/.bin:$PATH
 if ! node -e 'process.exit(process.features.require_module ? 0 : 1)'; then # before 20.19, as in Debian 12
-	npm install --prefix .node --no-audit --no-fund node@22.21.1
+	if command -v micromamba >/dev/null; then
+		micromamba create --yes --quiet --prefix "$PWD/.node" --override-channels --channel conda-forge nodejs=22
+	else
+		npm install --prefix .node --no-audit --no-fund node@22.21.1
+	fi
 	hash -r
 fi
 if ! cmp -s package-lock.json node_modules/.installed; then
