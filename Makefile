@@ -35,8 +35,9 @@ powercut: deps ## power cuts of a real file system under redoubtd, about 1 s eac
 
 # Never from Go's cache: it does not know that system tests depend on the programs that they build.
 .PHONY: test
-test: deps ## all tests (about 40 minutes on two cores)
-	$(GO) test -count=1 -timeout 60m ./...
+test: deps ## all tests (about 50 minutes on two cores)
+	@[ "$$(id -u)" = 0 ] || echo "test: without root, virtual machines, mounts and network namespaces are not tested"
+	$(GO) test -count=1 -timeout 75m ./...
 
 .PHONY: fsstress
 fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root
@@ -95,7 +96,7 @@ pushtest: deps ## one command installs HOSTS=20 booted machines through ssh, thr
 
 .PHONY: guest
 guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and loses its power
-	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest
+	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest -args -guest.systemd
 
 .PHONY: race
 race: deps ## tests of the concurrent packages under the race detector

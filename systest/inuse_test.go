@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +18,8 @@ import (
 	"github.com/redoubt-dr/redoubt/systest/guest"
 )
 
+var wholeSystem = flag.Bool("guest.systemd", false, "also emulate a host with systemd, which takes minutes")
+
 // inUseBlock returns the lines of a block of docs/IN-USE.md.
 func (b *bed) inUseBlock(heading string, n int) []string {
 	b.Helper()
@@ -29,6 +32,9 @@ func (b *bed) inUseBlock(heading string, n int) []string {
 // A host with systemd moves a mounted volume onto a protected disk and protects a whole
 // disk. Both are written to across a crash of the daemon, and are back after a reboot.
 func TestPhysicalDisksInGuest(t *testing.T) {
+	if !*wholeSystem {
+		t.Skip("make guest runs it")
+	}
 	b := &guestBed{bed: &bed{T: t, ctx: t.Context(), dir: t.TempDir()}}
 	root, err := boot.Root(b.ctx)
 	if errors.Is(err, boot.ErrNoSystem) {

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
@@ -90,23 +89,6 @@ func (d Disk) Uninstall(ctx context.Context, force bool) error {
 		return err
 	}
 	return d.removeUnit(ctx)
-}
-
-func (d Disk) detach(ctx context.Context, force bool) error {
-	device, detach := d.Device(), blockdev.Detach
-	if device == "" {
-		return os.RemoveAll(d.rule())
-	}
-	if force {
-		detach = blockdev.DetachForce
-	}
-	// Volumes that are not mounted hold the device, too, and at shutdown they would wait for
-	// a daemon that is gone. Where this fails or LVM is missing, detach says what is left.
-	_ = run(ctx, "blkdeactivate", "--lvmoptions", "retry", device)
-	if err := detach(device); err != nil {
-		return err
-	}
-	return d.unname(ctx, device)
 }
 
 func (d Disk) removeUnit(ctx context.Context) error {

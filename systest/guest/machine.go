@@ -72,8 +72,8 @@ func start(ctx context.Context, dir string, c Contents, devices ...string) (*Mac
 	}
 	defer l.Close()
 	m := &Machine{done: make(chan struct{}), console: filepath.Join(dir, "console")}
-	m.cmd = exec.Command(qemu, "-accel", "tcg", "-M", "pc", "-cpu", "max", "-m", "512", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
-		"-kernel", kernel, "-initrd", initramfs, "-append", "console=ttyS0 panic=-1 no_timer_check quiet loglevel=6",
+	m.cmd = exec.Command(qemu, "-accel", "tcg", "-M", "pc", "-m", "512", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
+		"-kernel", kernel, "-initrd", initramfs, "-append", "console=ttyS0 panic=-1 no_timer_check printk.devkmsg=on quiet loglevel=6",
 		"-serial", "file:"+m.console,
 		"-device", "virtio-serial-pci", "-chardev", "socket,id=c,path="+port, "-device", "virtserialport,chardev=c")
 	m.cmd.Args = append(m.cmd.Args, devices...)

@@ -17,8 +17,11 @@ cp /bin/redoubt* /mnt/usr/bin/
 cp /serve.sh /mnt/
 cp /*.service /mnt/etc/systemd/system/
 printf '[Unit]\nAfter=multi-user.target\n[Service]\nExecStart=/bin/sh /serve.sh\n' >/mnt/etc/systemd/system/serve.service
+for unit in ssh.service e2scrub_reap.service getty.target timers.target; do ln -sf /dev/null /mnt/etc/systemd/system/$unit; done
+printf '[Journal]\nForwardToKMsg=yes\nMaxLevelKMsg=info\n' >/mnt/etc/systemd/journald.conf
+dmesg -n 7
 ln -sf ../serve.service /mnt/etc/systemd/system/multi-user.target.wants/
-exec switch_root /mnt /sbin/init --show-status=true
+exec switch_root /mnt /sbin/init
 `
 
 // System is a guest with systemd, udev and device mapper, whose disks outlive a boot.
