@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,11 +19,14 @@ import (
 )
 
 // homeBed has a protected machine, and looks at its own host only.
-type homeBed struct{ *hypervisorBed }
+type homeBed struct {
+	*hypervisorBed
+	unprotected string // the XML that it had before
+}
 
 // newHomeBed protects d while it is off. config is more of the host's.
 func newHomeBed(t *testing.T, d virt.Domain, config string) homeBed {
-	b := homeBed{newHypervisorBed(t)}
+	b := homeBed{hypervisorBed: newHypervisorBed(t)}
 	s := b.site.Source
 	text, err := os.ReadFile(s.Config())
 	b.must(err)
@@ -32,6 +36,7 @@ func newHomeBed(t *testing.T, d virt.Domain, config string) homeBed {
 	d.Name, d.Disks = vmName, []virt.Disk{b.home.NewDisk("a", "raw", 16<<20), b.home.NewDisk("b", "raw", 16<<20)}
 	b.must(b.home.Command(b.ctx, "mke2fs", "-qt", "ext4", d.Disks[1].Path).Run())
 	b.home.Define(d)
+	b.unprotected = b.home.Virsh("dumpxml", vmName)
 	b.on(b.home, "vm", "protect", vmName, "--set", "hooks.time=4m", "--set", "hooks.hold=5m")
 	return b
 }
@@ -100,6 +105,12 @@ func (b homeBed) definitionAt(point string) (string, *vm.Definition) {
 	d, err := vm.Read(f)
 	b.must(err)
 	return path, d
+}
+
+func (b homeBed) define(xml string) {
+	path := filepath.Join(b.TempDir(), "domain.xml")
+	b.must(os.WriteFile(path, []byte(xml), 0o600))
+	b.home.Virsh("define", path)
 }
 
 func (b homeBed) frozen() bool {
@@ -215,6 +226,37 @@ func TestHomeFollowsProduction(t *testing.T) {
 	b.restart()
 	_ = failback.Wait() // it may have missed the host's answer
 	b.shows(s, "running", "")
+
+	// A clone is stopped with it, and an overlay is stale when the disks come back.
+	b.eventually("the end of the failback", func() bool {
+		_, g, _ := b.site.Status(b.ctx, b.site.Targets[0])
+		return g.GetState() == "Protected" && g.GetJob() == nil
+	})
+	b.home.Virsh("destroy", vmName)
+	xml := b.home.Virsh("dumpxml", vmName)
+	disk := regexp.MustCompile(`(?s)<disk .*?<target .*?>`).FindString(xml) + "</disk>"
+	b.home.Define(virt.Domain{Name: "clone", Devices: disk})
+	b.home.Virsh("start", "clone", "--paused")
+	b.shows(s, "off", "domain clone has its disks too")
+	if list := b.on(b.home, "vm", "list"); !regexp.MustCompile(`clone .* Unprotected`).MatchString(list) || strings.Count(list, "Unprotected") != 1 {
+		t.Errorf("the list: %s", list)
+	}
+	b.home.Virsh("start", vmName, "--paused")
+	b.home.Virsh("snapshot-create-as", vmName, "--disk-only", "--no-metadata", "--diskspec", "vda,snapshot=no", "--diskspec", "vdb,file="+filepath.Join(b.home.Dir, "overlay"))
+	failOver()
+	b.eventually("the end of both", func() bool { return b.home.Virsh("list", "--name") == "" })
+	b.home.Virsh("undefine", "clone")
+	b.on(b.away, "failover", "commit", vmName)
+	b.on(b.away, "reverse", vmName, "--wait")
+	b.on(b.away, "failback", vmName)
+	b.shows(s, vm.Held, "overlay")
+	b.refuses(b.home, "merge no overlay", "vm", "protect", vmName)
+	if b.autostarts() || b.home.Virsh("list", "--name") != "" {
+		t.Fatal("it starts from a stale overlay")
+	}
+	b.define(b.on(b.home, "vm", "definition", vmName))
+	b.shows(s, "running", "")
+	b.eventually("autostart", b.autostarts)
 }
 
 func TestHomeTellsWhatAFailoverWouldMiss(t *testing.T) {
@@ -247,6 +289,13 @@ func TestHomeTellsWhatAFailoverWouldMiss(t *testing.T) {
 	b.refuses(b.away, "machine "+vmName, "failover", "planned", vmName, "--no-machine")
 	b.home.Virsh("detach-disk", vmName, "vdc", "--config")
 	b.shows(far, "off", "")
+
+	b.refuses(b.home, "vm release", "disk", "remove", vmName, "vdb")
+	b.refuses(b.home, "vm release", "disk", "remove", vmName, vm.DefinitionDisk)
+	b.refuses(b.home, "vm release", "group", "delete", vmName)
+	b.eventually("the definition without vdc", func() bool { _, d := b.definitionAt("latest"); return !strings.Contains(d.XML, "'vdc'") })
+	b.define(b.unprotected)
+	b.refuses(b.home, "redoubt vm definition "+vmName, "vm", "protect", vmName)
 
 	b.home.Virsh("undefine", vmName)
 	b.shows(far, "missing", "does not have it any more")

@@ -60,7 +60,14 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 		})
 	}
 	for _, g := range st.Groups {
-		i := slices.IndexFunc(out, func(v vmStatus) bool { return v.Group == g.Id })
+		i := -1
+		for n, v := range out {
+			if owner := cmp.Or(g.Machine.GetName(), v.Name); v.Group == g.Id && v.Name != owner {
+				out[n].Problem, out[n].Hint = "it has the disks of machine "+owner, g.Machine.Hint
+			} else if v.Group == g.Id && i < 0 {
+				i = n
+			}
+		}
 		if i < 0 && g.Machine != nil {
 			i, out = len(out), append(out, vmOfGroup(g))
 		}

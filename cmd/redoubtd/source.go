@@ -36,7 +36,7 @@ func openSource(n *node) (*sourceRole, error) {
 	share, renew := newShare(n, sc.TargetsNow)
 	sc.Link, sc.KeepTrying = share, true
 	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
-	sc.Tenant = home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}.Tenant
+	sc.Tenant = (&home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}).Tenant
 	policies := followPolicies(n, site)
 	sc.Dial = policies.onContact(sc.Dial)
 	registry, err := groups.Open(n.cfg, sc, policies.atStart())

@@ -18,6 +18,10 @@ const (
 	DefinitionSize = 2 * slotSize
 )
 
+// Held is the state of a machine that home does not start, because its domain has other disks
+// than the definition that came back.
+const Held = "held"
+
 // Definition is all but the disks that a machine needs to start. It may come from a host
 // that an intruder has: only its form has been checked.
 type Definition struct {

@@ -50,6 +50,11 @@ func (r *Registry) Protect(ctx context.Context, s Spec) (Group, error) {
 // Delete is source.Host.Remove for a group that a command has made. Its journal is
 // deleted if the images have all that is in it.
 func (r *Registry) Delete(ctx context.Context, name, by string, force bool) (was Group, out source.Removed, err error) {
+	if !force {
+		if err := r.vetRemoval(ctx, name, ""); err != nil {
+			return was, out, err
+		}
+	}
 	was, err = r.command(func() (record, error) {
 		rec, err := r.find(name)
 		if err != nil {

@@ -15,6 +15,9 @@ import (
 
 // RemoveDisk is source.Group.RemoveDisk. forgotten says that no file is left to edit.
 func (r *Registry) RemoveDisk(ctx context.Context, group, name string) (d redoubt.Disk, forgotten bool, err error) {
+	if err := r.vetRemoval(ctx, group, name); err != nil {
+		return d, false, err
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
@@ -29,6 +32,21 @@ func (r *Registry) RemoveDisk(ctx context.Context, group, name string) (d redoub
 	}
 	rec, _ := r.find(group)
 	return d, !rec.inFile, r.dropRemoved(group)
+}
+
+type removalVetter interface {
+	VetRemoval(ctx context.Context, disk string) error
+}
+
+// vetRemoval asks a group's tenant whether it can do without a disk, or without all ("").
+// That may take long: the caller does not hold mu.
+func (r *Registry) vetRemoval(ctx context.Context, group, disk string) error {
+	if g, _ := r.served(group); g != nil {
+		if t, ok := g.Tenant().(removalVetter); ok {
+			return t.VetRemoval(ctx, disk)
+		}
+	}
+	return nil
 }
 
 // dropRemoved has the list let go of disks that a group does not have. The list names a

@@ -36,7 +36,7 @@ func (k *Keeper) evict(ctx context.Context, d *libvirt.Domain) error {
 		}
 		d.State, d.Live = libvirt.Off, d.Config
 	}
-	if err != nil {
+	if err := errors.Join(err, k.stopClones(ctx, !k.records.now().Evicted)); err != nil {
 		return err
 	}
 	return k.records.change(func(r *record) { r.Evicted, r.Start, r.Stopping = true, false, 0 })
@@ -52,13 +52,21 @@ func (k *Keeper) welcome(ctx context.Context, d *libvirt.Domain, role source.Rol
 	r, ours := k.records.now(), k.uses(d.Config)
 	start := !r.Idle
 	// The history of a cancelled failover goes on from this host's own.
-	if fork, _ := role.Lineage.Find(role.Epoch); fork.Parent != r.Epoch && ours && d.State == libvirt.Off {
+	fork, _ := role.Lineage.Find(role.Epoch)
+	cancelled := fork.Parent == r.Epoch
+	def, _ := k.read() // takeBack tells why there is none
+	if def != nil {
+		if err := k.hold(d, def, cancelled); err != nil {
+			return err
+		}
+	}
+	if !cancelled && ours && d.State == libvirt.Off {
 		if start, err = k.takeBack(d); err != nil {
 			return &redoubt.Error{Op: "take back the firmware variables of machine", Object: d.Name, Err: err, Hint: "virsh start runs it with those that it had here"}
 		}
 	}
 	crashpoint.Here("home.welcome.state")
-	if r.Autostart {
+	if r.Autostart && ours && (def != nil || cancelled) {
 		if err := k.libvirt.SetAutostart(ctx, d.Name, true); err != nil {
 			return err
 		}

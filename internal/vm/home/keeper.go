@@ -39,12 +39,14 @@ type Host struct {
 	Call   func(ctx context.Context, method string, question, answer any) error // the secondary site
 	Logger *slog.Logger
 	Now    func() time.Time
+
+	census census
 }
 
 // Keeper is the source.Tenant of a group. That of a group without a definition disk sleeps.
 // It is safe for concurrent use.
 type Keeper struct {
-	host    Host
+	host    *Host
 	id      redoubt.GroupID
 	group   source.Premises
 	socket  string
@@ -60,6 +62,7 @@ type Keeper struct {
 	turn      sync.Mutex // held for a round; guards what follows
 	published string     // fingerprint of the definition on the disk
 	connected string     // of the disks that KeepConnected has seen
+	clone     string     // another domain that has disks of the group
 	asked     time.Time  // when the guest was last asked to shut down
 }
 
@@ -74,7 +77,7 @@ func (b bell) ring() {
 }
 
 // Tenant is source.Config.Tenant.
-func (h Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
+func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
 	k := &Keeper{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
 		log: h.Logger.With("group", string(id)), due: make(bell, 1), news: make(bell, 1), records: records{group: g}}
 	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
@@ -138,6 +141,13 @@ func (k *Keeper) round(ctx context.Context) error {
 	switch {
 	case d != nil:
 		err = errors.Join(k.tend(ctx, d, job), k.thawLeftover(ctx))
+		if clones, unseen := k.clones(ctx, false); len(clones) > 0 {
+			k.clone = clones[0].Name
+		} else if unseen == nil {
+			k.clone = ""
+		}
+	case errors.Is(err, redoubt.ErrNotFound) && k.group.Role().Mode != source.ModeWriter:
+		err = errors.Join(err, k.stopClones(ctx, false))
 	case err == nil:
 		err = k.unnamed()
 	}
@@ -160,7 +170,12 @@ func (k *Keeper) tend(ctx context.Context, d *libvirt.Domain, job uint64) error 
 	case k.group.MayWrite() != nil:
 		return nil
 	case tenure(role) != k.records.now().Tenure:
-		return k.welcome(ctx, d, role)
+		err := k.welcome(ctx, d, role)
+		if errors.Is(err, errHeld) {
+			k.departure.answer(job, false, err)
+			_ = k.keepConnected(ctx, d) // if it was started by hand; the next round tries again
+		}
+		return err
 	}
 	err := k.records.change(func(r *record) {
 		r.Name, r.Epoch = d.Name, role.Epoch

@@ -21,18 +21,22 @@ import (
 const refreshEvery = 10 * time.Minute
 
 // publish writes the domain's definition if it has changed. That of a domain which has left the
-// group's disks is not theirs: they keep the last one.
+// group's disks, or one of them, is not theirs: they keep the last one.
 func (k *Keeper) publish(ctx context.Context, d *libvirt.Domain) (err error) {
 	def := &vm.Definition{Name: d.Name, XML: d.XML}
 	for _, disk := range d.Config.Devices.Disks {
 		name, _ := libvirt.ExportOf(disk.Source, k.socket)
-		if slices.ContainsFunc(k.group.Members(), func(m redoubt.Disk) bool { return m.Name == name }) {
+		if k.isMember(name) {
 			def.Disks = append(def.Disks, vm.Disk{Name: name, Target: disk.Target.Dev})
 		}
 	}
 	boot, state := d.Config.OS, k.statePaths(d)
-	mark := fingerprint(def, append(slices.Sorted(maps.Values(state.Files())), boot.Kernel, boot.Initrd, boot.DTB), k.host.Now())
+	mark := fingerprint(def, append(slices.Sorted(maps.Values(state.Files())), boot.Kernel, boot.Initrd, boot.DTB), k.host.Now()) + fmt.Sprint(k.group.Members())
 	if len(def.Disks) == 0 || mark == k.published {
+		return nil
+	}
+	if k.hasLeft(d) {
+		k.published = mark
 		return nil
 	}
 	def.State, err = state.Load()
@@ -50,6 +54,25 @@ func (k *Keeper) publish(ctx context.Context, d *libvirt.Domain) (err error) {
 	}
 	k.published = mark
 	return nil
+}
+
+func (k *Keeper) isMember(name string) bool {
+	return slices.ContainsFunc(k.group.Members(), func(m redoubt.Disk) bool { return m.Name == name })
+}
+
+// hasLeft reports whether an overlay or another image has taken the place of a protected disk.
+func (k *Keeper) hasLeft(d *libvirt.Domain) bool {
+	last, err := k.read()
+	if err != nil {
+		return false
+	}
+	for _, now := range k.disks(d.Config) {
+		if now.Disk == "" && !slices.Contains(k.records.now().Excluded, now.Target) &&
+			slices.ContainsFunc(last.Disks, func(was vm.Disk) bool { return was.Target == now.Target && k.isMember(was.Name) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // fingerprint changes when def or one of the files does, without reading them.

@@ -50,7 +50,9 @@ func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 		} else if d.Starting || r.Start && r.Stopping == 0 && d.State == libvirt.Off {
 			m.State = "starting"
 		}
-		if err := k.astray(d); err != nil {
+		if errors.Is(problem, errHeld) {
+			m.State, m.Critical = vm.Held, true
+		} else if err := k.astray(d); err != nil {
 			problem, m.Critical = err, true
 		} else if d.State == libvirt.Stalled && problem == nil {
 			problem = trouble(d.Name, "it goes on by itself when its disks take writes", "it is paused by an I/O error")
@@ -81,10 +83,13 @@ func (k *Keeper) unnamed() error {
 		"%s has no record of it, and neither stops nor starts it nor copies its definition", k.host.Config.Name)
 }
 
-// astray says what the machine writes to, now or after its next start, that no point has.
+// astray says what the machine writes to, now or after its next start, that no point has; or
+// who else writes to its disks.
 func (k *Keeper) astray(d *libvirt.Domain) error {
 	const back = "`redoubt vm definition` prints the definition that has them"
 	switch {
+	case k.clone != "":
+		return trouble(d.Name, "turn "+k.clone+" off, and give it disks of its own (virsh edit) or undefine it", "domain %s has its disks too, and two writers ruin them", k.clone)
 	case !k.uses(d.Live) && d.State != libvirt.Off:
 		return trouble(d.Name, back, "it runs from other disks than those of group %s", k.id)
 	case !k.uses(d.Config):
@@ -95,6 +100,9 @@ func (k *Keeper) astray(d *libvirt.Domain) error {
 		if disk.Disk == "" && !slices.Contains(excluded, disk.Target) {
 			return trouble(d.Name, "at "+k.host.Config.Name+": redoubt vm protect "+d.Name, "its disk %s is not protected", disk.Target)
 		}
+		if disk.Disk != "" && !slices.Contains(k.exports(d.Config), disk.Disk) {
+			return trouble(d.Name, "make them agree: virsh edit, or virsh detach-disk --live", "it runs with a disk %s that its definition lacks, and would fail over without it", disk.Target)
+		}
 	}
 	return nil
 }
@@ -102,21 +110,27 @@ func (k *Keeper) astray(d *libvirt.Domain) error {
 // disks returns those that a domain can write to.
 func (k *Keeper) disks(d *libvirtxml.Domain) (out []*adminv1.MachineDisk) {
 	for _, disk := range d.Devices.Disks {
-		if name, ours := libvirt.ExportOf(disk.Source, k.socket); ours || disk.ReadOnly == nil && (disk.Device == "disk" || disk.Device == "lun") {
+		if name, ours := libvirt.ExportOf(disk.Source, k.socket); ours || writable(disk) {
 			out = append(out, &adminv1.MachineDisk{Target: disk.Target.Dev, Disk: name})
 		}
 	}
 	return out
 }
 
-// uses reports whether a domain has a disk of the group, be it below the overlay of a snapshot.
-func (k *Keeper) uses(d *libvirtxml.Domain) bool {
+func writable(disk libvirtxml.DomainDisk) bool {
+	return disk.ReadOnly == nil && (disk.Device == "disk" || disk.Device == "lun")
+}
+
+func (k *Keeper) uses(d *libvirtxml.Domain) bool { return len(k.exports(d)) > 0 }
+
+// exports names the group's disks that a domain has, be it below the overlay of a snapshot.
+func (k *Keeper) exports(d *libvirtxml.Domain) (names []string) {
 	for _, disk := range d.Devices.Disks {
 		for layer := (&libvirtxml.DomainDiskBackingStore{Source: disk.Source, BackingStore: disk.BackingStore}); layer != nil; layer = layer.BackingStore {
-			if _, ok := libvirt.ExportOf(layer.Source, k.socket); ok {
-				return true
+			if name, ok := libvirt.ExportOf(layer.Source, k.socket); ok {
+				names = append(names, name)
 			}
 		}
 	}
-	return false
+	return names
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -95,6 +96,11 @@ func (m *mover) withdraw(ctx context.Context) error {
 		}
 	}
 	if len(ours) < len(c.Groups[0].Disks) {
+		if slices.Contains(ours, vm.DefinitionDisk) {
+			if err := m.setMachine(ctx, ""); err != nil {
+				return err
+			}
+		}
 		return m.removeDisks(ctx, ours)
 	}
 	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: m.Plan.Group, Force: true})

@@ -71,7 +71,7 @@ func (h *Host) production(ctx context.Context, name string) (*adminv1.Group, err
 	case err != nil:
 		return nil, err
 	case g == nil:
-		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt group list names the groups of this host"}
+		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt group list names the groups of this host; the images of a deleted one are raw, and virsh edit can lead the machine to them"}
 	case g.Error != "":
 		return nil, refusal(g.Hint, "group %s is not served: %s", name, g.Error)
 	case g.ReadOnly:

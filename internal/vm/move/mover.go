@@ -93,6 +93,9 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 	}
 	switch {
 	case m.Plan == nil:
+		if err := m.vetStray(ctx, d, way); err != nil {
+			return err
+		}
 		if m.Plan, err = draft(ctx, d); err != nil || m.Plan == nil {
 			return err
 		}

@@ -65,7 +65,10 @@ func (h *Host) describe(ctx context.Context, d *libvirt.Domain) Machine {
 				one.Copied = &part
 			}
 		}
-		out.Group, out.Disks = cmp.Or(out.Group, group), append(out.Disks, one)
+		for _, s := range layers(k) {
+			out.Group = cmp.Or(out.Group, h.servedBy(s))
+		}
+		out.Disks = append(out.Disks, one)
 	}
 	return out
 }

@@ -8,6 +8,8 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -27,6 +29,40 @@ func (m *mover) groupOf(d *libvirt.Domain) (group string, _ error) {
 		}
 	}
 	return group, nil
+}
+
+// vetStray refuses a machine whose group has newer data than the disks that would be copied.
+func (m *mover) vetStray(ctx context.Context, d *libvirt.Domain, way direction) error {
+	st, err := ask(ctx, m.daemon.GetStatus, &adminv1.GetStatusRequest{})
+	for _, g := range st.GetGroups() {
+		switch kept := g.GetMachine(); {
+		case g.Role != "source", kept.GetName() != m.name, kept.State == "missing":
+		case kept.State == vm.Held:
+			return refusal(kept.Hint, "%s", kept.Problem)
+		case way == protect && m.hasLeft(ctx, d, g.Id):
+			return refusal(fmt.Sprintf("shut it down, and virsh define what `redoubt vm definition %[1]s` prints; to give up the group's disks instead: redoubt group delete %[1]s", g.Id),
+				"%s has images that may be out of date: its disks are those of group %s", m.name, g.Id)
+		case g.ReadOnly: // before any advice to merge an overlay
+			_, err = m.production(ctx, g.Id)
+		}
+	}
+	return err
+}
+
+// hasLeft reports whether the machine is back on one of its old images, or has no disk of group.
+func (m *mover) hasLeft(ctx context.Context, d *libvirt.Domain, group string) bool {
+	left := true
+	for _, k := range everyDisk(d) {
+		path, _ := m.virt.PathOf(ctx, k.Source) // survey reports that
+		excluded := slices.Contains(slices.Concat(m.Excluded, m.options.Exclude), k.Target.Dev)
+		if writable(k) && !excluded && slices.ContainsFunc(m.Originals, func(o original) bool { return o.Path == path }) {
+			return true
+		}
+		for _, s := range layers(k) {
+			left = left && m.servedBy(s) != group
+		}
+	}
+	return left
 }
 
 // vetMachine refuses a machine that could come back with its old disks after the move.

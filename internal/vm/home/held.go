@@ -1,0 +1,62 @@
+package home
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+var errHeld = errors.New("it is not started")
+
+// hold returns errHeld unless the domain has exactly the disks of the definition that came back.
+// unchanged says that the group's disks are as this host left them.
+func (k *Keeper) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool) error {
+	back := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}}
+	_ = back.Unmarshal(def.XML) // without it only the protected disks count
+	want := k.storage(back)
+	for _, disk := range def.Disks {
+		want[disk.Target] = "export " + disk.Name
+	}
+	hint := fmt.Sprintf("with the machine off, virsh define what `redoubt vm definition %s` prints: that changes no image. ", k.id)
+	if unchanged {
+		hint += "The disks that it has now may have newer writes: keep them. To go on from an overlay, virsh start it and merge that"
+	} else {
+		hint += "Do not start it before, and merge no overlay: that would overwrite what the other site wrote"
+	}
+	for _, has := range []map[string]string{k.storage(d.Config), k.storage(d.Live)} {
+		for _, target := range slices.Concat(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(has))) {
+			if has[target] != want[target] {
+				return trouble(d.Name, hint, "%w: its disk %q is %q here, and %q in the definition that came back",
+					errHeld, target, cmp.Or(has[target], "absent"), cmp.Or(want[target], "absent"))
+			}
+		}
+	}
+	return nil
+}
+
+// storage says, by target, what is behind the disks that a domain writes to and that are not excluded.
+func (k *Keeper) storage(d *libvirtxml.Domain) map[string]string {
+	out, excluded := map[string]string{}, k.records.now().Excluded
+	for _, disk := range d.Devices.Disks {
+		switch name, ours := libvirt.ExportOf(disk.Source, k.socket); {
+		case disk.Target == nil, disk.Source == nil:
+		case ours:
+			out[disk.Target.Dev] = "export " + name
+		case !writable(disk), slices.Contains(excluded, disk.Target.Dev):
+		case disk.Source.File != nil:
+			out[disk.Target.Dev] = disk.Source.File.File
+		case disk.Source.Block != nil:
+			out[disk.Target.Dev] = disk.Source.Block.Dev
+		default:
+			out[disk.Target.Dev] = "unprotected"
+		}
+	}
+	return out
+}

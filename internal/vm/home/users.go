@@ -1,0 +1,94 @@
+package home
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// censusEvery is how often one of a host's keepers looks at all its domains.
+const censusEvery = 5 * time.Second
+
+// census is the host's domains as they were last seen.
+type census struct {
+	began   atomic.Pointer[time.Time]
+	domains atomic.Pointer[[]*libvirt.Domain]
+}
+
+// clones returns the other domains that have disks of the group. Unless fresh is set, it may
+// miss those that are newer than the census.
+func (k *Keeper) clones(ctx context.Context, fresh bool) (out []*libvirt.Domain, _ error) {
+	c, now := &k.host.census, k.host.Now()
+	all := cmp.Or(c.domains.Load(), new([]*libvirt.Domain))
+	if last := c.began.Load(); fresh || (last == nil || now.Sub(*last) >= censusEvery) && c.began.CompareAndSwap(last, &now) {
+		seen, err := k.libvirt.InspectAll(ctx)
+		if err != nil {
+			return nil, err
+		}
+		all = &seen
+		c.domains.Store(all)
+	}
+	own := k.records.now().UUID.String()
+	isClone := func(d *libvirt.Domain) bool { return d.Config.UUID != own && (k.uses(d.Live) || k.uses(d.Config)) }
+	for _, d := range *all {
+		if !isClone(d) {
+			continue
+		}
+		if d, err := k.libvirt.Inspect(ctx, d.Name); err == nil && isClone(d) {
+			out = append(out, d)
+		} else if err != nil && !errors.Is(err, redoubt.ErrNotFound) {
+			return out, err
+		}
+	}
+	return out, nil
+}
+
+// stopClones turns them off, and their autostart. Neither is undone.
+func (k *Keeper) stopClones(ctx context.Context, fresh bool) error {
+	clones, err := k.clones(ctx, fresh)
+	for _, d := range clones {
+		if d.Autostart && k.uses(d.Config) {
+			err = errors.Join(err, k.libvirt.SetAutostart(ctx, d.Name, false))
+		}
+		if d.State != libvirt.Off && k.uses(d.Live) {
+			k.log.Warn("a domain on the machine's disks is turned off: another site has taken over", "domain", d.Name)
+			err = errors.Join(err, k.libvirt.Destroy(ctx, d.Name))
+		}
+	}
+	return err
+}
+
+// VetRemoval refuses to take a disk from a domain that has it; "" is the whole group.
+func (k *Keeper) VetRemoval(ctx context.Context, disk string) error {
+	named := k.records.now().Name != ""
+	if !k.isMachine() || !named && disk == vm.DefinitionDisk {
+		return nil
+	}
+	out := &redoubt.Error{Op: "remove disk", Object: disk, Hint: "`redoubt vm release` gives the machine plain images and ends its protection"}
+	if disk == "" {
+		out.Op, out.Object = "delete group", string(k.id)
+		out.Hint += "; if it is not to start here again: virsh undefine, or --force"
+	} else if disk != vm.DefinitionDisk {
+		out.Hint += "; or take the disk from it first: virsh detach-disk --persistent"
+	}
+	all, err := k.libvirt.InspectAll(ctx)
+	if err != nil && named {
+		return &redoubt.Error{Op: out.Op, Object: out.Object, Err: fmt.Errorf("a machine may use it: %w", err)}
+	}
+	for _, d := range all {
+		has := slices.Concat(k.exports(d.Live), k.exports(d.Config))
+		if slices.Contains(has, disk) || len(has) > 0 && (disk == "" || disk == vm.DefinitionDisk) {
+			out.Err = fmt.Errorf("machine %s uses it: %w", d.Name, redoubt.ErrState)
+			return out
+		}
+	}
+	return nil
+}
