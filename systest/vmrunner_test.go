@@ -125,7 +125,12 @@ func TestMachineAtRunners(t *testing.T) {
 	t.Log("what is lacking is said before the disaster, and can be mended after it")
 	b.prints("vm check", "cannot start at t1", "cannot start at t4", "redoubt vm map 'network.lan=NETWORK'", "no runner could start vm1")
 	b.prints("status --json", "machine-unfit")
-	b.on(b.away, "failover", "unplanned", vmName, "--node", t2.Name)
+	b.home.Virsh("attach-disk", vmName, b.home.NewDisk("b", "raw", 1<<20).Path, "vdb", "--config")
+	b.prints("status --json", "vdb is not protected")
+	b.prints("failover test vm1 --no-machine", "may lack data", "vdb is not protected")
+	b.on(b.away, "failover", "cleanup", vmName)
+	b.prints("failover unplanned vm1 --node t2", "may lack data", "vdb is not protected")
+	b.home.Virsh("detach-disk", vmName, "vdb", "--config")
 	b.placed("", "failed", "no active network lan")
 	kvm.AddNetwork("dr")
 	b.on(b.away, "vm", "map", "network.lan=dr", "ready=running")
@@ -139,6 +144,11 @@ func TestMachineAtRunners(t *testing.T) {
 	b.on(b.away, "failover", "change", vmName, "--no-machine")
 	b.clean(kvm, t4)
 	b.prints("vm screenshot vm1 --to "+b.dir+"/none.png", "no such machine runs")
+	b.on(b.away, "vm", "start", vmName)
+	b.placed(t4.Name, "ready", "")
+
+	kvm.Virsh("destroy", vmName)
+	b.prints("status --json", "production is switched off at t4")
 	b.on(b.away, "vm", "start", vmName)
 	b.placed(t4.Name, "ready", "")
 
@@ -190,7 +200,18 @@ func TestMachineAtRunners(t *testing.T) {
 		t.Fatal("it was failed back while it ran")
 	}
 	startedAgain(b.away, func() { b.away.Virsh("destroy", vmName) })
+
+	t.Log("it does not leave a runner at which writes would stay behind")
+	b.away.Virsh("attach-disk", vmName, b.away.NewDisk("b", "raw", 1<<20).Path, "vdb", "--config")
+	b.prints("failback vm1", "virsh detach-disk 'vm1' vdb --config")
+	b.away.Virsh("detach-disk", vmName, "vdb", "--config")
+	b.placed(t1.Name, "ready", "")
+	b.away.Virsh("snapshot-create-as", vmName, "--disk-only", "--diskspec", "vda,file="+b.away.Dir+"/overlay")
 	write(b.away, 5)
+	for _, line := range []string{"failback vm1", "vm start vm1 --runner t4", "status --json"} {
+		b.prints(line, "overlay of a snapshot", "virsh blockcommit")
+	}
+	b.away.Virsh("blockcommit", vmName, "vda", "--active", "--pivot")
 
 	t.Log("disks and firmware variables go home")
 	b.placed(t1.Name, "ready", "")

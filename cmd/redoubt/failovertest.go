@@ -26,6 +26,9 @@ func failoverTestCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if r.Export.GetPlacement() != nil || l.noMachine {
+				a.warnOfMachine(ctx, group)
+			}
 			l.follow(ctx, r.Export)
 			return l.end(a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "opened %s (%s) in %s\n\n", position(r.Export.GetPosition()), stamp(r.Export.GetTime()), millis(r.TookMs))
@@ -38,6 +41,14 @@ func failoverTestCommand(a *app) *cobra.Command {
 	branchFlag(c, &branch)
 	c.Flags().StringVar(&node, "node", "", "the master target to open it on; default: the one that is asked")
 	return c
+}
+
+// warnOfMachine warns of a machine whose recovery points do not have all of it.
+func (a *app) warnOfMachine(ctx context.Context, group string) {
+	_, g, _ := a.findGroup(ctx, group) // the disks are open all the same
+	if m := g.GetMachine(); m.GetCritical() && m.Host == g.Source {
+		a.warn([]string{"the point may lack data, as " + m.Host + " last reported: " + m.Problem})
+	}
 }
 
 // branchFlag names a branch instead of a point.

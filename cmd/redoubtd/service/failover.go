@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -65,12 +66,22 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 	if err := s.target.Dispatcher.Expect(ctx, id, !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
-	warnings := s.sourceAnswers(id)
+	warnings := append(s.sourceAnswers(id), s.troubleAtHome(id)...)
 	in, err := s.target.Exports.Failover(asked(ctx), id, at, r.GetHydrate())
 	if err != nil {
 		return nil, err
 	}
 	return &adminv1.UnplannedFailoverResponse{Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start), Warnings: warnings}, nil
+}
+
+// troubleAtHome warns of a machine whose recovery points do not have all of it.
+func (s *failovers) troubleAtHome(id redoubt.GroupID) []string {
+	c := s.target.Node.Catalog()
+	g, _ := c.Group(id)
+	if m := home.Reported(c, &adminv1.Group{Id: string(id), Uuid: g.UUID, Source: g.Source, Writer: g.Writer}); m.GetCritical() {
+		return []string{"the point may lack data, as " + m.Host + " last reported: " + m.Problem}
+	}
+	return nil
 }
 
 // sourceAnswers warns that an unplanned failover takes production from a source that

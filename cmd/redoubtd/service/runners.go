@@ -75,7 +75,9 @@ func (s *runners) ListMachineMappings(ctx context.Context, _ *adminv1.ListMachin
 func (s *runners) CheckMachines(ctx context.Context, r *adminv1.CheckMachinesRequest) (*adminv1.CheckMachinesResponse, error) {
 	fits, err := s.target.Dispatcher.Check(ctx, redoubt.GroupID(r.GetGroup()))
 	out := &adminv1.CheckMachinesResponse{Runners: s.target.Dispatcher.Runners()}
+	names := s.domainNames()
 	for _, f := range fits {
+		f.Lacks = append(f.Lacks, names.clashes(f)...)
 		out.Fits = append(out.Fits, &adminv1.MachineFit{Group: string(f.Group), Runner: f.Runner, Lacks: f.Lacks, LeftOut: f.LeftOut})
 	}
 	return out, err
@@ -120,10 +122,19 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 			if m.State = "running"; p.Halted {
 				m.State = "stopping"
 			}
+		case runner.Off:
+			if !p.Halted {
+				m.Problem = "production is switched off at " + p.Runner
+			}
 		case runner.Failed, runner.Crashed:
 			m.State, m.Critical = "off", true
 		case runner.Unreachable:
 			m.State, m.Critical = "unknown", true
+		}
+		if a := p.Astray; a.Problem != "" && m.Critical {
+			m.Problem += "; " + a.Problem
+		} else if a.Problem != "" {
+			m.Problem, m.Hint, m.Critical = a.Problem, "at "+p.Runner+": "+a.Hint, true
 		}
 		g.Machine = m
 	}

@@ -8,7 +8,17 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 )
+
+func TestNamesakesClashUnlessTheyAreMappedApart(t *testing.T) {
+	for runner, want := range map[string]int{"": 1, "t1": 1, "t2": 0} {
+		names := domainNames{"web": {"web", "t1"}, "web-2": {"web", runner}, "db": {"db", ""}}
+		if got := names.clashes(dispatch.Fit{Group: "web", Runner: "t1"}); len(got) != want {
+			t.Errorf("the other at %q: %q", runner, got)
+		}
+	}
+}
 
 func TestLiveScreenIsNotForThoseWhoReadNoData(t *testing.T) {
 	s := &runners{&Target{}}

@@ -16,8 +16,12 @@ import (
 // and starts it at home, and reports whether there is one to shut down.
 func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shutDown bool) (bool, error) {
 	p := d.Placement(id, "")
+	off, err := d.mayLeave(ctx, "fail back", p)
+	if err != nil {
+		return false, err
+	}
 	if here, ok := d.exports.Production(id); ok && here.Instance.Writable() {
-		stayOff := !shutDown || p != nil && p.State == runner.Off && !p.Halted
+		stayOff := !shutDown || off && !p.Halted
 		if err := d.redefine(ctx, here.Instance, func(def *vm.Definition) { def.StayOff = stayOff }); !errors.Is(err, vm.ErrNoDefinition) {
 			d.complain(ctx, id, err) // the disks go home all the same
 		}
@@ -25,7 +29,11 @@ func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shu
 	if p == nil {
 		return false, nil
 	}
-	return shutDown && p.Runner != "", d.update(ctx, p, func(p *Placement) { p.Abandoned = !shutDown })
+	return shutDown && p.Runner != "", d.update(ctx, p, func(p *Placement) {
+		if p.Abandoned = !shutDown; off && !p.Halted {
+			p.State = runner.Off
+		}
+	})
 }
 
 // ShutDown implements export.Machines.
@@ -47,7 +55,10 @@ func (d *Dispatcher) ShutDown(ctx context.Context, in *export.Instance) error {
 		return &redoubt.Error{Op: "shut down " + p.Domain + " at", Object: p.Runner, Err: err,
 			Hint: "shut it down yourself, or allow more time (libvirt.shutdown_timeout), or cut it off: redoubt failback --no-machine " + string(p.Group)}
 	}
-	return nil
+	if !p.Abandoned {
+		_, err = d.mayLeave(ctx, "fail back", p) // its disks may have changed meanwhile
+	}
+	return err
 }
 
 func (d *Dispatcher) shutDown(ctx context.Context, p *Placement, in *export.Instance) error {

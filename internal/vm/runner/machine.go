@@ -89,11 +89,14 @@ func (m *machine) obey(ctx context.Context, o Order) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	return m.observe(ctx, d)
+	r, err := m.observe(ctx, d)
+	r.Astray = m.astray(d)
+	return r, err
 }
 
 func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
-	if d == nil || m.Started == 0 || !maps.Equal(m.Mapping, m.Defined) {
+	// A new mapping waits while the domain has disks that defining it again would drop.
+	if d == nil || m.Started == 0 || !maps.Equal(m.Mapping, m.Defined) && m.astray(d) == (Astray{}) {
 		if err := m.define(ctx); err != nil {
 			return err
 		}
@@ -165,7 +168,7 @@ func (m *machine) statePaths() vm.StatePaths {
 func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error) {
 	if isOff(d) {
 		m.process = 0
-		if crashed, _ := m.libvirt.Crashed(ctx, m.Domain); crashed || m.Boot != "" && m.Boot != m.r.o.Boot {
+		if m.crashed(ctx) {
 			return m.report(Crashed, errors.New("QEMU has died, or its host was restarted")), nil
 		}
 		if m.offSince = cmp.Or(m.offSince, m.r.o.Now()); m.r.o.Now().Sub(m.offSince) < hostShutdown {
@@ -192,6 +195,12 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 	}
 	m.proved = m.proof()
 	return m.report(Ready, nil), nil
+}
+
+// crashed reports whether a machine that is off was not meant to be.
+func (m *machine) crashed(ctx context.Context) bool {
+	crashed, _ := m.libvirt.Crashed(ctx, m.Domain)
+	return crashed || m.Boot != "" && m.Boot != m.r.o.Boot
 }
 
 func (m *machine) runsIn(boot string) error {

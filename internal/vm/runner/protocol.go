@@ -11,6 +11,7 @@ import "github.com/redoubt-dr/redoubt/internal/vm"
 const (
 	MethodFit        = "runner.fit"        // Trial, Fit
 	MethodRun        = "runner.run"        // Order, Report
+	MethodLook       = "runner.look"       // Order.ID, Sight
 	MethodShutdown   = "runner.shutdown"   // Order.ID, whether it is off
 	MethodCollect    = "runner.collect"    // Order.ID, vm.State
 	MethodScreenshot = "runner.screenshot" // Order.ID, PNG
@@ -76,6 +77,7 @@ type Report struct {
 	Proof   Proof    `json:"proof,omitempty"`
 	Problem string   `json:"problem,omitempty"`
 	LeftOut []string `json:"left_out,omitempty"`
+	Astray  Astray   `json:"astray,omitzero"`
 }
 
 // IDLength is that of Order.ID, which consists of base 32 digits.

@@ -112,6 +112,7 @@ func (r *Runner) Serve(s *rpc.Server) {
 	handle(r, s, MethodFit, r.Fit)
 	handle(r, s, MethodRun, r.obey)
 	handle(r, s, MethodRemove, func(ctx context.Context, id string) (any, error) { return nil, r.remove(ctx, id) })
+	handle(r, s, MethodLook, on(r, (*machine).look))
 	handle(r, s, MethodShutdown, on(r, (*machine).shutdown))
 	handle(r, s, MethodCollect, on(r, (*machine).collect))
 	handle(r, s, MethodScreenshot, on(r, (*machine).screenshot))

@@ -1,0 +1,30 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+)
+
+// mayLeave refuses to take production from a runner at which writes would stay behind, and
+// says whether it is switched off. The last word of a silent runner stands until it counts as lost.
+func (d *Dispatcher) mayLeave(ctx context.Context, op string, p *Placement) (off bool, _ error) {
+	if p == nil || p.Runner == "" || p.Epoch == 0 {
+		return false, nil
+	}
+	limit := silence
+	if p.State == runner.Unreachable {
+		limit = easy
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	seen, err := call[runner.Sight](ctx, d, p.Runner, runner.MethodLook, p.ID)
+	if err != nil && p.State != runner.Unreachable {
+		seen.Astray = p.Astray
+	}
+	if a := seen.Astray; a.Problem != "" {
+		return false, refuse(op, p.Group, redoubt.ErrState, "at "+p.Runner+": "+a.Hint, "%s", a.Problem)
+	}
+	return seen.OffAfter == p.Start || err != nil && p.State == runner.Off, nil
+}
