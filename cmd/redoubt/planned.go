@@ -140,7 +140,7 @@ func (a *app) sayJob(j *adminv1.Job, said int, line string) (int, string) {
 		s := j.Steps[said]
 		fmt.Fprintf(a.err, "%s: %s\n", s.Step, s.Note)
 	}
-	if now := j.Step + ": " + progress(j); progress(j) != "" && now != line {
+	if now := j.Step + ": " + progress(j); j.Step != "" && progress(j) != "" && now != line {
 		fmt.Fprintln(a.err, now)
 		line = now
 	}
