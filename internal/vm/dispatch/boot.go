@@ -16,10 +16,9 @@ import (
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
-const (
-	screenshots     shelf[[]byte] = "machine-screenshot" // by UUID/CHECK
-	keptScreenshots               = 3                    // of each group
-)
+const screenshots shelf[[]byte] = "machine-screenshot" // by UUID/CHECK
+
+const keptScreenshots = 3 // of each group
 
 // Boot is check.Options.Boot.
 func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot, error) {

@@ -15,10 +15,9 @@ type Mapped struct {
 	Values runner.Mapping  `json:"values"`
 }
 
-const (
-	mappings  shelf[Mapped] = "machine-mapping" // by group
-	allGroups               = "*"
-)
+const mappings shelf[Mapped] = "machine-mapping" // by group
+
+const allGroups = "*"
 
 // Map changes the mapping of a group, or of all if id is empty.
 func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Mapping, unset []string) (err error) {
