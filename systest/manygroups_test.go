@@ -65,12 +65,8 @@ func newGroupBed(t *testing.T, n int) *groupBed {
 	b.must(os.Mkdir(filepath.Join(b.dir, "d"), 0o700))
 	config, err := os.ReadFile(b.site.Source.Config())
 	b.must(err)
-	head, _, ok := strings.Cut(string(config), "  groups:\n")
-	if !ok {
-		t.Fatal("the source's configuration has no groups")
-	}
 	var s strings.Builder
-	s.WriteString(head + "  groups:\n")
+	s.WriteString(string(config) + "  groups:\n")
 	src := rand.NewChaCha8(seedKey(b.seed))
 	for i := range n {
 		im := make([]byte, smallDisk)
