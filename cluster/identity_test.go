@@ -41,6 +41,7 @@ func TestNewNameAtTheSameAddress(t *testing.T) {
 	h.open()
 	s.eventually(func() bool { return s.state(l, "n4") == catalog.NodeActive }, "n4 active")
 	s.eventually(func() bool { return !l.node.Alive(f.id) }, "the old node is dead though n4 is at its address")
+	movesARaftPeer(t)
 	s.operate("replace", func(ctx context.Context) error { return l.node.Replace(ctx, f.id, "n4") })
 	s.eventually(func() bool { return s.state(l, f.id) == catalog.NodeRemoved && l.voters() == 3 }, "the old node gone")
 	s.eventually(func() bool {

@@ -154,7 +154,7 @@ func TestSocketActivation(t *testing.T) {
 	cmd.Stdout, cmd.Stderr = log, log
 	b.must(cmd.Start())
 	defer func() { cmd.Process.Kill(); cmd.Wait() }()
-	b.until(func() bool { _, err := os.Stat(b.socket()); return err == nil })
+	b.until(func() bool { return b.said("Listening on") > 0 }) // the file is there before that
 	if n := b.said("redoubtd is ready"); n != 0 {
 		t.Fatal("the daemon runs before the first client")
 	}

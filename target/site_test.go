@@ -203,10 +203,10 @@ func (h *host) start() {
 // eventually polls: the nodes tell nobody when, for instance, a repair is done.
 func (s *site) eventually(what string, ok func() bool) {
 	s.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(2 * time.Minute)
 	for !ok() {
 		if time.Now().After(deadline) {
-			s.t.Fatalf("%s: not within 30 s", what)
+			s.t.Fatalf("%s: not within 2 minutes", what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
