@@ -212,7 +212,7 @@ func (b *lifeBed) exported(x *adminv1.Export) []ledger.Entry {
 	var disks []io.ReaderAt
 	for _, name := range []string{"vda", "vdb"} {
 		d := disk(b.T, x.Disks, name)
-		c, err := oracle.Dial(b.ctx, d.Socket, d.Export+"@") // this process reads in every era
+		c, err := oracle.Dial(b.ctx, d.Socket, d.Export)
 		b.must(err)
 		defer c.Close()
 		disks = append(disks, c)

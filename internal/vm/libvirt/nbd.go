@@ -116,9 +116,29 @@ func (c *Conn) reconnecting(ctx context.Context, name string, s *libvirtxml.Doma
 			return err
 		}
 	}
+	// A reopening stops QEMU's monitor until the disk's requests are answered, and those that
+	// wait for a fenced disk never are.
+	if below, err := c.nodeBelow(ctx, name, format.Name); err != nil || below == own {
+		return err
+	}
 	// What is not repeated here would fall back to QEMU's default.
 	return c.QMP(ctx, name, "blockdev-reopen", map[string]any{"options": []any{map[string]any{
 		"driver": "raw", "node-name": format.Name, "file": own, "read-only": format.ReadOnly, "cache": format.Cache,
 		"discard": cmp.Or(driver.Discard, "ignore"), "detect-zeroes": format.DetectZeroes,
 	}}}, nil)
+}
+
+// nodeBelow returns the block node that a format node keeps its data in.
+func (c *Conn) nodeBelow(ctx context.Context, name, format string) (string, error) {
+	var nodes []struct {
+		blockNode
+		Below blockNode `json:"parent"`
+	}
+	err := c.QMP(ctx, name, "query-blockstats", map[string]any{"query-nodes": true}, &nodes)
+	for _, n := range nodes {
+		if n.Name == format {
+			return n.Below.Name, nil
+		}
+	}
+	return "", err
 }
