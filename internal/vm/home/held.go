@@ -20,7 +20,9 @@ var errHeld = errors.New("it is not started")
 func (k *Keeper) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool) error {
 	back := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}}
 	_ = back.Unmarshal(def.XML) // without it only the protected disks count
-	want := k.storage(back)
+	want, defined := k.storage(back), k.storage(d.Config)
+	// An unprotected disk may have been detached since: the other site ran without it, too.
+	maps.DeleteFunc(want, func(target, _ string) bool { return defined[target] == "" })
 	for _, disk := range def.Disks {
 		want[disk.Target] = "export " + disk.Name
 	}
@@ -30,7 +32,7 @@ func (k *Keeper) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool) err
 	} else {
 		hint += "Do not start it before, and merge no overlay: that would overwrite what the other site wrote"
 	}
-	for _, has := range []map[string]string{k.storage(d.Config), k.storage(d.Live)} {
+	for _, has := range []map[string]string{defined, k.storage(d.Live)} {
 		for _, target := range slices.Concat(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(has))) {
 			if has[target] != want[target] {
 				return trouble(d.Name, hint, "%w: its disk %q is %q here, and %q in the definition that came back",
