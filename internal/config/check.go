@@ -38,7 +38,7 @@ func Check(c *Config) Faults {
 	}
 	if c.Runner != nil {
 		k.runner(c)
-	} else if c.Source == nil && c.Target == nil {
+	} else if c.Source == nil && c.Target == nil && c.Relay == nil {
 		k.add("", "neither source nor target is given", "the section source: protects disks, the section target: makes it a master target")
 	}
 	if c.Source != nil {
@@ -46,6 +46,9 @@ func Check(c *Config) Faults {
 	}
 	if c.Target != nil {
 		k.target(c)
+	}
+	if c.Relay != nil {
+		k.relay(c.Relay)
 	}
 	if c.Console != nil {
 		k.console(c)

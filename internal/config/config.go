@@ -22,6 +22,7 @@ type Config struct {
 	Source    *Source `yaml:"source"`
 	Target    *Target `yaml:"target"`
 	Runner    *Runner `yaml:"runner"`
+	Relay     *Relay  `yaml:"relay"`
 
 	Console *Console `yaml:"console"` // nil: none is served
 }
@@ -180,7 +181,7 @@ func (c *Config) ExportSocket(id string) string {
 	return filepath.Join(c.RunDir, "export", id+".sock")
 }
 
-// Roles returns the daemon's roles: "source", "target", both, or "runner".
+// Roles returns the daemon's roles: "source", "target", both, or "runner"; and "relay".
 func (c *Config) Roles() []string {
 	var out []string
 	if c.Source != nil {
@@ -191,6 +192,9 @@ func (c *Config) Roles() []string {
 	}
 	if c.Runner != nil {
 		out = append(out, "runner")
+	}
+	if c.Relay != nil {
+		out = append(out, "relay")
 	}
 	return out
 }

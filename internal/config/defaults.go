@@ -91,6 +91,9 @@ func (c *Config) Defaults() *Config {
 	if c.Runner != nil {
 		d.Runner = &Runner{}
 	}
+	if c.Relay != nil {
+		d.Relay = &Relay{}
+	}
 	if c.Target != nil {
 		d.Target = &Target{}
 		d.Target.preset()

@@ -16,6 +16,7 @@ const (
 	ProtoRunner = "redoubt-runner/1" // orders for machines, package rpc
 	ProtoTunnel = "redoubt-tunnel/1" // disks of machines, package runner
 
+	ProtoDeposit = "redoubt-deposit/1" // deltas for a relay to keep, package relay
 	ProtoCompare = "redoubt-compare/1" // hashes of blocks, package compare
 	// ProtoAdmin stands for h2 and http/1.1 together. Its listener yields
 	// *tls.Conn, because net/http speaks HTTP/2 only on that type.
