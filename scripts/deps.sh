@@ -9,7 +9,7 @@ declare -A package=(
 	[mke2fs]=e2fsprogs [e2fsck]=e2fsprogs [debugfs]=e2fsprogs [losetup]=mount [mount]=mount
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs [sfdisk]=fdisk
 	[qemu-system-x86_64]=qemu-system-x86 [pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2
-	[chromium]=chromium [npm]=npm
+	[iptables]=iptables [chromium]=chromium [npm]=npm
 	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm
 	[libvirtd]=libvirt-daemon-system [virsh]=libvirt-clients [dnsmasq]=dnsmasq-base [/usr/share/OVMF/OVMF_CODE_4M.fd]=ovmf
 )

@@ -364,12 +364,12 @@ func (b *bed) judgeSource() {
 func (b *bed) judgePoint(n *site.Node, p redoubt.Position) {
 	b.Helper()
 	r := &adminv1.TestFailoverResponse{}
-	b.must(b.site.Call(b.ctx, n, r, "failover", "test", groupName, "--at", p.String()))
+	b.must(b.site.Call(b.ctx, n, r, "failover", "test", b.site.Group, "--at", p.String()))
 	if got := r.Export.GetPosition(); got.GetEpoch() != uint64(p.Epoch) || got.GetLsn() != uint64(p.LSN) {
 		b.Fatalf("asked for %s, got %v", p, got)
 	}
 	b.judge(r.Export.Disks, p)
-	b.must(b.site.Call(b.ctx, n, nil, "failover", "cleanup", groupName, r.Export.Id))
+	b.must(b.site.Call(b.ctx, n, nil, "failover", "cleanup", b.site.Group, r.Export.Id))
 }
 
 func disk(t *testing.T, ds []*adminv1.Disk, name string) *adminv1.Disk {

@@ -79,7 +79,8 @@ type Node struct {
 	in   []string // see Host
 	join string   // address of a member; empty: it is a founder
 
-	Console string // HOST:PORT; see ServeConsole
+	Console string  // HOST:PORT; see ServeConsole
+	relays  []*Node // see UseRelays
 }
 
 // New makes folders, certificates and configurations. It starts nothing.
@@ -268,17 +269,14 @@ func (s *Site) configs() error {
 }
 
 func (s *Site) config(n *Node) error {
-	var boot, addrs []string
+	var boot []string
 	for _, t := range s.Targets {
 		if t.join == "" {
 			boot = append(boot, fmt.Sprintf("{name: %s, address: %q}", t.Name, t.Addr))
 		}
-		addrs = append(addrs, fmt.Sprintf("%q", t.Addr))
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "name: %s\ndata_dir: %s/data\nrun_dir: %s/run\nlisten: %q\nadvertise: %q\nidentity: %s/id\n",
-		n.Name, n.Dir, n.Dir, n.Addr, n.Addr, n.Dir)
-	b.WriteString("log: {level: info, format: text}\n")
+	b.WriteString(n.common())
 	if n.Console != "" {
 		fmt.Fprintf(&b, "console: {listen: %q}\n", n.Console)
 	}
@@ -288,9 +286,9 @@ func (s *Site) config(n *Node) error {
 	case n != s.Source:
 		fmt.Fprintf(&b, "target:\n  bootstrap: [%s]\n", strings.Join(boot, ", "))
 	case len(s.Disks) == 0: // commands make its groups
-		fmt.Fprintf(&b, "source:\n  targets: [%s]\n", strings.Join(addrs, ", "))
+		fmt.Fprintf(&b, "source:\n  targets: [%s]\n", s.targetsOf(n))
 	default:
-		fmt.Fprintf(&b, "source:\n  targets: [%s]\n  groups:\n    - name: %s\n", strings.Join(addrs, ", "), s.Group)
+		fmt.Fprintf(&b, "source:\n  targets: [%s]\n  groups:\n    - name: %s\n", s.targetsOf(n), s.Group)
 		fmt.Fprintf(&b, "      redundancy: {data: %d, parity: %d}\n", s.Data, s.Parity)
 		s.journal(&b)
 		switch {
@@ -314,6 +312,12 @@ func (s *Site) config(n *Node) error {
 		fmt.Fprintf(&b, "  checks: {scripts: %s, time: %s}\n", s.Checks, cmp.Or(s.CheckTime, "8s"))
 	}
 	return os.WriteFile(n.Config(), []byte(b.String()), 0o600)
+}
+
+// common returns the keys that a configuration has in every role.
+func (n *Node) common() string {
+	return fmt.Sprintf("name: %s\ndata_dir: %s/data\nrun_dir: %s/run\nlisten: %q\nadvertise: %q\nidentity: %s/id\nlog: {level: info, format: text}\n",
+		n.Name, n.Dir, n.Dir, n.Addr, n.Addr, n.Dir)
 }
 
 func (s *Site) journal(b *strings.Builder) {

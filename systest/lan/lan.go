@@ -18,6 +18,7 @@ const MaxHosts = 32
 type LAN struct {
 	hosts []*Host
 	ways  [][]*way // from, to
+	link  *Link    // may be nil
 }
 
 // Host is one network namespace with an interface eth0.
@@ -68,7 +69,7 @@ func New(n, mtu int) (*LAN, error) {
 	for from := range n {
 		l.ways = append(l.ways, nil)
 		for to := range n {
-			l.ways[from] = append(l.ways[from], newWay(l.hosts[to].port))
+			l.ways[from] = append(l.ways[from], newWay(l.hosts[to].receive))
 		}
 	}
 	for _, h := range l.hosts {
@@ -101,6 +102,10 @@ func (l *LAN) Heal() {
 // Close removes the network. Processes in it keep a namespace without one.
 func (l *LAN) Close() error {
 	var errs []error
+	if l.link != nil {
+		l.link.in.close()
+		l.link.out.close()
+	}
 	for _, ws := range l.ways {
 		for _, w := range ws {
 			w.close()

@@ -1,10 +1,11 @@
 package lan
 
 import (
-	"os"
 	"sync"
 	"time"
 )
+
+const headerLen = 14 // of Ethernet
 
 // serve passes on what a host sends, until its port is closed.
 func (l *LAN) serve(h *Host, mtu int) {
@@ -14,11 +15,11 @@ func (l *LAN) serve(h *Host, mtu int) {
 		if err != nil {
 			return
 		}
-		if n < 14 {
+		if n < headerLen {
 			continue
 		}
 		f := frame[:n]
-		if to := int(f[5]) - 1; f[0] == 2 && to >= 0 && to < len(l.hosts) {
+		if to, ok := l.addressee(f); ok {
 			l.ways[h.Index][to].pass(f)
 			continue
 		}
@@ -30,15 +31,20 @@ func (l *LAN) serve(h *Host, mtu int) {
 	}
 }
 
+// addressee returns the one host that a frame is for.
+func (l *LAN) addressee(frame []byte) (int, bool) {
+	to := int(frame[5]) - 1
+	return to, frame[0] == 2 && to >= 0 && to < len(l.hosts)
+}
+
 // queueBytes is what waits at most on a slow way, as in a small switch; what
 // comes on top is dropped.
 const queueBytes = 256 << 10
 
 // way is one direction between two hosts.
 type way struct {
-	out *os.File
-
 	mu     sync.Mutex
+	send   func(frame []byte)
 	wake   *sync.Cond
 	now    Way
 	queue  []late
@@ -52,11 +58,17 @@ type late struct {
 	due   time.Time
 }
 
-func newWay(out *os.File) *way {
-	w := &way{out: out}
+func newWay(send func(frame []byte)) *way {
+	w := &way{send: send}
 	w.wake = sync.NewCond(&w.mu)
 	go w.drain()
 	return w
+}
+
+func (w *way) leadTo(send func(frame []byte)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.send = send
 }
 
 func (w *way) set(s Way) {
@@ -93,8 +105,8 @@ func (w *way) pass(frame []byte) {
 	w.wake.Signal()
 }
 
-// send is a wire: a host whose interface is down loses the frame.
-func (w *way) send(frame []byte) { _, _ = w.out.Write(frame) }
+// receive is a wire: a host whose interface is down loses the frame.
+func (h *Host) receive(frame []byte) { _, _ = h.port.Write(frame) }
 
 // drain delivers the queue.
 func (w *way) drain() {
