@@ -56,7 +56,7 @@ func Dial(target string, cred *pki.Credentials) (*Client, error) {
 			return nil, &redoubt.Error{Op: "connect to", Object: target, Err: fmt.Errorf("no client certificate: %w", redoubt.ErrDenied),
 				Hint: "name the folder with node.crt, node.key and ca.crt: --identity DIR or REDOUBT_IDENTITY"}
 		}
-		c.tr.TLSClientConfig = cred.ClientTLS("", pki.RoleSource, pki.RoleTarget)
+		c.tr.TLSClientConfig = cred.ClientTLS("", pki.RoleSource, pki.RoleTarget, pki.RoleRelay)
 		if name != "" {
 			c.expect(target, func(is pki.Identity) bool { return is.Name == name }, name)
 		}

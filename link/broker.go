@@ -33,7 +33,7 @@ type Broker struct {
 func (b *Broker) Serve(s *rpc.Server) { rpc.HandleJSON(s, methodClaim, b.answer) }
 
 func (b *Broker) answer(ctx context.Context, peer pki.Identity, c claim) (g grant, err error) {
-	if peer.Role == pki.RoleRunner { // it may have the name of a source
+	if peer.Role == pki.RoleRunner || peer.Role == pki.RoleRelay { // it may have the name of a source
 		return g, redoubt.ErrDenied
 	}
 	if peer.Role != pki.RoleTarget {

@@ -13,9 +13,7 @@ func (k *checker) source(c *Config) {
 	if len(s.Targets) == 0 {
 		k.add("source.targets", "is missing", "list master targets: [t1:7700, t2:7700, t3:7700]")
 	}
-	for i, t := range s.Targets {
-		k.hostPort(fmt.Sprintf("source.targets[%d]", i), t, true)
-	}
+	k.sourceTargets(s.Targets)
 	names, dirs, paths := map[string]string{}, map[string]string{}, map[string]string{}
 	for i, g := range s.Groups {
 		key := fmt.Sprintf("source.groups[%d]", i)

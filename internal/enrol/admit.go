@@ -71,7 +71,7 @@ func (r *Registrar) recognise(b *book, a application) (Host, error) {
 	// What the site's own authority has signed proves nothing here: it may be stolen.
 	id, _ := pki.CertificateIdentity(a.shown)
 	ca := b.site.IssuerOf(a.shown)
-	byHand := ca != nil && !pki.OfSite(ca) && b.now.Before(a.shown.NotAfter) && runsDaemon(id.Role)
+	byHand := ca != nil && !pki.OfSite(ca) && b.now.Before(a.shown.NotAfter) && id.Role.RunsDaemon()
 	pinned := ca != nil && pki.OfSite(ca) && b.site.Revoked[id.String()] == key // and the book is from a backup
 	if founder := a.shown.Equal(r.cred.Certificate().Leaf); !byHand && !pinned && !founder {
 		return Host{}, refuse("certify", id.String(), redoubt.ErrDenied, joinAgain, "the site does not know its key")
@@ -170,8 +170,4 @@ func hostsOf(cert *x509.Certificate) []string {
 		out = append(out, ip.String())
 	}
 	return out
-}
-
-func runsDaemon(role pki.Role) bool {
-	return role == pki.RoleSource || role == pki.RoleTarget || role == pki.RoleRunner
 }

@@ -28,7 +28,7 @@ func (r *Registrar) Hosts(ctx context.Context) (hosts []Host, a Authority, err e
 // end, whether they are connected to this node or not. It does not ask the cluster.
 func (r *Registrar) Expiries() (out []pki.Expiry) {
 	for _, h := range r.view().hosts {
-		if h.State == Approved && (h.Role == pki.RoleSource || h.Role == pki.RoleClient || h.Role == pki.RoleRunner) && h.Ends.After(r.cred.Now()) {
+		if h.State == Approved && (h.Role == pki.RoleSource || h.Role == pki.RoleClient || h.Role == pki.RoleRunner || h.Role == pki.RoleRelay) && h.Ends.After(r.cred.Now()) {
 			out = append(out, pki.Expiry{Kind: pki.ExpiryPeer, Holder: h.ID().String(), Ends: h.Ends})
 		}
 	}

@@ -95,7 +95,7 @@ func (b *book) authority() Authority {
 	}
 	for _, h := range b.hosts() {
 		done := a.Step == 1 && h.Ready == s.Next || a.Step == 2 && h.Issuer == s.Signer
-		if h.State == Approved && !done && (h.Key != "" || runsDaemon(h.Role)) && !slices.Contains(s.Without, h.ID().String()) {
+		if h.State == Approved && !done && (h.Key != "" || h.Role.RunsDaemon()) && !slices.Contains(s.Without, h.ID().String()) {
 			a.WaitsFor = append(a.WaitsFor, h.ID().String())
 		}
 	}

@@ -79,7 +79,7 @@ func (c *Credentials) Refused(err error) {
 // note remembers when the certificate that a peer has shown ends.
 func (g *guarded) note(cert *x509.Certificate, now time.Time) {
 	id, err := CertificateIdentity(cert)
-	if err != nil || id.Role != RoleSource && id.Role != RoleTarget && id.Role != RoleClient && id.Role != RoleRunner {
+	if err != nil || !id.Role.RunsDaemon() && id.Role != RoleClient {
 		return
 	}
 	if g.peers == nil {

@@ -22,19 +22,26 @@ const (
 	RoleKeeper   Role = "keeper"   // one that may look, hold points and confirm the clock, and delete nothing
 	RoleClient   Role = "client"   // one that uses disks over NBD, and nothing else
 	RoleRunner   Role = "runner"   // a host that starts machines for the secondary site
+	RoleRelay    Role = "relay"    // a host that forwards for the sources of its site
 )
 
 // Roles returns all roles.
 func Roles() []Role {
-	return []Role{RoleSource, RoleTarget, RoleOperator, RoleViewer, RoleKeeper, RoleClient, RoleRunner}
+	return []Role{RoleSource, RoleTarget, RoleOperator, RoleViewer, RoleKeeper, RoleClient, RoleRunner, RoleRelay}
 }
+
+// DaemonRoles returns the roles whose holders run redoubtd.
+func DaemonRoles() []Role { return []Role{RoleSource, RoleTarget, RoleRunner, RoleRelay} }
+
+// RunsDaemon reports whether r is one of DaemonRoles.
+func (r Role) RunsDaemon() bool { return slices.Contains(DaemonRoles(), r) }
 
 // ParseRole reads a role's name.
 func ParseRole(s string) (Role, error) {
 	if r := Role(s); slices.Contains(Roles(), r) {
 		return r, nil
 	}
-	return "", &redoubt.Error{Op: "parse role", Object: s, Hint: "roles are source, target, operator, viewer, keeper, client, runner", Err: redoubt.ErrInvalid}
+	return "", &redoubt.Error{Op: "parse role", Object: s, Hint: "roles are source, target, operator, viewer, keeper, client, runner, relay", Err: redoubt.ErrInvalid}
 }
 
 // Identity is who holds a certificate.

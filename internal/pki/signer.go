@@ -44,7 +44,9 @@ func newSigner(now, end time.Time, root *x509.Certificate, rootKey *ecdsa.Privat
 	parent, parentKey := tmpl, key
 	if root != nil {
 		parent, parentKey = root, rootKey
-		tmpl.PermittedURIDomains = []string{string(RoleSource), string(RoleTarget), string(RoleRunner)}
+		for _, role := range DaemonRoles() {
+			tmpl.PermittedURIDomains = append(tmpl.PermittedURIDomains, string(role))
+		}
 	}
 	cert, err := certify(tmpl, &key.PublicKey, parent, parentKey)
 	return &Signer{cert, root, key}, err

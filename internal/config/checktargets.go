@@ -1,0 +1,28 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+)
+
+// sourceTargets checks a list of nodes and relays.
+func (k *checker) sourceTargets(list []string) {
+	relays := map[string]string{}
+	for i, t := range list {
+		key := fmt.Sprintf("source.targets[%d]", i)
+		relay, marked := strings.CutPrefix(t, netmux.RelayPrefix)
+		switch name, addr := netmux.Split(relay); {
+		case !marked:
+			k.hostPort(key, t, true)
+		case name == "":
+			k.add(key, strconv.Quote(t)+" is not relay/NAME@HOST:PORT", "NAME is the key name in the relay's configuration")
+		default:
+			k.name(key, "relay", name)
+			k.unique(relays, name, key)
+			k.hostPort(key, addr, true)
+		}
+	}
+}
