@@ -25,6 +25,7 @@ type Builder struct {
 	outLen int // stored bytes of the closed blocks
 	same   same
 	mem    memory
+	hash   *contentHash // nil unless the delta will be sealed
 }
 
 // NewBuilder begins a delta of group in epoch.
@@ -117,6 +118,9 @@ func (b *Builder) Put(k redoubt.Kind, disk redoubt.DiskID, x redoubt.Extent, dat
 		}
 		e.Block, e.BlockOff, e.DataLen, e.CRC = p.block, p.off, uint32(len(data)), crc
 		b.rawLen += len(data)
+	}
+	if b.hash != nil {
+		b.hash.add(e, data)
 	}
 	b.d.Entries = append(b.d.Entries, e)
 	return nil

@@ -36,6 +36,8 @@ type inbound struct {
 
 	troubles []byte // as they were told last; owned by run, then by speak
 
+	delivered *delivered // nil unless the connection is a Delivery
+
 	began bool
 	next  redoubt.LSN // expected first LSN of the next delta
 
@@ -54,6 +56,11 @@ func (in *inbound) run() error {
 		return err
 	}
 	h := &in.hello
+	if h.Warrant != nil {
+		if err := in.takeWarrant(); err != nil {
+			return err
+		}
+	}
 	if err := checkHello(h); err != nil {
 		return err
 	}
@@ -63,7 +70,7 @@ func (in *inbound) run() error {
 	if err := in.tellTroubles(); err != nil {
 		return err
 	}
-	if !h.Probe {
+	if !h.Probe && in.delivered == nil {
 		k := streamKey{group: h.Group, uuid: h.UUID, reverse: h.Reverse, peer: in.peer}
 		if h.Life != nil {
 			k.life = h.Life.ID
@@ -105,6 +112,9 @@ func (in *inbound) run() error {
 func (in *inbound) admit(w *Welcome) error {
 	if in.hello.Probe || w.Fenced || w.Redirect != "" {
 		return &redoubt.Error{Op: "open stream of", Object: string(in.hello.Group), Err: fmt.Errorf("the sink gave a stream where none is due: %w", redoubt.ErrState)}
+	}
+	if in.delivered != nil {
+		return mayWrite(pki.Identity{Role: pki.RoleSource, Name: in.hello.Source}, &in.hello, w)
 	}
 	return mayWrite(in.peer, &in.hello, w)
 }
@@ -154,6 +164,14 @@ func (in *inbound) receive() error {
 		for _, d := range list {
 			in.sizes[d.ID] = d.Size
 		}
+	}
+	if in.delivered != nil { // a disk may have grown since the run began
+		for _, d := range in.welcome.Disks {
+			in.sizes[d.ID] = max(in.sizes[d.ID], d.Size)
+		}
+	}
+	if f, ok := in.stream.(follower); ok && (in.hello.Relayed || in.delivered != nil) {
+		f.Follow(in.note)
 	}
 	var wg sync.WaitGroup
 	goes := func(fn func() error) {
@@ -222,6 +240,11 @@ func (in *inbound) take(typ uint8, b []byte, sum uint32) error {
 		return in.takeDelays(b)
 	case frameDelta:
 		return in.delta(b, sum)
+	case frameSeal:
+		if in.delivered != nil && len(b) == SealLen {
+			in.delivered.seal = b
+			return nil
+		}
 	}
 	return wire.BadFrame("unexpected type %d", typ)
 }
@@ -251,6 +274,9 @@ func (in *inbound) delta(b []byte, sum uint32) error {
 	if err := checkDelta(d, sum, &in.hello, in.sizes); err != nil {
 		return err
 	}
+	if in.delivered != nil {
+		return in.takeSealed(d)
+	}
 	if d.Last < in.next {
 		in.note(redoubt.Position{}) // repeats the newest ack
 		return nil
@@ -259,6 +285,11 @@ func (in *inbound) delta(b []byte, sum uint32) error {
 		return &redoubt.Error{Op: "receive", Object: string(d.Group), Err: fmt.Errorf("delta %d-%d, LSN %d is next: %w", d.First, d.Last, in.next, redoubt.ErrGap)}
 	}
 	in.next = d.Last + 1
+	in.handOn(d)
+	return nil
+}
+
+func (in *inbound) handOn(d *Delta) {
 	d.lent = true
 	in.stream.Append(d, func(p redoubt.Position, err error) {
 		if err != nil {
@@ -267,7 +298,6 @@ func (in *inbound) delta(b []byte, sum uint32) error {
 		}
 		in.note(p)
 	})
-	return nil
 }
 
 // note remembers the newest committed position for speak. It may be called after

@@ -43,6 +43,16 @@ type Hello struct {
 	GivenUp redoubt.LSN `json:"given_up,omitempty"`
 	// Life is that of a source's journal; nil: an earlier version.
 	Life *Life `json:"life,omitempty"`
+	// Run, if not 0, says that lower runs count no more. Set by the Sender.
+	Run Run `json:"run,omitempty"`
+	// Relayed says that the deltas of this stream come by a Delivery. Set by the Sender.
+	Relayed bool `json:"relayed,omitempty"`
+	// Watch says, with Relayed, that they come whether this connection is there or not: more than
+	// Head may be committed by now, and what was given up leaves no gap, because relays have it.
+	Watch bool `json:"watch,omitempty"`
+	// Warrant makes the connection a Delivery. A Sink sees it only when its signature is right, and
+	// all other fields are then the warrant's: Tail is where the run begins.
+	Warrant []byte `json:"warrant,omitempty"`
 	// From is the host that the sender speaks from. Set by the Receiver.
 	From string `json:"-"`
 }
@@ -129,6 +139,9 @@ type Welcome struct {
 	SharedLink bool `json:"shared_link,omitempty"`
 	// Seeding says, with Lost, that nothing is amiss: a seed is being imported.
 	Seeding bool `json:"seeding,omitempty"`
+	// Sealed says that the receiver takes deliveries, and Run which is the lowest that counts.
+	Sealed bool `json:"sealed,omitempty"`
+	Run    Run  `json:"run,omitempty"`
 	// Troubles are what the receiver's site suffers from. They come before the
 	// Welcome, and with an error in its place.
 	Troubles []Trouble `json:"-"`
@@ -164,7 +177,9 @@ type Sink interface {
 // everything is stored with all of its redundancy, which may fall when copies
 // are lost. It is asked about every second, while the stream is open.
 // And it may have Notice() <-chan struct{}: when something comes, the sender is
-// told to ask for a Welcome.
+// told to ask for a Welcome. And Follow(func(redoubt.Position)), by which it tells of
+// commits that come of a Delivery. The Stream of a Delivery gets no Begin, and sees to
+// the order of its deltas itself.
 type Stream interface {
 	// Begin says that the stream starts at LSN start. After Welcome.Resync it
 	// means: forget what you have and begin here.

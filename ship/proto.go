@@ -27,6 +27,7 @@ const (
 	frameTroubles  uint8 = 13 // r: []Trouble as JSON, before Welcome and later; only if Hello said Troubles
 	framePiece     uint8 = 14 // s: the next bytes of a frameDelta; only if Welcome said Pieces
 	frameDelays    uint8 = 15 // s: Delays as JSON; only if Welcome said Pieces
+	frameSeal      uint8 = 16 // s: the seal of the next delta; only in a Delivery
 )
 
 // Caps of frame bodies in bytes.

@@ -27,6 +27,8 @@ type ReceiverOptions struct {
 	// GroupTroubles, if set, says what one group suffers from at this site. Only a
 	// sender whose stream was accepted hears it, within a heartbeat of a change.
 	GroupTroubles func(redoubt.GroupID) []Trouble
+	// Credentials say whose warrants count. Nil: no Delivery is taken.
+	Credentials *pki.Credentials
 }
 
 // Receiver accepts senders and hands what they ship to its Sink, after it has

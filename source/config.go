@@ -49,6 +49,9 @@ type Config struct {
 	// Link is the share of a limit for several hosts. Nil: such a limit is ignored.
 	Link SharedLink
 
+	// Relays take the deltas while one of them lives; they need Credentials. Nil: there are none.
+	Relays ship.Relays
+
 	// Tenant makes the Tenant of a group that is about to be opened. It may be nil.
 	Tenant func(redoubt.GroupID, Premises) Tenant
 
@@ -82,6 +85,7 @@ type GroupConfig struct {
 	Disks       []DiskConfig
 	Hooks       Hooks
 	Link        LinkConfig
+	Relay       RelayConfig
 	// Lease is after how long without an answer of the secondary this side takes no
 	// writes, until there is one; 0: it writes on.
 	Lease time.Duration

@@ -70,6 +70,8 @@ type Status struct {
 	FullWait time.Duration // how long a write waits for room, if not
 	Gap      journal.Gap   // what was given up and is not caught up; see GapOn
 	GapOn    bool
+
+	Relaying *Relaying // nil unless the host names relays, or one still holds writes of it
 }
 
 // Remote is where NBD clients reach a group over TCP.

@@ -201,7 +201,7 @@ func (s *sinks) Hello(ctx context.Context, peer pki.Identity, h ship.Hello) (shi
 }
 
 func serveShipping(n *node, s *sinks, svc *service.Service) (stop func() error) {
-	r := ship.NewReceiver(ship.ReceiverOptions{Sink: s, Logger: n.log, Troubles: svc.Troubles, GroupTroubles: svc.GroupTroubles})
+	r := ship.NewReceiver(ship.ReceiverOptions{Sink: s, Credentials: n.cred, Logger: n.log, Troubles: svc.Troubles, GroupTroubles: svc.GroupTroubles})
 	l := n.mux.Listener(netmux.ProtoShip, pki.RoleSource, pki.RoleTarget)
 	go n.report("shipping", func() error { return r.Serve(l) })
 	return r.Close
