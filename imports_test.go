@@ -51,6 +51,7 @@ var importTable = []importRule{
 	{"internal/attachment", with(libraries, "blockdev")},
 	{"ship", with(libraries, "journal")},
 	{"seed", with(libraries, "ship")},
+	{"internal/relay/trunk", with(libraries, "ship")},
 	{"link", with(libraries, "internal/config", "cluster")},
 	{"timeline", []string{"."}},
 	{"cluster", libraries},

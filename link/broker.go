@@ -37,13 +37,18 @@ func (b *Broker) answer(ctx context.Context, peer pki.Identity, c claim) (g gran
 		return g, redoubt.ErrDenied
 	}
 	if peer.Role != pki.RoleTarget {
-		c.Host = peer.Name
+		c.Host, c.Relay = peer.Name, ""
 	}
+	return b.atLeader(ctx, c, peer.Role != pki.RoleTarget)
+}
+
+// atLeader has the leader answer a claim, which is forwarded once at most.
+func (b *Broker) atLeader(ctx context.Context, c claim, forward bool) (g grant, err error) {
 	if b.Node.IsLeader() {
 		return b.lend(ctx, c)
 	}
 	leader, ok := b.Node.Leader()
-	if !ok || peer.Role == pki.RoleTarget {
+	if !ok || !forward {
 		return g, fmt.Errorf("no leader: %w", redoubt.ErrUnavailable)
 	}
 	there := rpc.Any{Pool: b.Pool, Addrs: func() []string { return []string{leader.Addr} }, Patience: Patience}
@@ -65,6 +70,9 @@ func (b *Broker) lend(ctx context.Context, c claim) (grant, error) {
 	l, err := Of(b.Node.Catalog(), c.Host)
 	if l == nil || err != nil {
 		return grant{}, err
+	}
+	if c.Relay != "" {
+		c.Host += " through " + c.Relay
 	}
 	if c.Link != l.Name {
 		c.Holds = 0

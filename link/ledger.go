@@ -17,8 +17,9 @@ const (
 // claim is what a host asks for. Shares are parts of a limit, from 0 to 1: they stay
 // right when the schedule changes the rate.
 type claim struct {
-	Host  string  `json:"host,omitempty"` // set by a node that forwards it
-	Link  string  `json:"link"`           // of which it holds a share
+	Host  string  `json:"host,omitempty"`  // set by a node that forwards it
+	Relay string  `json:"relay,omitempty"` // that borrows for the host
+	Link  string  `json:"link"`            // of which it holds a share
 	Holds float64 `json:"holds"`
 	Wants float64 `json:"wants"`
 }

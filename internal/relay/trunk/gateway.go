@@ -1,0 +1,197 @@
+package trunk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/complaint"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+// Delivery is the way to a group's owner. It ends with the context that it was opened with.
+type Delivery interface {
+	// Send returns when the delta is on its way.
+	Send(d *ship.Delta, seal []byte) error
+	// Done is closed when it has ended, and Err says why.
+	Done() <-chan struct{}
+	Err() error
+	Close()
+}
+
+// GatewayOptions connect a Gateway to its node. The functions are called concurrently.
+type GatewayOptions struct {
+	// Deliver presents a route's warrant to the group's owner. It calls OnAck before it
+	// succeeds, and whenever there is news.
+	Deliver func(ctx context.Context, r Route) (Delivery, error)
+	// Ready says why relays should go to another node, if they should.
+	Ready func() error
+	// SharesLink reports whether a host is under a limit; then Borrow answers its Share.
+	SharesLink func(host string) bool
+	Borrow     func(ctx context.Context, relay, host string, question []byte) ([]byte, error)
+
+	FS     vfs.FS
+	Dir    string       // for the rings alone: it is removed at the start
+	Room   func() int64 // bytes that all rings together may have
+	Logger *slog.Logger
+}
+
+// RelayStatus is what a Gateway knows of a relay that is connected. Bytes are of this connection.
+type RelayStatus struct {
+	Relay, Addr string
+	Since       time.Time
+	Lanes       int
+	Received    int64 // bytes of frames
+	Raw         int64 // the same, expanded
+}
+
+// Gateway is a node's end of the trunks of any number of relays. Its methods may be called
+// concurrently.
+type Gateway struct {
+	o           GatewayOptions
+	ctx         context.Context
+	cancel      context.CancelFunc
+	acceptor    netmux.Acceptor
+	causes      complaint.Causes
+	compressors sync.Pool
+	lanes       atomic.Int64 // of all relays
+
+	mu     sync.Mutex
+	berths map[pki.Identity]*berth
+	left   signal // a berth has become free
+}
+
+// berth is what outlives a relay's connection.
+type berth struct {
+	in     *inbound // nil while it is away
+	ring   *ring    // belongs to in
+	expiry *time.Timer
+	failed time.Time // when the last ring did
+}
+
+const (
+	// keepRing is how long a ring waits for its relay.
+	keepRing = 24 * time.Hour
+	// If two rings fail within retryRing, the next connection has none.
+	retryRing = 10 * time.Minute
+)
+
+// NewGateway returns one that does nothing until Serve.
+func NewGateway(o GatewayOptions) *Gateway {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if err := o.FS.RemoveAll(o.Dir); err != nil {
+		o.Logger.Warn("an old cache of relayed blocks stays", "err", err)
+	}
+	g := &Gateway{o: o, berths: map[pki.Identity]*berth{}}
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	g.compressors.New = func() any { return ship.NewCompressor(ship.CodecZstd) }
+	return g
+}
+
+// Serve accepts relays until l or the gateway is closed.
+func (g *Gateway) Serve(l net.Listener) error {
+	return g.acceptor.Serve("accept relays", l, func(conn net.Conn, peer pki.Identity) {
+		if err := newInbound(g, conn, peer).run(); g.ctx.Err() == nil && !errors.Is(err, io.EOF) {
+			g.causes.Warn(g.o.Logger, time.Now(), peer.String(), "a relay's trunk ended", "relay", peer.Name, "err", err, "hint", redoubt.Hint(err))
+		}
+	})
+}
+
+// Close ends all trunks and deliveries, and removes the rings.
+func (g *Gateway) Close() error {
+	g.acceptor.Close()
+	g.cancel()
+	g.acceptor.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, b := range g.berths {
+		b.expiry.Stop()
+		b.ring.remove()
+	}
+	return nil
+}
+
+// Status lists the relays that are connected, by name.
+func (g *Gateway) Status() (all []RelayStatus) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, b := range g.berths {
+		if in := b.in; in != nil {
+			in.locked(func() {
+				in.status.Lanes = len(in.exits)
+				all = append(all, in.status)
+			})
+		}
+	}
+	slices.SortFunc(all, func(a, b RelayStatus) int { return cmp.Compare(a.Relay, b.Relay) })
+	return all
+}
+
+// enter ends the relay's earlier connection, and gives this one its ring: a new one unless
+// the relay knows the old one.
+func (g *Gateway) enter(in *inbound, known ringState) error {
+	return g.left.await(in.ctx, &g.mu, func() bool {
+		b := g.berths[in.peer]
+		switch {
+		case b == nil:
+			b = &berth{ring: &ring{}}
+			b.expiry = time.AfterFunc(keepRing, func() { g.expire(in.peer) })
+			g.berths[in.peer] = b
+		case b.in != nil:
+			b.in.cancel(errors.New("the same relay has connected again"))
+			return false
+		}
+		if r := b.ring; r.ID != known.ID || r.Slots == 0 || !r.failed.IsZero() {
+			g.renew(b)
+		}
+		b.in, in.ring = in, b.ring
+		return true
+	})
+}
+
+// renew gives a relay an empty ring, with half of the room that the others leave.
+func (g *Gateway) renew(b *berth) {
+	b.ring.remove()
+	room := g.o.Room()
+	for _, other := range g.berths {
+		if other != b {
+			room -= int64(other.ring.Slots) * blockSize
+		}
+	}
+	if failed := b.ring.failed; !failed.IsZero() {
+		if failed.Sub(b.failed) < retryRing {
+			room = 0
+		}
+		b.failed = failed
+	}
+	b.ring = newRing(g.o.FS, g.o.Dir, room/2)
+}
+
+func (g *Gateway) leave(in *inbound) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	b := g.berths[in.peer]
+	b.in = nil
+	b.expiry.Reset(keepRing)
+	g.left.raise()
+}
+
+func (g *Gateway) expire(relay pki.Identity) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if b := g.berths[relay]; b != nil && b.in == nil {
+		b.ring.remove()
+		delete(g.berths, relay)
+	}
+}
