@@ -50,6 +50,7 @@ var importTable = []importRule{
 	{"blockdev", with(libraries, "journal")},
 	{"internal/attachment", with(libraries, "blockdev")},
 	{"ship", with(libraries, "journal")},
+	{"internal/relay", with(libraries, "ship")},
 	{"seed", with(libraries, "ship")},
 	{"internal/relay/trunk", with(libraries, "ship")},
 	{"link", with(libraries, "internal/config", "cluster")},
