@@ -41,6 +41,7 @@ var importTable = []importRule{
 	{"internal/push", []string{"."}},
 	{"internal/rpc", libraries},
 	{"internal/netmux", libraries},
+	{"internal/relay/tunnel", libraries},
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/oracle", []string{"."}},
 	{"internal/vm", libraries},

@@ -59,7 +59,7 @@ func caDelegate(a *app) *cobra.Command {
 	var ca, out string
 	c := &cobra.Command{
 		Use: "delegate", Short: "make an authority for a site, under this one as its offline root", Args: args(),
-		Long: "Makes a file with a private key, for --authority of redoubt site init and rotate, and adds its\ncertificate to the root's ca.crt. The site then issues to sources, nodes and runners only.",
+		Long: "Makes a file with a private key, for --authority of redoubt site init and rotate, and adds its\ncertificate to the root's ca.crt. The site then issues to sources, nodes, runners and relays only.",
 		RunE: a.runE(func(*cobra.Command, []string) error {
 			if err := pki.Delegate(ca, out, time.Now()); err != nil {
 				return err
@@ -90,7 +90,7 @@ func caIssue(a *app) *cobra.Command {
 			"The role client is for NBD over TLS; its folder is what nbds:// URIs take as tls-certificates.",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if role == "" || name == "" {
-				return usage(c, "roles are source, target, operator, viewer, keeper, client, runner; the name is the node's, or the operator's", "--role and --name are needed")
+				return usage(c, "roles are source, target, operator, viewer, keeper, client, runner, relay; the name is the node's, or the operator's", "--role and --name are needed")
 			}
 			r, err := pki.ParseRole(role)
 			if err != nil {

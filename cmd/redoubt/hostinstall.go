@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/push"
 )
 
@@ -52,7 +53,8 @@ second run does what is still missing.`,
 	}
 	f := c.Flags()
 	f.StringVar(&h.folder, "packages", ".", "folder with the .deb and .rpm files and their SHA256SUMS")
-	f.StringVar(&h.role, "role", "source", "source: a protected host; target: a node of the secondary site; runner: a host there that starts machines")
+	f.StringVar(&h.role, "role", "source", "source: a protected host; target: a node of the secondary site; runner: a host there that starts machines; relay: forwards for protected hosts")
+	(*relayFlag)(&h.Relays).define(c)
 	f.StringArrayVar(&h.Protect, "protect", nil, "a disk to protect on each host, as `[NAME=]/PATH`; may be repeated")
 	f.StringToStringVar(&h.labels, "label", nil, "KEY=VALUE, a label for the hosts that join; may be repeated")
 	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older version")
@@ -65,10 +67,12 @@ func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 	switch {
 	case len(hosts) == 0:
 		return usage(c, "usage: "+c.UseLine(), "HOST is missing")
-	case h.role != "source" && h.role != "target" && h.role != "runner":
-		return usage(c, "--role is source or target, or runner", "unknown role %q", h.role)
+	case !pki.Role(h.role).RunsDaemon():
+		return usage(c, "--role is source or target, or runner or relay", "unknown role %q", h.role)
 	case h.role != "source" && len(h.Protect)+len(h.labels) > 0:
 		return usage(c, "install nodes and protected hosts with a command each", "--protect and --label are for the role source")
+	case h.role != "source" && len(h.Relays) > 0:
+		return usage(c, "leave it out: a "+h.role+" needs a route of its own to the nodes", "--relay is for the role source")
 	case h.parallel < 1:
 		return usage(c, "1 installs one host after the other", "--parallel is %d", h.parallel)
 	}

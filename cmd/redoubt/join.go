@@ -30,6 +30,7 @@ operator must approve, it waits. A second run repairs. TOKEN - is read from stan
 			if err := m.survey(c, token.Role, token.Nodes); err != nil {
 				return err
 			}
+			token.Nodes = m.registrars
 			ctx := c.Context()
 			if c.Flags().Changed("timeout") && a.timeout > 0 { // an operator may take longer than its default
 				var cancel context.CancelFunc
@@ -47,6 +48,7 @@ operator must approve, it waits. A second run repairs. TOKEN - is read from stan
 		}),
 	}
 	m.flags(c)
+	m.relays.define(c)
 	c.Flags().BoolVar(&replace, "replace", false, "give up the key and certificate that are here for new ones")
 	return c
 }
@@ -93,7 +95,7 @@ func (m *machine) join(ctx context.Context, token enrol.Token, replace bool) err
 	if m.role == pki.RoleClient {
 		return pki.LinkForNBD(m.identity)
 	}
-	return nil
+	return m.relays.checkNames(ctx, cred)
 }
 
 func otherRole(role pki.Role, here string) error {
@@ -102,7 +104,8 @@ func otherRole(role pki.Role, here string) error {
 }
 
 func renewCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var relays relayFlag
+	c := &cobra.Command{
 		Use: "renew", Short: "bring the certificate of --identity up to date, also after its end", Args: args(),
 		Long: "For people and NBD clients that have joined by a token. redoubtd does the same by itself.",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
@@ -116,7 +119,7 @@ func renewCommand(a *app) *cobra.Command {
 			if len(cred.Trust().Nodes) == 0 {
 				return &redoubt.Error{Op: "renew", Object: a.identity, Err: fmt.Errorf("it was issued by hand: %w", redoubt.ErrState), Hint: "issue another one: docs/CERTIFICATES.md"}
 			}
-			if err := enrol.Renew(c.Context(), cred, cred.Trust().Nodes, ""); err != nil {
+			if err := enrol.Renew(c.Context(), cred, relays.or(cred.Trust().Nodes), ""); err != nil {
 				return err
 			}
 			ends := cred.Certificate().Leaf.NotAfter
@@ -127,4 +130,6 @@ func renewCommand(a *app) *cobra.Command {
 			return nil
 		}),
 	}
+	relays.define(c)
+	return c
 }

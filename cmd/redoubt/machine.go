@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
@@ -27,9 +28,11 @@ type machine struct {
 	name, advertise, listen string
 	config, dataDir, runDir string
 	noStart                 bool
+	relays                  relayFlag
 
 	role       pki.Role
 	nodes      []string // of the site; none: it founds one
+	registrars []string // where it asks for its certificate
 	configured bool     // there is a configuration, which stays as it is
 }
 
@@ -44,13 +47,14 @@ func (m *machine) flags(c *cobra.Command) {
 	f.BoolVar(&m.noStart, "no-start", false, "leave systemd alone")
 }
 
-func (m *machine) hasDaemon() bool {
-	return m.role == pki.RoleSource || m.role == pki.RoleTarget || m.role == pki.RoleRunner
-}
+func (m *machine) hasDaemon() bool { return m.role.RunsDaemon() }
 
 // survey fills in what the flags leave open, and refuses what would fail later, when a token is spent.
 func (m *machine) survey(c *cobra.Command, role pki.Role, nodes []string) (err error) {
-	m.role, m.nodes = role, nodes
+	m.role, m.nodes, m.registrars = role, nodes, m.relays.or(nodes)
+	if len(m.relays) > 0 && m.hasDaemon() && role != pki.RoleSource {
+		return usage(c, "leave --relay out", "the token is for the role %s, which needs a route of its own to the nodes", role)
+	}
 	host, _ := os.Hostname() // without one the name is refused below
 	host, _, _ = strings.Cut(host, ".")
 	if !m.hasDaemon() {
@@ -81,7 +85,7 @@ func (m *machine) survey(c *cobra.Command, role pki.Role, nodes []string) (err e
 
 // adopt goes by the configuration that is there.
 func (m *machine) adopt(c *cobra.Command, cfg *config.Config) error {
-	if !slices.Contains(cfg.Roles(), string(m.role)) {
+	if !slices.Contains(cfg.Roles(), string(m.role)) || m.role == pki.RoleRelay && len(cfg.Roles()) > 1 {
 		return otherRole(m.role, m.config+" is that of a "+strings.Join(cfg.Roles(), " and "))
 	}
 	for flag, is := range map[string]string{"name": cfg.Name, "advertise": cfg.Advertise, "listen": cfg.Listen, "data-dir": cfg.DataDir, "run-dir": cfg.RunDir} {
@@ -90,6 +94,9 @@ func (m *machine) adopt(c *cobra.Command, cfg *config.Config) error {
 		}
 	}
 	m.configured, m.name, m.advertise, m.identity = true, cfg.Name, cfg.Advertise, cfg.Identity
+	if m.role == pki.RoleSource {
+		return m.adoptRelays(c, cfg.Source.Targets)
+	}
 	return nil
 }
 
@@ -106,7 +113,7 @@ func (m *machine) findAddress() error {
 		host = ""
 	}
 	if host = cmp.Or(m.advertise, host); host == "" {
-		host = ownAddress(m.nodes)
+		host = ownAddress(m.registrars)
 	}
 	if host == "" {
 		return &redoubt.Error{Op: "find this machine's address", Err: redoubt.ErrNotFound, Hint: "give it: --advertise HOST"}
@@ -119,6 +126,7 @@ func (m *machine) findAddress() error {
 // of more than one link.
 func ownAddress(nodes []string) string {
 	for _, node := range nodes {
+		_, node = netmux.Split(node)
 		if c, err := net.DialTimeout("udp", node, 5*time.Second); err == nil { // asks for a route, and sends nothing
 			defer c.Close()
 			return c.LocalAddr().(*net.UDPAddr).IP.String()
@@ -159,12 +167,15 @@ func (m *machine) configuration() []byte {
 		}
 	}
 	switch {
-	case m.role == pki.RoleSource, m.role == pki.RoleRunner:
+	case m.role == pki.RoleSource, m.role == pki.RoleRunner, m.role == pki.RoleRelay:
 		b = fmt.Appendf(b, "%s:\n  targets:\n", m.role)
 	case len(m.nodes) > 0:
 		b = append(b, "target:\n  join:\n"...)
 	default:
 		b = fmt.Appendf(b, "target:\n  bootstrap:\n    - {name: %q, address: %q}\n", m.name, m.advertise)
+	}
+	for _, relay := range m.relays {
+		b = fmt.Appendf(b, "    - %q\n", netmux.RelayPrefix+relay)
 	}
 	for _, addr := range m.nodes {
 		if addr != m.advertise {

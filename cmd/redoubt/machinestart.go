@@ -105,6 +105,8 @@ func (m *machine) report(runs bool) error {
 		fmt.Fprintf(m.out, "%s is set up as %s at %s. Start it: redoubtd --config %s\n", m.name, m.role, m.advertise, m.config)
 	case m.role == pki.RoleSource:
 		fmt.Fprintf(m.out, "%s has joined as a source at %s. Next: redoubt protect PATH\n", m.name, m.advertise)
+	case m.role == pki.RoleRelay:
+		fmt.Fprintf(m.out, "%[1]s has joined as a relay at %[2]s. Next, at each host: redoubt join --relay %[1]s@%[2]s TOKEN\n", m.name, m.advertise)
 	case m.role == pki.RoleRunner:
 		fmt.Fprintf(m.out, "%s has joined as a runner at %s. Next, at a node: redoubt vm check\n", m.name, m.advertise)
 	default:

@@ -31,6 +31,7 @@ type node struct {
 	cfg     *config.Config
 	cred    *pki.Credentials
 	mux     *netmux.Mux
+	tunnels tunnels
 	log     *slog.Logger
 	started time.Time
 	fatal   chan error // an error that ends the daemon
@@ -75,6 +76,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 	var undo cleanup
 	defer func() { err = errors.Join(err, undo.run()) }()
 	undo.add(n.mux.Close)
+	n.openTunnels(&undo)
 
 	sinks, compared := &sinks{}, &compared{}
 	// The source opens first and closes last: its clients wait for nothing else.
@@ -162,6 +164,8 @@ func checkIdentity(cfg *config.Config, cred *pki.Credentials) error {
 		want = pki.RoleTarget
 	} else if cfg.Runner != nil {
 		want = pki.RoleRunner
+	} else if cfg.Relay != nil && cfg.Source == nil {
+		want = pki.RoleRelay
 	}
 	if id.Name != cfg.Name || id.Role != want {
 		hint := "it is for " + id.String()
@@ -215,7 +219,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	}
 	var t *service.Target
 	if tgt != nil {
-		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar}
+		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
 	}
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups,
@@ -242,7 +246,7 @@ func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 		case t != nil:
 			return t.node.Belongs(context.Background(), p.Name)
 		case src == nil:
-			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this is a runner: ask a master target"}
+			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this is a runner or a relay: ask a master target"}
 		}
 		return src.host.Belongs(context.Background(), p.Name)
 	}

@@ -18,8 +18,10 @@ func followSite(n *node, tgt *targetRole) (stop func() error) {
 		agent.Registrar = tgt.registrar
 	} else if n.cfg.Runner != nil {
 		agent.Targets = n.cfg.Runner.Targets
+	} else if n.cfg.Source != nil {
+		agent.Route = n.tunnels.source
 	} else {
-		agent.Targets = n.cfg.Source.Targets
+		agent.Targets = n.cfg.Relay.Targets
 	}
 	return inBackground(agent.Run)
 }

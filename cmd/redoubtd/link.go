@@ -11,7 +11,7 @@ import (
 
 // newShare returns the host's share of its site's link, and what renews it until ctx is done.
 func newShare(n *node, targets func() []string) (_ *link.Share, run func(ctx context.Context)) {
-	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: targets, Patience: link.Patience}
+	site := &rpc.Any{Pool: rpc.NewPool(n.dialSite(netmux.ProtoSite)), Addrs: targets, Patience: link.Patience}
 	share := link.NewShare(site.Call)
 	return share, func(ctx context.Context) {
 		share.Run(ctx)

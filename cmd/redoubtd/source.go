@@ -5,9 +5,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/source"
@@ -30,12 +28,12 @@ func openSource(n *node) (*sourceRole, error) {
 	c := n.cfg.Source
 	sc := groups.Host(n.cfg)
 	sc.Name, sc.RunDir, sc.Advertise, sc.Targets = n.cfg.Name, n.cfg.RunDir, n.cfg.Advertise, c.Targets
-	sc.TargetsNow = func() []string { return enrol.Nodes(n.cred, c.Targets) }
+	sc.TargetsNow = n.tunnels.source.Nodes
 	sc.Credentials, sc.Sockets, sc.Logger = n.cred, n.sockets, n.log
-	sc.Dial, sc.DialCompare = n.dial(netmux.ProtoShip, pki.RoleTarget), n.dial(netmux.ProtoCompare, pki.RoleTarget)
+	sc.Dial, sc.DialCompare = n.dialSite(netmux.ProtoShip), n.dialSite(netmux.ProtoCompare)
 	share, renew := newShare(n, sc.TargetsNow)
 	sc.Link, sc.KeepTrying = share, true
-	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
+	site := &rpc.Any{Pool: rpc.NewPool(n.dialSite(netmux.ProtoSite)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
 	sc.Tenant = (&home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}).Tenant
 	policies := followPolicies(n, site)
 	sc.Dial = policies.onContact(sc.Dial)

@@ -87,6 +87,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		return t, err
 	}
 	t.undo.add(t.node.Close)
+	t.takeLines(n)
 	var policy *catalog.Policy
 	if c.Retention != "" {
 		p, err := catalog.ParsePolicy(c.Retention)
@@ -114,9 +115,9 @@ func openTarget(n *node) (t *targetRole, err error) {
 		ID: id, Node: t.node, Store: t.store, Machines: t.dispatcher,
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate),
-		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dial(netmux.ProtoShip, pki.RoleSource),
-		DialCompare: n.dial(netmux.ProtoCompare, pki.RoleSource),
-		Logger:      n.log,
+		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),
+		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed,
+		Logger: n.log,
 	})
 	if err != nil {
 		return t, err

@@ -21,6 +21,35 @@ type Agent struct {
 	Targets     []string   // addresses of nodes, beside those that the site tells
 	Registrar   *Registrar // of this node; nil at a source
 	Logger      *slog.Logger
+	Route       Route // in place of Targets, if the site may be behind relays
+}
+
+// Route leads to the site.
+type Route interface {
+	Nodes() []string
+	Dial(ctx context.Context, node, proto string) (net.Conn, error)
+	Registrars() []string // ports that take netmux.ProtoJoin
+}
+
+// direct is the Route of an Agent that has no other.
+type direct struct{ *Agent }
+
+// Nodes implements Route.
+func (d direct) Nodes() []string { return Nodes(d.Credentials, d.Targets) }
+
+// Registrars implements Route.
+func (d direct) Registrars() []string { return d.Nodes() }
+
+// Dial implements Route.
+func (d direct) Dial(ctx context.Context, node, proto string) (net.Conn, error) {
+	return netmux.Dial(ctx, node, proto, d.Credentials, pki.RoleTarget)
+}
+
+func (a *Agent) route() Route {
+	if a.Route == nil {
+		return direct{a}
+	}
+	return a.Route
 }
 
 // Nodes returns where the site is: at the addresses that were configured, and at those that it has told.
@@ -48,22 +77,23 @@ func (a *Agent) Run(ctx context.Context) {
 }
 
 // listen waits at all nodes for a newer trust, and installs it. It also returns when the
-// certificate is another one, and hourly: new connections show both sides each other's newest.
+// certificate or the nodes are others, and hourly: new connections show both sides each other's newest.
 func (a *Agent) listen(ctx context.Context) {
 	cred := a.Credentials
 	serial, cert := cred.Trust().Serial, cred.Certificate().Leaf
 	pool := rpc.NewPool(func(ctx context.Context, addr string) (net.Conn, error) {
-		return netmux.Dial(ctx, addr, netmux.ProtoSite, cred, pki.RoleTarget)
+		return a.route().Dial(ctx, addr, netmux.ProtoSite)
 	})
 	defer pool.Close()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	for _, addr := range Nodes(cred, a.Targets) {
+	nodes := a.route().Nodes()
+	for _, addr := range nodes {
 		wg.Go(func() { a.listenTo(ctx, pool, addr, serial) })
 	}
-	for sleep(ctx, pace) && serial == cred.Trust().Serial && cert == cred.Certificate().Leaf {
+	for sleep(ctx, pace) && serial == cred.Trust().Serial && cert == cred.Certificate().Leaf && slices.Equal(nodes, a.route().Nodes()) {
 		if a.Registrar != nil {
 			a.learn(a.Registrar.view().trust)
 		}
@@ -142,5 +172,5 @@ func (a *Agent) refresh(ctx context.Context) error {
 			return nil
 		}
 	}
-	return Renew(ctx, cred, Nodes(cred, a.Targets), "")
+	return Renew(ctx, cred, a.route().Registrars(), "")
 }

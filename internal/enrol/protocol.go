@@ -111,7 +111,7 @@ func remote(addr string, cfg *tls.Config) desk {
 			}
 		}
 		if _, ours := errors.AsType[*redoubt.Error](err); err != nil && !ours {
-			err = refuse("ask", addr, redoubt.ErrUnavailable, "does a node of the secondary site run there, and is its port open to this host?", "%v", err)
+			err = refuse("ask", addr, redoubt.ErrUnavailable, "does a node of the secondary site run there, and is its port open to this host? a relay must reach one", "%v", err)
 		}
 		return v, err
 	}

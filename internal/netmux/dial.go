@@ -26,6 +26,10 @@ const silentHint = "it takes connections and answers nothing: redoubtd stands st
 // The result is a *Conn. Errors are redoubt.ErrUnavailable when the node cannot
 // be reached and redoubt.ErrDenied when certificates or roles do not fit.
 func Dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRoles ...pki.Role) (net.Conn, error) {
+	return Way(Direct).dial(ctx, addr, proto, cred, wantRoles)
+}
+
+func (way Way) dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRoles []pki.Role) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	name, host := Split(addr)
@@ -36,8 +40,7 @@ func Dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRo
 		}
 		return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
 	}
-	d := net.Dialer{KeepAliveConfig: keepAlive()}
-	raw, err := d.DialContext(ctx, "tcp", host)
+	raw, err := way(ctx, host)
 	if err != nil {
 		return nil, fail(err)
 	}

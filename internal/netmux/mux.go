@@ -36,6 +36,7 @@ type Mux struct {
 	ready   atomic.Bool
 
 	applicants atomic.Pointer[func(*tls.Conn)]
+	passOn     atomic.Pointer[func(net.Conn, []byte)]
 
 	mu     sync.Mutex
 	protos map[string]*listener
@@ -153,10 +154,7 @@ func (m *Mux) accept() {
 			}
 			continue
 		}
-		if t, ok := m.track(c); ok {
-			m.wg.Add(1)
-			go m.handshake(t)
-		}
+		m.Adopt(c)
 	}
 }
 
@@ -185,11 +183,15 @@ func (m *Mux) handshake(t *trackedConn) {
 		m.log.Debug("connection ended before the handshake", "peer", peerAddr, "err", err)
 		return
 	}
+	below := newBatch(pc, t.TCP())
+	if m.passedOn(below) {
+		t.Close()
+		return
+	}
 	offered, said := m.offered(), heard{}
 	cfg := m.cred.ServerTLS(offered...)
 	m.letApplicantsIn(cfg)
 	hear(cfg, &said)
-	below := newBatch(pc, t.TCP())
 	tc := tls.Server(below, cfg)
 	if err := tc.Handshake(); err != nil {
 		if len(said.protos) > 0 && !slices.ContainsFunc(said.protos, func(p string) bool { return slices.Contains(offered, p) }) && !m.ready.Load() {

@@ -29,6 +29,9 @@ func meant(name string, is pki.Identity) error {
 	if name == "" || name == is.Name {
 		return nil
 	}
-	return &redoubt.Error{Op: "look for", Object: name, Err: fmt.Errorf("%s answers there: %w", is, redoubt.ErrUnavailable),
-		Hint: "another node has taken its address; if " + name + " is lost: redoubt node replace " + name + " " + is.Name}
+	hint := "check the name and the address"
+	if is.Role == pki.RoleTarget {
+		hint = "another node has taken its address; if " + name + " is lost: redoubt node replace " + name + " " + is.Name
+	}
+	return &redoubt.Error{Op: "look for", Object: name, Err: fmt.Errorf("%s answers there: %w", is, redoubt.ErrUnavailable), Hint: hint}
 }

@@ -30,7 +30,7 @@ type trackedConn struct {
 	cluster string // that it says to be of, among nodes; under m.mu
 }
 
-// track gives c a place in the lobby.
+// track gives c a place in the lobby, and counts its handshake in m.wg.
 func (m *Mux) track(c net.Conn) (*trackedConn, bool) {
 	t := &trackedConn{Conn: c, m: m}
 	m.mu.Lock()
@@ -47,6 +47,7 @@ func (m *Mux) track(c net.Conn) (*trackedConn, bool) {
 		m.complaints.handshakes.Warn(m.log, time.Now(), "handshake abandoned: too many at once", "peer", old.RemoteAddr().String(), "limit", m.limits.MaxHandshakes)
 	}
 	m.open[t] = struct{}{}
+	m.wg.Add(1)
 	return t, true
 }
 

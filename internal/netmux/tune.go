@@ -36,8 +36,12 @@ func tune(c net.Conn, timeout time.Duration) {
 		return
 	}
 	_ = tc.SetKeepAliveConfig(keepAlive())
-	raw, err := tc.SyscallConn()
-	if err != nil {
+	raw, _ := tc.SyscallConn()
+	setUserTimeout(raw, timeout)
+}
+
+func setUserTimeout(raw syscall.RawConn, timeout time.Duration) {
+	if raw == nil {
 		return
 	}
 	_ = raw.Control(func(fd uintptr) {

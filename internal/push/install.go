@@ -24,6 +24,7 @@ type Installation struct {
 	Packages  *Packages
 	Upgrade   bool          // replace an older version
 	Protect   []string      // disks, as [NAME=]/PATH
+	Relays    []string      // through which hosts reach the site, as NAME@HOST:PORT
 	SSHConfig string        // a file; empty: the user's own configuration
 	Timeout   time.Duration // of the survey, and of each redoubt command at a host; 0: none
 
@@ -126,7 +127,11 @@ func (v *visit) install(ctx context.Context) error {
 
 func (v *visit) join(ctx context.Context) error {
 	v.begin(Join)
-	return v.WithToken(ctx, func(token string) error { return v.redoubt(ctx, strings.NewReader(token+"\n"), "join", "-") })
+	args := []string{"join", "-"}
+	for _, relay := range v.Relays {
+		args = append(args, "--relay="+relay)
+	}
+	return v.WithToken(ctx, func(token string) error { return v.redoubt(ctx, strings.NewReader(token+"\n"), args...) })
 }
 
 func (v *visit) protect(ctx context.Context) error {

@@ -6,6 +6,7 @@ import (
 	"net"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
@@ -39,12 +40,20 @@ func (p *production) source() pki.Identity {
 	return pki.Identity{Role: pki.RoleSource, Name: g.Source}
 }
 
+// at returns what is dialled for the old primary that listens at addr.
+func (p *production) at(addr string) string {
+	if host := p.source(); p.m.o.Relayed != nil && p.m.o.Relayed(host) {
+		return netmux.At(host.Name, addr)
+	}
+	return addr
+}
+
 // dialSource connects to the old primary's shipping port.
 func (p *production) dialSource(ctx context.Context, addr string) (net.Conn, error) {
-	return dialer(p.m.o.DialSource).to(p.source())(ctx, addr)
+	return dialer(p.m.o.DialSource).to(p.source())(ctx, p.at(addr))
 }
 
 // dialCompare connects to the old primary to compare hashes with it.
 func (p *production) dialCompare(ctx context.Context, addr string) (net.Conn, error) {
-	return dialer(p.m.o.DialCompare).to(p.source())(ctx, addr)
+	return dialer(p.m.o.DialCompare).to(p.source())(ctx, p.at(addr))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/cluster/operation"
 	"github.com/redoubt-dr/redoubt/internal/complaint"
+	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/target"
 )
@@ -38,6 +39,9 @@ type Options struct {
 	Hydrate     HydratePolicy
 	HydrateRate int64
 
+	// Relayed reports whether a source is behind a relay, which finds it by name: it is dialled as
+	// NAME@HOST:PORT then. It may be nil.
+	Relayed func(source pki.Identity) bool
 	// DialTarget connects to a master target's shipping port, DialSource to a source's.
 	DialTarget, DialSource func(ctx context.Context, addr string) (net.Conn, error)
 	// DialCompare connects to a source to compare hashes with it.

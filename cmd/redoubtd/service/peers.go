@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
@@ -18,6 +19,7 @@ type peers struct {
 	self    string // the name of this node
 	cred    *pki.Credentials
 	cluster *cluster.Node
+	ways    func(pki.Identity) netmux.Ways // may be nil
 }
 
 // node returns a client of a master target, or nil if that is this one or none is named.
@@ -90,7 +92,7 @@ func (p *peers) any(node redoubt.NodeID) (*admin.Client, error) {
 	}
 	for _, g := range c.Groups() {
 		if g.Source == string(node) && g.SourceAddr != "" {
-			return admin.DialPeer("https://"+g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source}, p.cred)
+			return p.dial("https://"+g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
 		}
 	}
 	return nil, &redoubt.Error{Op: "find node", Object: string(node), Err: redoubt.ErrNotFound, Hint: "a master target, or the source of a group"}
@@ -100,8 +102,17 @@ func (p *peers) any(node redoubt.NodeID) (*admin.Client, error) {
 // come here a second time.
 func (p *peers) forward(ctx context.Context, addr string, peer pki.Identity) (*admin.Client, error) {
 	return admin.Forward(ctx, p.self, "https://"+addr, func(target string) (*admin.Client, error) {
-		return admin.DialPeer(target, peer, p.cred)
+		return p.dial(target, peer)
 	})
+}
+
+// dial returns a client of a peer that may be behind a relay.
+func (p *peers) dial(target string, peer pki.Identity) (*admin.Client, error) {
+	c, err := admin.DialPeer(target, peer, p.cred)
+	if err == nil && p.ways != nil {
+		c.UseWays(p.ways(peer))
+	}
+	return c, err
 }
 
 func noGroup(id redoubt.GroupID) error {

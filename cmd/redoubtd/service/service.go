@@ -16,6 +16,7 @@ import (
 	registry "github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/plan"
@@ -51,6 +52,7 @@ type Source interface {
 type Target struct {
 	Registrar  *enrol.Registrar
 	Dispatcher *dispatch.Dispatcher
+	Ways       func(host pki.Identity) netmux.Ways // through relays; may be nil
 
 	Node    *cluster.Node
 	Store   *target.Store
@@ -98,7 +100,7 @@ var _ adminv1connect.AdminServiceHandler = (*Service)(nil)
 func New(n Node, src Source, t *Target) *Service {
 	p := &peers{self: n.Name, cred: n.Credentials}
 	if t != nil {
-		p.cluster = t.Node
+		p.cluster, p.ways = t.Node, t.Ways
 	}
 	r := &router{source: src, target: t, peers: p}
 	here := &secondary{node: n, target: t}
