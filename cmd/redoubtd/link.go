@@ -20,10 +20,11 @@ func newShare(n *node, targets func() []string) (_ *link.Share, run func(ctx con
 }
 
 // lendShares answers the hosts that share a link.
-func (t *targetRole) lendShares(n *node) {
+func (t *targetRole) lendShares(n *node) *link.Broker {
 	b := &link.Broker{Node: t.node, Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget))}
 	t.undo.add(b.Pool.Close)
 	b.Serve(t.hosts)
+	return b
 }
 
 // sharesLink reports whether a host must ask for a share; in doubt it must.

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/hook"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/relay/trunk"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
@@ -37,6 +38,7 @@ type targetRole struct {
 	undo      cleanup
 
 	dispatcher *dispatch.Dispatcher
+	gateway    *trunk.Gateway
 }
 
 func (t *targetRole) close() error { return t.undo.run() }
@@ -132,7 +134,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.hosts = rpc.NewServer(n.log)
 	t.undo.add(t.hosts.Close)
 	t.dispatchMachines(n)
-	t.lendShares(n)
+	t.openGateway(n, t.lendShares(n))
 	home.ServeReports(t.hosts, t.node)
 	t.keepPolicies(n, policy)
 	t.enrolHosts(n)

@@ -26,11 +26,11 @@ const (
 type exit struct {
 	in     *inbound
 	id     uint64
-	host   string
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
 	accepted bool
+	host     string // that the warrant names, once it is accepted
 	claiming bool
 	partial  flatDelta
 	complete []flatDelta
@@ -47,9 +47,8 @@ type flatDelta struct {
 }
 
 func (in *inbound) open(f *wire.Fields) error {
-	x := &exit{in: in, id: f.Uvarint(), host: string(f.Bytes(f.Int(maxName)))}
-	r := Route{Host: x.host, Group: redoubt.GroupID(f.Bytes(f.Int(maxName))), OnAck: x.acked}
-	r.Warrant = bytes.Clone(f.Rest)
+	x := &exit{in: in, id: f.Uvarint()}
+	warrant := bytes.Clone(f.Rest)
 	var taken, crowded bool
 	in.locked(func() { taken, crowded = in.exits[x.id] != nil, in.warrants > maxWarrants })
 	if taken || f.Err() != nil {
@@ -61,9 +60,9 @@ func (in *inbound) open(f *wire.Fields) error {
 		return nil
 	}
 	x.ctx, x.cancel = context.WithCancelCause(in.ctx)
-	in.locked(func() { in.exits[x.id], in.warrants = x, in.warrants+len(r.Warrant) })
+	in.locked(func() { in.exits[x.id], in.warrants = x, in.warrants+len(warrant) })
 	in.workers.Go(func() {
-		x.cancel(x.deliver(r))
+		x.cancel(x.deliver(warrant))
 		x.end(context.Cause(x.ctx))
 	})
 	return nil
@@ -107,19 +106,25 @@ func (x *exit) gather(data []byte) error {
 }
 
 // deliver returns why the lane ends.
-func (x *exit) deliver(r Route) error {
+func (x *exit) deliver(warrant []byte) error {
 	in := x.in
-	to, err := in.g.o.Deliver(x.ctx, r)
-	in.locked(func() { in.warrants -= len(r.Warrant) })
+	var to *ship.Delivery
+	w, err := ship.ParseWarrant(warrant)
+	if err == nil {
+		to, err = ship.Deliver(x.ctx, in.g.o.Dial, in.g.o.Self, warrant, x.acked)
+	}
+	in.locked(func() { in.warrants -= len(warrant) })
 	if err != nil {
 		return err
 	}
-	defer to.Close()
 	in.workers.Go(func() {
 		<-to.Done()
 		x.cancel(to.Err())
 	})
-	in.locked(func() { x.accepted, in.trusted, x.news.shared = true, true, in.g.o.SharesLink(x.host) })
+	in.locked(func() {
+		x.accepted, x.host, in.trusted = true, w.Source, true
+		x.news.committed, x.news.shared = to.Committed(), in.g.o.SharesLink(x.host)
+	})
 	in.reportNow()
 	for {
 		var batch []flatDelta
@@ -128,7 +133,7 @@ func (x *exit) deliver(r Route) error {
 			return len(batch) > 0
 		})
 		for i := 0; i < len(batch) && err == nil; i++ {
-			err = x.handOn(to, r.Group, &batch[i])
+			err = x.handOn(to, w.Group, &batch[i])
 		}
 		if err != nil {
 			return err
@@ -136,7 +141,7 @@ func (x *exit) deliver(r Route) error {
 	}
 }
 
-func (x *exit) handOn(to Delivery, group redoubt.GroupID, p *flatDelta) error {
+func (x *exit) handOn(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) error {
 	f := wire.Fields{Rest: p.data}
 	seal := bytes.Clone(f.Bytes(f.Int(maxPiece)))
 	c := x.in.g.compressors.Get().(*ship.Compressor)

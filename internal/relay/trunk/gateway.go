@@ -20,21 +20,10 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// Delivery is the way to a group's owner. It ends with the context that it was opened with.
-type Delivery interface {
-	// Send returns when the delta is on its way.
-	Send(d *ship.Delta, seal []byte) error
-	// Done is closed when it has ended, and Err says why.
-	Done() <-chan struct{}
-	Err() error
-	Close()
-}
-
 // GatewayOptions connect a Gateway to its node. The functions are called concurrently.
 type GatewayOptions struct {
-	// Deliver presents a route's warrant to the group's owner. It calls OnAck before it
-	// succeeds, and whenever there is news.
-	Deliver func(ctx context.Context, r Route) (Delivery, error)
+	Dial func(ctx context.Context, addr string) (net.Conn, error) // reaches the ship.Receiver of a node
+	Self string                                                   // this node's address; it redirects to a group's owner
 	// Ready says why relays should go to another node, if they should.
 	Ready func() error
 	// SharesLink reports whether a host is under a limit; then Borrow answers its Share.

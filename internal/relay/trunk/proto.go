@@ -5,6 +5,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 func tag() wire.Tag { return wire.Tag{'T', 'R', 'N', 'K'} }
@@ -27,13 +28,12 @@ const (
 
 // Caps in bytes that both ends hold to.
 const (
-	blockSize  = 4 << 10
-	maxPiece   = 64 << 10 // expanded
-	maxWarrant = 1 << 20
-	maxName    = 255
-	maxFrame   = maxWarrant + 1<<10
-	maxWeight  = 40 << 20  // of a delta
-	window     = 256 << 20 // weight of all deltas that a gateway holds for a relay
+	blockSize = 4 << 10
+	maxPiece  = 64 << 10 // expanded
+	maxName   = 255
+	maxFrame  = ship.MaxWarrant + 1<<10
+	maxWeight = 40 << 20  // of a delta
+	window    = 256 << 20 // weight of all deltas that a gateway holds for a relay
 )
 
 // maxSlots bounds a ring to 8 GiB, and its index to about 80 MB.

@@ -72,7 +72,7 @@ func (s *session) open(r Route) *Lane {
 	l := &Lane{s: s, id: s.opened, route: r, host: s.hosts[r.Host], accepted: make(chan struct{}), bucket: throttle.NewBucket()}
 	l.ctx, l.cancel = context.WithCancelCause(s.ctx)
 	s.lanes[l.id] = l
-	s.tell(laneFrame(frameOpen, l.id, append(appendSized(appendSized(nil, r.Host), r.Group), r.Warrant...)))
+	s.tell(laneFrame(frameOpen, l.id, r.Warrant))
 	return l
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/complaint"
 	"github.com/redoubt-dr/redoubt/internal/throttle"
 	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // Options say where a Trunk leads.
@@ -106,8 +107,8 @@ func (t *Trunk) carry(ctx context.Context, c connection) error {
 // Open waits for the link, and returns a lane when the group's owner has accepted the warrant.
 // A refusal is the owner's error. ctx bounds the opening only.
 func (t *Trunk) Open(ctx context.Context, r Route) (*Lane, error) {
-	if len(r.Warrant) > maxWarrant || len(r.Host) > maxName || len(r.Group) > maxName {
-		return nil, &redoubt.Error{Op: "deliver", Object: string(r.Group), Err: fmt.Errorf("its name or warrant is too long: %w", redoubt.ErrInvalid)}
+	if len(r.Warrant) > ship.MaxWarrant || len(r.Host) > maxName {
+		return nil, &redoubt.Error{Op: "deliver", Object: string(r.Group), Err: fmt.Errorf("its warrant or the name of its host is too long: %w", redoubt.ErrInvalid)}
 	}
 	var l *Lane
 	err := t.changed.await(ctx, &t.mu, func() bool {
