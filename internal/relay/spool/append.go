@@ -1,19 +1,18 @@
 package spool
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // Begin says that the records of a run follow, from the LSN first on. They replace what lies at
-// and behind it. A run below an earlier one is redoubt.ErrState. It needs no room.
+// and behind it. Another run that is not above the last is redoubt.ErrState. It needs no room.
 func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	if err := s.Rest(); err != nil {
 		return err
@@ -23,7 +22,7 @@ func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	switch {
 	case first == 0 || len(run.Warrant) > MaxWarrant:
 		return s.fail("begin a run in", fmt.Errorf("LSN %d, a warrant of %d bytes: %w", first, len(run.Warrant), redoubt.ErrInvalid))
-	case run.Number < s.run.Number:
+	case run.Number < s.run.Number, run.Number == s.run.Number && !bytes.Equal(run.Warrant, s.run.Warrant):
 		return s.fail("begin a run in", fmt.Errorf("run %d behind run %d: %w", run.Number, s.run.Number, redoubt.ErrState))
 	}
 	s.run, s.next = run, first
@@ -66,7 +65,7 @@ func (s *Spool) write(r Record) (full bool, err error) {
 	}
 	f.end, f.last, s.next = f.end.behind(r), r.Last, r.Last+1
 	f.size += r.Size()
-	s.size += r.Size()
+	s.size.Add(r.Size())
 	return f.size >= s.opt.FileSize, nil
 }
 
@@ -87,7 +86,8 @@ func (s *Spool) create() error {
 	if err != nil {
 		return err
 	}
-	s.files, s.size, s.out = append(s.files, f), s.size+f.size, out
+	s.files, s.out = append(s.files, f), out
+	s.size.Add(f.size)
 	return nil
 }
 
@@ -126,56 +126,4 @@ func (s *Spool) sync(rest bool) (err error) {
 		err, s.out = errors.Join(err, out.Close()), nil
 	}
 	return s.fail("sync spool", err)
-}
-
-// Trim deletes the closed files that hold nothing behind upTo.
-func (s *Spool) Trim(upTo redoubt.LSN) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	closed, n := s.files, 0
-	if s.out != nil {
-		closed = closed[:len(closed)-1]
-	}
-	for i, f := range closed {
-		if !f.empty() && f.last > upTo {
-			break
-		}
-		if f.start.off != 0 { // a file whose head is damaged goes with the one behind it
-			n = i + 1
-		}
-	}
-	return s.fail("trim spool", s.remove(0, n))
-}
-
-// Drop deletes everything, with the folder, and ends the run.
-func (s *Spool) Drop() error {
-	s.mu.Lock()
-	s.next = 0
-	s.mu.Unlock()
-	_ = s.Rest() // what it could not sync goes anyway
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := s.remove(0, len(s.files)); err != nil {
-		return s.fail("drop spool", err)
-	}
-	return s.fail("drop spool", s.opt.FS.RemoveAll(s.opt.Dir))
-}
-
-// remove deletes files[from:to], which lie at one end, from that end on: a power cut leaves no hole.
-func (s *Spool) remove(from, to int) error {
-	for ; from < to; to-- {
-		i := to - 1
-		if from == 0 {
-			i = 0
-		}
-		if err := s.opt.FS.Remove(s.path(s.files[i])); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		s.size -= s.files[i].size
-		s.files = slices.Delete(s.files, i, i+1)
-		if err := s.opt.FS.SyncDir(s.opt.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
 }

@@ -165,13 +165,13 @@ func walk(f io.ReaderAt, at place, end int64, visit func(Record) bool) (place, e
 
 // skip passes the records up to after by their heads alone. If one of these is damaged, no record
 // that continues it is found where it points.
-func skip(f io.ReaderAt, at place, end int64, after redoubt.LSN) place {
-	var head [wire.HeaderLen + 2*8]byte
+func skip(f io.ReaderAt, at place, end int64, after redoubt.LSN) (_ place, nextTime int64) {
+	var head [wire.HeaderLen + 3*8]byte
 	for le := binary.LittleEndian; ; {
 		_, err := f.ReadAt(head[:], at.off)
 		next := place{off: at.off + wire.HeaderLen + int64(le.Uint32(head[:])), last: redoubt.LSN(le.Uint64(head[wire.HeaderLen+8:]))}
 		if err != nil || next.off >= end || next.last > after || next.last <= at.last {
-			return at
+			return at, int64(le.Uint64(head[wire.HeaderLen+16:]))
 		}
 		at = next
 	}

@@ -10,45 +10,90 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// Read returns the record that holds the first LSN behind after that is here, with its run. The
-// record begins behind after+1 at a hole, and may begin before it. Without one the error is
-// redoubt.ErrNotFound. Damage makes a hole up to the end of its file.
+// Next returns the first LSN behind after that is here, durable or not, and its run; or zeros.
+func (s *Spool) Next(after redoubt.LSN) (lsn redoubt.LSN, run uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f := s.holding(after); f != nil {
+		return max(after, f.start.last) + 1, f.run
+	}
+	return 0, 0
+}
+
+// Read returns the record that holds the LSN of Next, with its run, or redoubt.ErrNotFound.
+// Damage makes a hole up to the end of its file.
 func (s *Spool) Read(after redoubt.LSN) (Run, Record, error) {
-	found, err := s.find(after, func(f *file) *place { return &f.read })
-	return found.run, found.record, err
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for f := s.holding(after); f != nil; f = s.holding(after) {
+		from, end := f.from(f.read, after), f.end.off
+		s.mu.Unlock()
+		run, r, at, err := s.search(f, from, end, after)
+		s.mu.Lock()
+		switch {
+		case !slices.Contains(s.files, f) || !f.holds(after): // trimmed or replaced meanwhile
+		case err == nil:
+			f.read = at
+			return run, r, nil
+		case errors.Is(err, redoubt.ErrCorrupt), errors.Is(err, redoubt.ErrVersion), errors.Is(err, fs.ErrNotExist):
+			s.lose(f, fmt.Errorf("LSN %d to %d: %w", at.last+1, f.last, err))
+			if f.last = min(f.last, at.last); f == s.files[len(s.files)-1] {
+				s.next = 0
+			}
+		default:
+			return Run{}, Record{}, s.fail("read spool", err)
+		}
+	}
+	return Run{}, Record{}, redoubt.ErrNotFound
+}
+
+// search returns where the record lies, or the damage.
+func (s *Spool) search(f *file, from place, end int64, after redoubt.LSN) (run Run, found Record, at place, err error) {
+	in, err := s.opt.FS.OpenFile(s.path(f), os.O_RDONLY, 0)
+	if err != nil {
+		return run, found, f.start, err
+	}
+	defer func() { err = errors.Join(err, in.Close()) }()
+	if run, _, err = readRun(in, end); err != nil {
+		return run, found, f.start, err
+	}
+	from, _ = skip(in, from, end, after)
+	at, err = walk(in, from, end, func(r Record) bool {
+		found = r
+		return r.Last <= after
+	})
+	if err == nil && found.Last <= after {
+		err = fmt.Errorf("the file ends before its mark: %w", redoubt.ErrCorrupt)
+	}
+	return run, found, at, err
 }
 
 // Backlog is what lies behind an LSN.
 type Backlog struct {
 	Bytes          int64
-	Oldest, Newest int64 // Unix ns
+	Oldest, Newest int64 // Unix ns; 0: not known
 }
 
-// Backlog measures what lies behind after. It reads the oldest record.
+// Backlog measures what lies behind after, by the heads of records.
 func (s *Spool) Backlog(after redoubt.LSN) (b Backlog) {
-	found, _ := s.find(after, func(f *file) *place { return &f.looked }) // then whole files count
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	first := s.holding(after)
+	if first == nil {
+		return b
+	}
 	for _, f := range s.files {
-		from := f.start
-		if f == found.file {
-			from, b.Oldest = found.at, found.record.FirstTime
-		}
 		if f.holds(after) {
-			b.Bytes, b.Newest = b.Bytes+f.end.off-from.off, f.end.time
+			b.Bytes, b.Newest = b.Bytes+f.end.off-f.start.off, f.end.time
 		}
+	}
+	if in, err := s.opt.FS.OpenFile(s.path(first), os.O_RDONLY, 0); err == nil {
+		first.looked, b.Oldest = skip(in, first.from(first.looked, after), first.end.off, after)
+		b.Bytes -= first.looked.off - first.start.off
+		_ = in.Close() // only read
 	}
 	return b
 }
-
-// Holds reports whether anything lies behind after.
-func (s *Spool) Holds(after redoubt.LSN) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.holding(after) != nil
-}
-
-func (f *file) holds(after redoubt.LSN) bool { return !f.empty() && f.last > after }
 
 func (s *Spool) holding(after redoubt.LSN) *file {
 	for _, f := range s.files {
@@ -59,59 +104,12 @@ func (s *Spool) holding(after redoubt.LSN) *file {
 	return nil
 }
 
-type finding struct {
-	file   *file
-	at     place
-	run    Run
-	record Record
-}
+func (f *file) holds(after redoubt.LSN) bool { return !f.empty() && f.last > after }
 
-// find is Read. It begins at the file's cursor if it can, and moves that.
-func (s *Spool) find(after redoubt.LSN, cursor func(*file) *place) (finding, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for f := s.holding(after); f != nil; f = s.holding(after) {
-		from, end := f.start, f.end.off
-		if c := *cursor(f); c.off != 0 && c.last <= after {
-			from = c
-		}
-		s.mu.Unlock()
-		found, err := s.search(f, from, end, after)
-		s.mu.Lock()
-		switch {
-		case !slices.Contains(s.files, f) || !f.holds(after): // trimmed or replaced meanwhile
-		case err == nil:
-			*cursor(f) = found.at
-			return found, nil
-		case errors.Is(err, redoubt.ErrCorrupt), errors.Is(err, redoubt.ErrVersion), errors.Is(err, fs.ErrNotExist):
-			s.lose(f, fmt.Errorf("LSN %d to %d: %w", found.at.last+1, f.last, err))
-			f.last = min(f.last, found.at.last)
-			if f == s.files[len(s.files)-1] {
-				s.next = 0
-			}
-		default:
-			return finding{}, s.fail("read spool", err)
-		}
+// from returns where to begin the search for what lies behind after: at the cursor if that will do.
+func (f *file) from(cursor place, after redoubt.LSN) place {
+	if cursor.off != 0 && cursor.last <= after {
+		return cursor
 	}
-	return finding{}, redoubt.ErrNotFound
-}
-
-func (s *Spool) search(f *file, from place, end int64, after redoubt.LSN) (found finding, err error) {
-	found = finding{file: f, at: f.start}
-	in, err := s.opt.FS.OpenFile(s.path(f), os.O_RDONLY, 0)
-	if err != nil {
-		return found, err
-	}
-	defer func() { err = errors.Join(err, in.Close()) }()
-	if found.run, _, err = readRun(in, end); err != nil {
-		return found, err
-	}
-	found.at, err = walk(in, skip(in, from, end, after), end, func(r Record) bool {
-		found.record = r
-		return r.Last <= after
-	})
-	if err == nil && found.record.Last <= after {
-		err = fmt.Errorf("the file ends before its mark: %w", redoubt.ErrCorrupt)
-	}
-	return found, err
+	return f.start
 }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
@@ -25,13 +26,13 @@ type Options struct {
 // Spool is a queue of records in the order of their LSNs, perhaps with holes. Its methods may be
 // called concurrently, but Begin and Append by one writer.
 type Spool struct {
-	opt Options
+	opt  Options
+	size atomic.Int64 // of all files
 
 	syncing sync.Mutex // held, before mu, to sync or close out
 
 	mu    sync.Mutex
 	files []*file
-	size  int64    // of all files
 	out   vfs.File // the last of files, while it takes records
 	run   Run
 	next  redoubt.LSN // that Append takes; 0: none before the next Begin
@@ -93,8 +94,8 @@ func (s *Spool) load(number uint64) error {
 			s.lose(f, fmt.Errorf("the file before it: %w", redoubt.ErrNotFound))
 		}
 	}
-	s.files, s.size = append(s.files, f), s.size+f.size
-	s.run.Number = max(s.run.Number, f.run)
+	s.files = append(s.files, f)
+	s.size.Add(f.size)
 	return nil
 }
 
@@ -112,7 +113,7 @@ func (s *Spool) recover(f *file) (err error) {
 	if err != nil {
 		return err
 	}
-	f.run, f.start = run.Number, start
+	s.run, f.run, f.start = run, run.Number, start
 	from, damage := readMark(in)
 	marked := damage == nil
 	if marked && (from.off < start.off || from.off > f.size) {
@@ -173,9 +174,5 @@ func (s *Spool) Held() (held []Stretch) {
 	return held
 }
 
-// Size returns the bytes of all files.
-func (s *Spool) Size() int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.size
-}
+// Size returns the bytes of all files of records. It does not wait.
+func (s *Spool) Size() int64 { return s.size.Load() }

@@ -108,7 +108,7 @@ func TestAHigherRunReplacesWhatLiesBehindItsStart(t *testing.T) {
 	if err := s.Append(record(4, 122)); !errors.Is(err, redoubt.ErrGap) {
 		t.Errorf("a record that does not follow: %v", err)
 	}
-	if must(t, s.Trim(119)); s.Size() != fs.Used() || !slices.Equal(s.Held(), []Stretch{{4, 101, 120}}) {
+	if must(t, s.Trim(119)); s.Size()+32 != fs.Used() || open(t, fs, nil).Trimmed() != 119 || !slices.Equal(s.Held(), []Stretch{{4, 101, 120}}) {
 		t.Errorf("holds %v in %d of %d bytes", s.Held(), s.Size(), fs.Used())
 	}
 }
