@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/handover"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -37,6 +38,7 @@ type node struct {
 	fatal   chan error // an error that ends the daemon
 	sockets *handover.Sockets
 	groups  *groups.Registry // nil without the role source
+	relay   *relay.Relay     // nil without that role
 	next    *handover.State  // not nil: this life ends so that another one goes on
 }
 
@@ -96,6 +98,9 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 		}
 		undo.add(tgt.close)
 		sinks.forward, compared.store = tgt.store.Sink(), tgt.store.Comparisons()
+	}
+	if err := n.openRelay(&undo); err != nil {
+		return err
 	}
 	svc := newService(n, src, tgt)
 	undo.add(svc.Close)

@@ -37,6 +37,7 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.Tenant = (&home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}).Tenant
 	policies := followPolicies(n, site)
 	sc.Dial = policies.onContact(sc.Dial)
+	sc.Relays = n.sourceRelays()
 	registry, err := groups.Open(n.cfg, sc, policies.atStart())
 	if err != nil {
 		return nil, err

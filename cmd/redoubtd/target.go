@@ -143,6 +143,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 
 // serveHosts comes when t.hosts has all its methods.
 func (t *targetRole) serveHosts(n *node) {
+	rpc.HandleJSON(t.hosts, methodReached, t.reached)
 	l := n.mux.Listener(netmux.ProtoSite, pki.DaemonRoles()...)
 	go n.report("calls of hosts", func() error { return t.hosts.Serve(l) })
 }

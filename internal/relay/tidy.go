@@ -57,7 +57,9 @@ func (a *account) trim(short bool) (err error) {
 		upTo = s.committed
 	}
 	if !a.holds(upTo) && (short || a.recent.idle >= idleBeats) {
-		err = a.spool.Rest()
+		if err = a.spool.Rest(); err != nil && s.connected() {
+			s.hangUp(err)
+		}
 	}
 	return errors.Join(err, a.spool.Trim(upTo), a.spool.Void(uint64(s.terms.Void)))
 }
