@@ -44,12 +44,16 @@ type text struct {
 		Rate  *string `yaml:"rate"`
 	} `yaml:"verify"`
 	Link struct {
-		Limit     *string `yaml:"limit"`
-		FirstCopy *string `yaml:"first_copy"`
+		Limit         *string `yaml:"limit"`
+		FirstCopy     *string `yaml:"first_copy"`
+		CoalesceAfter *string `yaml:"coalesce_after"`
 	} `yaml:"link"`
 	NBD struct {
 		Clients []string `yaml:"clients"`
 	} `yaml:"nbd"`
+	SafeAt      *string `yaml:"safe_at"`
+	RelayCopies *string `yaml:"relay_copies"`
+	RelayWait   *string `yaml:"relay_wait"`
 
 	Retention *string `yaml:"retention"`
 	Checks    []struct {
@@ -71,6 +75,7 @@ func (t *text) forHost() map[string]*string {
 		"redundancy.data": t.Redundancy.Data, "redundancy.parity": t.Redundancy.Parity,
 		"bookmark_every": t.BookmarkEvery, "verify.every": t.Verify.Every, "verify.rate": t.Verify.Rate,
 		"link.limit": t.Link.Limit, "link.first_copy": t.Link.FirstCopy, "nbd.clients": clients,
+		"link.coalesce_after": t.Link.CoalesceAfter, "safe_at": t.SafeAt, "relay_copies": t.RelayCopies, "relay_wait": t.RelayWait,
 	}
 }
 

@@ -57,3 +57,13 @@ func (in *inbound) takeSealed(d *Delta) error {
 	in.handOn(d)
 	return nil
 }
+
+// noteNews is note for what may have been told already: an ack costs bytes on the link.
+func (in *inbound) noteNews(p redoubt.Position) {
+	in.mu.Lock()
+	news := p.LSN > in.acked.LSN
+	in.mu.Unlock()
+	if news {
+		in.note(p)
+	}
+}

@@ -81,7 +81,7 @@ func (x *session) gapOpen() bool {
 // given up while it was on its way.
 func (x *session) settleGap(acked redoubt.LSN) error {
 	j := x.s.o.Journal
-	if up := j.GivenUp(); up == 0 || up > acked || x.hello.Reverse {
+	if up := j.GivenUp(); up == 0 || up > acked || x.hello.Reverse || x.hello.Watch {
 		return nil
 	}
 	x.gap.mu.Lock()
@@ -97,6 +97,9 @@ func (x *session) settleGap(acked redoubt.LSN) error {
 // leap leaves out what the journal has given up: those records have no entries.
 func (p *producer) leap(b *Builder) error {
 	j := p.x.s.o.Journal
+	if j.GivenUp() < p.next {
+		return nil
+	}
 	gap, exists := j.Gap()
 	if !exists || gap.UpTo < p.next || p.x.hello.Reverse {
 		return nil

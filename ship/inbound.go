@@ -171,7 +171,7 @@ func (in *inbound) receive() error {
 		}
 	}
 	if f, ok := in.stream.(follower); ok && (in.hello.Relayed || in.delivered != nil) {
-		f.Follow(in.note)
+		f.Follow(in.noteNews)
 	}
 	var wg sync.WaitGroup
 	goes := func(fn func() error) {

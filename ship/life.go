@@ -42,6 +42,19 @@ func (l *Life) check() error {
 	return nil
 }
 
+// sentBy returns the last LSN that may have left the host in the life of that name; 0 if it is none of l's.
+func (l *Life) sentBy(id string) redoubt.LSN {
+	if id == l.ID {
+		return l.Sent
+	}
+	for _, p := range l.Before {
+		if p.ID == id {
+			return p.Until
+		}
+	}
+	return 0
+}
+
 // maxLife bounds the name of a life, in bytes.
 const maxLife = 64
 

@@ -57,6 +57,8 @@ type SenderOptions struct {
 	// BeforeCopy, if set, reports whether the first copy has yet to look at the disks.
 	// Until it does, and if the receiver has no points, writes are shipped without entries.
 	BeforeCopy func() bool
+	// Way, if set, has the deltas go through relays while one lives.
+	Way *WayOptions
 
 	MaxDelta  int           // stored bytes of a delta, and half of its raw bytes; default 4 MiB, at most 16 MiB
 	Window    int           // deltas under way without an ack; default 8

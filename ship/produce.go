@@ -66,6 +66,9 @@ func (p *producer) delta() (parcel, error) {
 	codec, most := s.nextDelta()
 	s.comp.SetCodec(codec)
 	b := NewBuilder(p.x.hello.Group, p.x.hello.Epoch, s.comp)
+	if p.x.to != nil {
+		b.hash, most = newContentHash(), p.x.to.most()
+	}
 	var syncTo redoubt.LSN
 	due := p.last.Add(s.o.MaxDelay)
 	for {
@@ -239,7 +242,13 @@ func (x *session) send(p parcel) error {
 	defer p.b.release()
 	s, d := x.s, p.delta
 	s.mu.Lock()
-	s.inflight = append(s.inflight, shipped{d.Last, d.FirstTime, d.LastTime})
+	free := x.conn == nil // no ack holds such a run back, and an earlier one may be ahead of it
+	if free && len(s.inflight) >= maxInflight {
+		s.inflight = thinOut(s.inflight)
+	}
+	if !free || d.Last > s.st.Acked.LSN {
+		s.inflight = append(s.inflight, shipped{d.Last, d.FirstTime, d.LastTime})
+	}
 	s.st.Deltas++
 	s.st.Baseline = cmp.Or(s.st.Baseline, d.Baseline)
 	s.st.BytesWire += uint64(d.Size())
@@ -247,6 +256,12 @@ func (x *session) send(p parcel) error {
 	s.mu.Unlock()
 	if s.o.OnSend != nil {
 		s.o.OnSend(d.Last)
+	}
+	if free {
+		x.free <- struct{}{}
+	}
+	if x.to != nil {
+		return x.to.put(x.ctx, p)
 	}
 	begin := time.Now()
 	if err := x.writeDelta(directorySum(d.raw, d.blocks), p.parts); err != nil {

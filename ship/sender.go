@@ -21,6 +21,7 @@ type Sender struct {
 	meter *linkMeter
 	comp  *Compressor
 	keep  *keeper // set by Run
+	way   *way    // the same; nil without SenderOptions.Way
 
 	mu        sync.Mutex
 	st        SenderStatus
@@ -77,6 +78,12 @@ func (s *Sender) Run(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() { keep.watch(ctx, s.o.Heartbeat, cur.Acked) })
 	s.update(func(st *SenderStatus) { st.Acked = redoubt.Position{Epoch: s.o.Journal.Epoch(), LSN: cur.Acked()} })
+	if s.o.Way != nil {
+		y := s.steer(ctx, &wg, cur)
+		s.mu.Lock()
+		s.way = y
+		s.mu.Unlock()
+	}
 	last, wait := "", backoffFirst // last: where it went well; tried first, or last of all if it fell silent
 	silent := false
 	for {
@@ -89,7 +96,7 @@ func (s *Sender) Run(ctx context.Context) error {
 			last = good
 		}
 		silent = errors.Is(err, errSilent)
-		if s.ackedLSN() > before || time.Since(begin) > steady {
+		if s.ackedLSN() > before || time.Since(begin) > steady || errors.Is(err, errOtherWay) {
 			wait = backoffFirst
 		}
 		// Half of the wait is chance, so that many sources do not come back in step.
@@ -164,6 +171,9 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 		}
 		tried[addr] = true
 		redirect, accepted, serr := s.session(ctx, addr, cur)
+		if errors.Is(serr, errOtherWay) {
+			return addr, serr
+		}
 		if serr != nil {
 			err = serr
 			s.failed(addr, serr)

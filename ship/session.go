@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ type session struct {
 	conn  net.Conn
 	hello Hello
 	out   *limitedWriter
+	to    *depositor // takes the deltas; nil: conn does
 
 	pieces bool   // see Welcome.Pieces
 	points bool   // the receiver had a baseline
@@ -53,6 +55,20 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 		return "", false, err
 	}
 	defer conn.Close()
+	var p purpose
+	if s.way != nil {
+		var hangUp context.CancelCauseFunc
+		ctx, hangUp = context.WithCancelCause(ctx)
+		defer func() {
+			if s.way.disconnect(); errors.Is(context.Cause(ctx), errOtherWay) {
+				err = errOtherWay
+			}
+			hangUp(nil)
+		}()
+		if p, err = s.way.connect(hangUp); err != nil {
+			return "", false, err
+		}
+	}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 
@@ -63,6 +79,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	h.Whole, h.Notices = s.o.Keep != "", s.o.OnNotice != nil
 	gap, gave := j.Gap() // before the answer: what is given up later, the next Hello tells
 	h.GivenUp = gap.UpTo
+	h.Run, h.Watch, h.Relayed = p.run, p.watch, p.watch || p.to != nil
 	w, err := exchange(conn, h)
 	s.update(func(st *SenderStatus) { st.Troubles = w.Troubles })
 	if said := new(redoubt.RemoteError); err == nil || errors.As(err, &said) {
@@ -76,6 +93,11 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	}
 	if s.o.OnWelcome != nil {
 		s.o.OnWelcome(w)
+	}
+	if s.way != nil {
+		if err := s.way.welcomed(&h, &w); err != nil {
+			return "", false, err
+		}
 	}
 	switch {
 	case w.Refused():
@@ -92,13 +114,19 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 		return "", false, &redoubt.Error{Op: "ship to", Object: addr, Err: fmt.Errorf("receiver is still in epoch %d, we are in %d: %w", w.Epoch, h.Epoch, redoubt.ErrUnavailable)}
 	}
 	s.keep.begin(w.Whole)
-	x := &session{s: s, cur: cur, conn: conn, hello: h, free: make(chan struct{}, s.o.Window), dirtyDone: make(chan struct{})}
+	x := &session{s: s, cur: cur, conn: conn, hello: h, to: p.to, free: make(chan struct{}, s.o.Window), dirtyDone: make(chan struct{})}
 	x.ctx, x.end = context.WithCancelCause(ctx)
 	x.out = &limitedWriter{ctx: x.ctx, conn: conn, rate: s.o.RateLimit}
 	x.pieces, x.points = w.Pieces, w.Baseline != 0
 	defer x.end(nil)
 	stop2 := context.AfterFunc(x.ctx, func() { conn.Close() })
 	defer stop2()
+	if h.Watch {
+		return "", true, x.watch(w)
+	}
+	s.mu.Lock()
+	s.inflight = nil // of free runs
+	s.mu.Unlock()
 	if err = x.meet(gap, gave, w); err == nil {
 		x.run(w, addr)
 		err = context.Cause(x.ctx)
@@ -108,6 +136,26 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	s.st.Connected, s.st.Gap = false, false
 	s.mu.Unlock()
 	return "", true, err
+}
+
+// watch hears what becomes of the deltas of free runs, until something fails.
+func (x *session) watch(w Welcome) error {
+	at := w.resume(x.hello.Epoch)
+	if err := x.ack(redoubt.Position{Epoch: x.hello.Epoch, LSN: at}); err != nil {
+		return err
+	}
+	if err := x.write(frameBegin, encodeNumbers(uint64(at+1))); err != nil {
+		return err
+	}
+	x.s.update(func(st *SenderStatus) {
+		st.Connected, st.LastError, st.Baseline = true, nil, cmp.Or(w.Baseline, st.Baseline)
+		st.Connects++
+	})
+	defer x.s.update(func(st *SenderStatus) { st.Connected = false })
+	x.goes(x.listen)
+	x.goes(x.beat)
+	x.wg.Wait()
+	return context.Cause(x.ctx)
 }
 
 // run returns when all goroutines of the session have ended.
@@ -148,7 +196,17 @@ func (x *session) stream(w Welcome, addr string) error {
 		return err
 	}
 	s.o.Logger.Info("shipping", "peer", addr, "epoch", x.hello.Epoch, "from", start)
-	for range s.o.Window {
+	return x.build(start)
+}
+
+// build starts to make deltas and to ship them.
+func (x *session) build(start redoubt.LSN) error {
+	if x.to != nil {
+		if err := x.to.begin(x.ctx, x.hello, start); err != nil {
+			return err
+		}
+	}
+	for range x.s.o.Window {
 		x.free <- struct{}{}
 	}
 	made, safe := make(chan parcel), make(chan parcel)
@@ -373,7 +431,7 @@ func (x *session) ack(p redoubt.Position) error {
 	if s.o.OnAck != nil {
 		s.o.OnAck()
 	}
-	for range n {
+	for ; n > 0 && !x.hello.Watch; n-- {
 		x.free <- struct{}{}
 	}
 	return s.keep.settle(p.LSN)

@@ -25,12 +25,13 @@ type SenderStatus struct {
 	BytesWire uint64           // encoded bytes of the deltas shipped, repetitions included
 	BytesRaw  uint64           // the same before compression
 	Deltas    uint64
-	Connects  uint64    // streams opened since the start
-	LinkRate  float64   // bytes per second that the link took lately; 0 if not known
-	Codec     Codec     // in use at present
-	LastError error     // of the last attempt; nil while connected
-	Heard     time.Time // when the receiver said something last; zero: not since the start
-	Troubles  []Trouble // of the receiver's site, as it said last
+	Connects  uint64     // streams opened since the start
+	LinkRate  float64    // bytes per second that the link took lately; 0 if not known
+	Codec     Codec      // in use at present
+	LastError error      // of the last attempt; nil while connected
+	Heard     time.Time  // when the receiver said something last; zero: not since the start
+	Troubles  []Trouble  // of the receiver's site, as it said last
+	Way       *WayStatus // nil without SenderOptions.Way; do not change it
 }
 
 // Status returns a snapshot. It may be called at any time.
@@ -42,6 +43,9 @@ func (s *Sender) Status() SenderStatus {
 	st := s.st
 	st.Head, st.Codec, st.LinkRate = head, codec, rate
 	st.InFlight = len(s.inflight)
+	if s.way != nil {
+		st.Way = s.way.status.Load()
+	}
 	if st.Whole = st.Acked.LSN; s.keep != nil {
 		st.Whole, st.Kept, st.GaveUp = s.keep.status(st.Acked.LSN)
 	}

@@ -85,7 +85,7 @@ func (bm *bookmarks) mayMark(name string) error {
 	if err := bm.authority.onlyWriter("add bookmark", name, "add it at the host that writes the group; `redoubt status` names it"); err != nil {
 		return err
 	}
-	if bm.journal.GivenUp() != 0 {
+	if _, gap := bm.custody.Gap(); gap {
 		return &redoubt.Error{Op: "add bookmark", Object: name, Err: redoubt.ErrState, Hint: "the journal overflowed: there is no recovery point until the secondary has caught up"}
 	}
 	return nil

@@ -132,7 +132,10 @@ func (c *contact) introduce(ctx context.Context, addr string) (w ship.Welcome, e
 		if err != nil {
 			return w, err
 		}
-		w, err = ship.Introduce(ctx, conn, c.hello())
+		h := c.hello()
+		h.Watch = c.relayed()
+		h.Relayed = h.Watch
+		w, err = ship.Introduce(ctx, conn, h)
 		_ = conn.Close()
 		if err != nil || w.Redirect == "" {
 			return w, err

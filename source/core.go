@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // core is what all parts of a group work on. It is complete before the first of them
@@ -24,6 +25,7 @@ type core struct {
 	host    *Config
 	log     *slog.Logger
 	journal *journal.Journal
+	custody *ship.Custody // what relays hold of it
 	disks   *blockdev.Group
 	// cursor is that of what the secondary has in the journal; nil while the group is
 	// unprotected.

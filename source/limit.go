@@ -14,6 +14,8 @@ type LinkConfig struct {
 	Limit  throttle.Schedule
 	CopyAt time.Time // the first copy waits until then
 	Seed   bool      // the first copy waits for a seed
+	// CoalesceAfter is the lag from which overwritten blocks may be left out; 0: never.
+	CoalesceAfter time.Duration
 }
 
 // SharedLink is a host's share of a limit that holds for several hosts together. It is

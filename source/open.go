@@ -205,6 +205,9 @@ func (g *Group) openJournal() (err error) {
 	if err != nil {
 		return err
 	}
+	if g.custody, err = ship.OpenCustody(g.journal); err != nil {
+		return err
+	}
 	if err := g.contact.beginLife(); err != nil {
 		return err
 	}

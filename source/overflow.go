@@ -21,6 +21,7 @@ type overflow struct {
 	copy      *copier
 	growth    *growth
 	kick      chan struct{} // asks track for a round
+	sparedAt  time.Time     // since when track waits for a relay; see sparing
 
 	ahead   []announced // not acknowledged yet, in order
 	pending uint64      // bytes of these
@@ -86,15 +87,15 @@ func (c *overflow) relieve() error {
 	if cur == nil { // not protected: the journal keeps nothing for the secondary
 		return nil
 	}
-	upTo := giveUpTo(c.journal.Stats(), c.journal.Oldest)
+	upTo := c.sparing(cur, giveUpTo(c.journal.Stats(), c.journal.Oldest))
 	if upTo == 0 {
 		return nil
 	}
-	_, already := c.journal.Gap()
-	if err := cur.GiveUp(upTo); err != nil {
+	_, already := c.custody.Gap()
+	if err := c.custody.GiveUp(cur, upTo); err != nil {
 		return err
 	}
-	if gap, ok := c.journal.Gap(); ok && !already {
+	if gap, ok := c.custody.Gap(); ok && !already {
 		c.log.Warn("the journal overflowed: what was not shipped is given up, and caught up later; older points stay",
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
@@ -156,7 +157,7 @@ func (c *overflow) run(ctx context.Context) {
 // step does one piece of work and reports whether there may be more at once.
 func (c *overflow) step() (busy bool, err error) {
 	j := c.journal
-	gap, ok := j.Gap()
+	gap, ok := c.custody.Gap()
 	if !ok {
 		c.ahead, c.pending, c.unsaved, c.stream = nil, 0, 0, 0
 		return false, nil

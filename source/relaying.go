@@ -20,3 +20,50 @@ type Relaying struct {
 	Entrusted      ship.Entrusted
 	HeldAt         time.Time // time of the oldest write after Held; zero if there is none
 }
+
+// relayed reports whether relays have a part in the group, or had one.
+func (c *core) relayed() bool { return c.host.Relays != nil || c.custody.Used() }
+
+// way returns what a sender needs for relays; nil if the group never had any.
+func (c *contact) way() *ship.WayOptions {
+	if !c.relayed() {
+		return nil
+	}
+	return &ship.WayOptions{Custody: c.custody, Relays: c.host.Relays, Credentials: c.host.Credentials, Life: c.living, Policy: func() ship.WayPolicy {
+		r := c.settings().Relay
+		return ship.WayPolicy{Copies: max(1, r.Copies), Wait: r.Wait, Rate: c.limit.own(), Urgent: c.limit.lifted()}
+	}}
+}
+
+// addRelaying completes s with what relays hold.
+func (g *Group) addRelaying(s *Status) {
+	if !g.relayed() {
+		return
+	}
+	r := &Relaying{RelayConfig: g.settings().Relay, Entrusted: g.custody.Entrusted(s.Acked)}
+	r.Copies = max(1, r.Copies)
+	switch {
+	case g.host.Relays == nil && r.Entrusted.UpTo == 0:
+		return
+	case s.Sender != nil && s.Sender.Way != nil:
+		r.WayStatus = *s.Sender.Way
+	case g.host.Relays != nil:
+		for _, name := range g.host.Relays.Names() {
+			r.Relays = append(r.Relays, ship.RelayStatus{Name: name})
+		}
+	}
+	if r.Entrusted.UpTo != 0 { // the journal cannot tell the time of the oldest
+		if s.Sender != nil && s.Sender.InFlight > 0 {
+			r.Entrusted.Since = g.host.Now().Add(-s.Sender.LagTime)
+		}
+		s.AckedAt = r.Entrusted.Since
+	}
+	r.Held = max(r.Held, s.Acked, r.Entrusted.UpTo)
+	if cur := g.secondary(); cur != nil && r.Held < s.Head.LSN {
+		r.HeldAt = s.AckedAt
+		if ws, err := cur.Read(r.Held+1, 1); err == nil && len(ws) > 0 {
+			r.HeldAt = ws[0].When()
+		}
+	}
+	s.Relaying = r
+}

@@ -44,7 +44,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	job := w != nil && w.Job != nil
 	unknown := w != nil && len(w.Disks) > 0 && !slices.ContainsFunc(w.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })
 	_, stopped := ro.authority.stopped()
-	_, gap := ro.journal.Gap()
+	_, gap := ro.custody.Gap()
 	_, _, copied := ro.copy.Progress()
 	switch {
 	case follows && unknown && len(id.Disks) > 1:

@@ -104,7 +104,7 @@ func (g *Group) Status() Status {
 	}
 	s.Lasts, _ = g.outlook.lasts(s.Journal.MaxBytes - s.Journal.UsedBytes)
 	s.Track, s.FullWait = g.settings().Track, g.settings().FullWait
-	if s.Gap, s.GapOn = g.journal.Gap(); s.GapOn {
+	if s.Gap, s.GapOn = g.custody.Gap(); s.GapOn {
 		s.AckedAt = time.Unix(0, s.Gap.Since)
 	}
 	switch {
@@ -127,6 +127,7 @@ func (g *Group) Status() Status {
 			s.Refused = st.LastError
 		}
 	}
+	g.addRelaying(&s)
 	now, last := g.authority.snapshot(), g.contact.heard()
 	s.Role, s.Whole = now.role, now.role.Whole(s.Head.LSN)
 	s.Hold, s.Ask = now.hold.Hold, now.hold.Ask

@@ -212,10 +212,16 @@ func (c *change) checkRoom() {
 			c.putOff("journal.preallocate", false, err)
 		}
 	}
-	if _, gap := c.journal.Gap(); gap && c.now.Track && !c.next.Track {
+	if _, gap := c.journal.Gap(); gap && c.now.Track && !c.next.Track && !c.safeAtRelay() {
 		c.next.Track, c.kept.Track = true, true
 		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed: writes would fail until the secondary has caught up"))
 	}
+}
+
+// safeAtRelay reports whether relays hold all that was given up, and go on to make room.
+func (c *change) safeAtRelay() bool {
+	_, gap := c.custody.Gap()
+	return !gap && c.next.Relay.Safe
 }
 
 // roomFor returns nil if the file system has room for the journal in dir to take size bytes.

@@ -45,13 +45,14 @@ func (m writer) ship(ctx context.Context) {
 	wg.Go(func() { m.verify.schedule(ctx) })
 	wg.Go(func() { (&planned{stopper: m.stopper, obey: m.obey}).run(ctx) })
 	wg.Go(func() { m.overflow.track(ctx) })
+	wg.Go(func() { m.overflow.entrust(ctx) })
 	wg.Go(func() { m.bookmarks.run(ctx) })
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: m.disks, Recent: m.disks, Hello: m.contact.hello,
 			Dial: m.host.Dial, Addrs: m.host.targets,
 			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
-			Pacer: m.contact.limit, Delays: m.delays, BeforeCopy: m.copy.deferred,
+			Pacer: m.contact.limit, Delays: m.delays, BeforeCopy: m.copy.deferred, Way: m.contact.way(),
 		})
 		m.contact.setSender(s)
 		stream, end := context.WithCancel(ctx)
@@ -102,6 +103,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 		}
 	})
 	wg.Go(func() { m.overflow.run(ctx) })
+	wg.Go(func() { m.overflow.coalesce(ctx) })
 	wg.Go(func() { m.roster.run(ctx) })
 	return func() {
 		cancel()

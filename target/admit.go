@@ -145,7 +145,7 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return "the source's journal was lost: it has another one now"
 	case h.Epoch != g.Epoch:
 		return behind
-	case h.Head < g.Committed.LSN && !h.Probe: // the stream goes on while a probe is on its way
+	case h.Head < g.Committed.LSN && !h.Probe && !h.Watch: // deltas come while these are on their way
 		return fmt.Sprintf("the source's journal ends at LSN %d, before %d, which is stored: it is an old copy", h.Head, g.Committed.LSN)
 	case h.Tail > g.Committed.LSN+1 && h.GivenUp+1 < h.Tail:
 		return fmt.Sprintf("the source's journal begins at LSN %d, and what is stored ends at %d", h.Tail, g.Committed.LSN)

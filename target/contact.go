@@ -85,6 +85,9 @@ func (s *Store) exchangeContacts() {
 		mine := map[redoubt.GroupID]Contact{}
 		s.mu.Lock()
 		for id, st := range s.streams {
+			if st.unattended { // nothing is heard of its writer
+				continue
+			}
 			c := s.contacts[id]
 			c.Lag = int64(st.waits())
 			mine[id] = c

@@ -53,7 +53,7 @@ func kinOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool) (k 
 	switch {
 	case k == kinOld:
 		return kinOld, "the source is a copy of the host that shipped what is stored, or was put back to an earlier state of itself"
-	case at <= until || compares || followed(l, g, h) || k == kinSame && h.Probe: // a stream goes on beside a probe
+	case at <= until || compares || followed(l, g, h) || k == kinSame && (h.Probe || h.Watch): // deltas come beside these
 		return k, ""
 	}
 	return kinOld, fmt.Sprintf("the source was put back to an earlier state of itself: it had shipped up to LSN %d then, and %d is stored", until, at)
@@ -102,6 +102,9 @@ func (s *Store) weigh(l *catalog.Lives, h *ship.Hello) (there, decided bool) {
 	now := time.Now()
 	s.mu.Lock()
 	c, st := s.claims[h.Group], s.streams[h.Group]
+	if st != nil && st.unattended { // no sign of the host
+		st = nil
+	}
 	if c == nil || c.life != h.Life.ID || now.Sub(c.heard) > claimKept {
 		silent := st == nil || now.Sub(s.contacts[h.Group].heard) > claimSilent
 		if silent && (l.Addr == h.From || l.Addr == "") { // the host has started again

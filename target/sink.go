@@ -28,6 +28,9 @@ func (k sink) Hello(conn context.Context, peer pki.Identity, h ship.Hello) (ship
 		return ship.Welcome{}, nil, err
 	}
 	defer k.s.lockGroup(h.Group)()
+	if h.Warrant != nil {
+		return c.deliver(ctx, conn)
+	}
 	if w, ok, err := c.identify(ctx); !ok || err != nil {
 		return w, nil, err
 	}
@@ -89,6 +92,9 @@ func (c *caller) identify(ctx context.Context) (w ship.Welcome, ok bool, err err
 	s, h := c.s, &c.h
 	if err := c.find(ctx); err != nil {
 		return w, false, err
+	}
+	if w, is := c.overtaken(); is {
+		return w, false, nil
 	}
 	if h.Epoch > c.g.Epoch && !h.Probe && c.g.Owner == s.o.ID && c.home() && c.g.UUID == h.UUID {
 		why := fmt.Sprintf("the secondary was put back to a copy of before epoch %d, or installed again: it knows epoch %d", h.Epoch, c.g.Epoch)
@@ -197,6 +203,17 @@ func (c *caller) open(ctx, conn context.Context) (ship.Welcome, ship.Stream, err
 			return ship.Welcome{}, nil, err
 		}
 	}
+	var lowest ship.Run
+	sealed := (h.Run != 0 || h.Relayed) && c.home() && s.catalog.Cluster() != ""
+	if sealed {
+		var err error
+		if lowest, err = s.noteRun(ctx, &c.g, h.Run, h.Life); err != nil {
+			return ship.Welcome{}, nil, err
+		}
+	}
+	if h.Watch {
+		h.GivenUp = 0 // relays have it, or another Hello will tell
+	}
 	st, g, err := s.openStream(ctx, c.g.ID, h)
 	if err != nil {
 		return ship.Welcome{}, nil, err
@@ -206,7 +223,7 @@ func (c *caller) open(ctx, conn context.Context) (ship.Welcome, ship.Stream, err
 		return ship.Welcome{}, nil, c.fail(redoubt.ErrUnavailable, "the group changed meanwhile; connect again")
 	}
 	w := s.welcome(&g)
-	w.Second = s.Second(&g)
+	w.Second, w.Sealed, w.Run = s.Second(&g), sealed, lowest
 	if w.Gap, err = s.openGap(ctx, &g, h.GivenUp); err != nil {
 		st.Close()
 		return ship.Welcome{}, nil, err

@@ -176,7 +176,7 @@ func (h *host) open() {
 	}
 	h.store, err = Open(o)
 	noErr(t, err)
-	h.recv = ship.NewReceiver(ship.ReceiverOptions{Sink: h.store.Sink(), Logger: log})
+	h.recv = ship.NewReceiver(ship.ReceiverOptions{Sink: h.store.Sink(), Credentials: h.cred, Logger: log})
 	go func(s *rpc.Server, l net.Listener) { _ = s.Serve(l) }(h.rpc, h.mux.Listener(netmux.ProtoPeer))
 	go func(r *ship.Receiver, l net.Listener) { _ = r.Serve(l) }(h.recv, h.mux.Listener(netmux.ProtoShip))
 }

@@ -60,7 +60,8 @@ type Store struct {
 	shares   shares
 	contacts map[redoubt.GroupID]Contact
 	claims   map[redoubt.GroupID]*claim
-	opened   uint64 // streams so far
+	heirs    map[redoubt.GroupID]claim // lives that only deliveries speak for
+	opened   uint64                    // streams so far
 	closed   bool
 
 	ctx    context.Context // ends with Close
@@ -76,7 +77,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s := &Store{o: o, node: o.Node, catalog: o.Node.Catalog(),
 		room: semaphore.NewWeighted(o.PendingBytes), kick: make(chan struct{}, 1),
-		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*sync.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, leases: thin.NewLeases()}
+		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*sync.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, heirs: map[redoubt.GroupID]claim{}, leases: thin.NewLeases()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	var err error
 	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes}); err != nil {
@@ -252,6 +253,7 @@ func (s *Store) checkStream(g *catalog.Group) {
 	case g.Owner != s.o.ID || g.OwnerTerm != st.term:
 		st.fail(&redoubt.Error{Op: "store delta", Object: string(g.ID), Err: fmt.Errorf("node %s owns the group now: %w", g.Owner, redoubt.ErrUnavailable)})
 	default:
+		st.tellCommitted(g.Committed) // of a stream before it, too
 		st.noteJob(g)
 		st.noteSecond(g)
 		st.noteLink(g)

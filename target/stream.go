@@ -28,6 +28,10 @@ type stream struct {
 	life   string                    // of the sender; "": it told none
 	number uint64                    // rises with every stream that the store opens
 
+	relayed    bool // its deltas come by feeds
+	unattended bool // and the source is not connected
+	feeds      feeds
+
 	whole  *wholeness
 	notice chan struct{} // one token: the job of the group has news for the source
 	job    jobNews       // owned by follow
@@ -118,7 +122,7 @@ func (st *stream) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 		return
 	}
 	st.s.counter.bytesIn.Add(uint64(d.Size()))
-	if !st.seed {
+	if !st.seed && !st.unattended {
 		st.contact(d.Last, d.LastTime)
 	}
 }
@@ -290,7 +294,9 @@ func (s *Store) openStream(ctx context.Context, id redoubt.GroupID, h *ship.Hell
 	}
 	st := newStream(s, &g, s.catalog.SegmentCount(id, g.Epoch), h.Tail)
 	st.names = diskNames(h)
-	if h.Life != nil {
+	st.unattended = h.Warrant != nil
+	st.relayed = h.Relayed || st.unattended
+	if h.Life != nil && !st.unattended {
 		st.life = h.Life.ID
 		if s.catalog.Lives(id).Life != st.life {
 			st.late = h
@@ -298,6 +304,9 @@ func (s *Store) openStream(ctx context.Context, id redoubt.GroupID, h *ship.Hell
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if skew := time.Duration(s.contacts[id].Skew); st.relayed && skew > skewSlack { // deltas may come before a heartbeat
+		st.ahead = skew
+	}
 	s.opened++
 	st.number = s.opened
 	if s.closed {

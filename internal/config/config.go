@@ -59,6 +59,10 @@ type Group struct {
 	BookmarkEvery Duration `yaml:"bookmark_every"`
 	// Lease is after how long without the secondary the disks take no writes; 0: they do.
 	Lease Duration `yaml:"lease"`
+	// SafeAt says who must have a write before the journal lets it go: "secondary" or "relay".
+	SafeAt      string   `yaml:"safe_at"`
+	RelayCopies int      `yaml:"relay_copies"` // relays that get each write
+	RelayWait   Duration `yaml:"relay_wait"`   // for a silent relay that alone has writes
 	// Labels are what site policies choose the group by.
 	Labels map[string]string `yaml:"labels"`
 	// Said are those of GroupKeys that the file names, with their values: no site policy changes them.

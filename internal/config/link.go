@@ -17,11 +17,16 @@ import (
 type Link struct {
 	Limit     string `yaml:"limit"`      // see ParseLimit; empty: none
 	FirstCopy string `yaml:"first_copy"` // see ParseFirstCopy; empty: now
+	// CoalesceAfter is the lag from which overwritten blocks may be left out; 0: never.
+	CoalesceAfter Duration `yaml:"coalesce_after"`
 }
 
 func (k *checker) link(key string, l Link) {
 	if _, err := parseLimit(l.Limit); err != nil {
 		k.add(key+".limit", err.Error(), limitHint)
+	}
+	if l.CoalesceAfter != 0 {
+		k.duration(key+".coalesce_after", l.CoalesceAfter, Duration(time.Second), Duration(365*24*time.Hour))
 	}
 	if _, _, err := ParseFirstCopy(l.FirstCopy); err != nil {
 		k.add(key+".first_copy", strconv.Quote(l.FirstCopy)+" is not understood", redoubt.Hint(err))
