@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -152,23 +153,19 @@ func (a *account) hear(t ship.Terms) {
 
 // holding returns what the host is told.
 func (a *account) holding() (h ship.Holding) {
-	for _, s := range a.spool.Held() { // before the state: what is trimmed meanwhile is committed
-		if h.Oldest == 0 {
-			h.Oldest, h.First = s.First, s.First
-		} else if s.First != h.Last+1 {
-			h.First = s.First
+	held := a.spool.Held() // before the state: what is trimmed meanwhile is committed
+	st := a.snapshot()
+	h.Committed, h.Full = st.committed, st.full
+	for _, s := range held {
+		if h.Last == 0 || s.First != h.Last+1 {
+			if h.First = s.First; h.Last <= st.committed { // a hole that delivery has reached must show
+				h.Oldest = s.First
+			}
 		}
 		h.Last, h.Run = s.Last, ship.Run(s.Run)
 	}
-	stuck := a.r.o.Trunk.Status().Err
-	a.r.locked(func() {
-		s := a.state
-		h.Committed, h.Full = s.committed, s.full
-		h.Lost = a.r.lostLately() && (s.damaged || !s.begun && h.Last == 0)
-		if stuck == nil {
-			stuck = s.refusal
-		}
-	})
+	a.r.locked(func() { h.Lost = a.r.lostLately() && (st.damaged || !st.begun && h.Last == 0) })
+	stuck := cmp.Or(a.r.o.Trunk.Status().Err, st.refusal)
 	if stuck != nil {
 		h.Stuck = redoubt.Clip(stuck.Error(), maxText)
 	}

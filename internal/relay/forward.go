@@ -45,21 +45,26 @@ func pause(failures int, err error) time.Duration {
 		return 5 * time.Millisecond << (failures - 1)
 	case failures < 100:
 		return beat / 2
-	case errors.Is(err, redoubt.ErrFenced):
+	case strands(err):
 		return time.Minute
 	}
 	return 3 * beat
 }
 
 func (a *account) setRefusal(err error) {
-	a.r.locked(func() { a.state.refusal, a.state.stranded = err, errors.Is(err, redoubt.ErrFenced) })
+	a.r.locked(func() { a.state.refusal, a.state.stranded = err, strands(err) })
+}
+
+// strands reports whether a refusal says that the epoch is over, or the group deleted.
+func strands(err error) bool {
+	return errors.Is(err, redoubt.ErrFenced) || errors.Is(err, redoubt.ErrNotFound)
 }
 
 // deliver carries the run that lies behind committed, in one lane.
 func (a *account) deliver(committed redoubt.LSN) error {
 	run, _, err := a.spool.Read(committed)
 	if err != nil {
-		return err
+		return unlessGone(err)
 	}
 	lane, err := a.r.o.Trunk.Open(a.ctx, trunk.Route{Host: a.host, Group: a.Group, Warrant: run.Warrant, Terms: a.linkTerms, OnAck: a.acked})
 	switch {
@@ -103,7 +108,7 @@ func (a *account) feed(lane *trunk.Lane, run uint64) error {
 			if err == nil && of.Number == run && r.First <= next { // or it was replaced meanwhile, or is damaged
 				sent, err = r.Last, lane.Send(a.ctx, r.Delta, r.Seal)
 			}
-			if err != nil {
+			if unlessGone(err) != nil {
 				return err
 			}
 			continue
@@ -116,6 +121,14 @@ func (a *account) feed(lane *trunk.Lane, run uint64) error {
 			return context.Cause(a.ctx)
 		}
 	}
+}
+
+// unlessGone drops the error of reading what was there a moment ago.
+func unlessGone(err error) error {
+	if errors.Is(err, redoubt.ErrNotFound) {
+		return nil
+	}
+	return err
 }
 
 func (a *account) acked(committed, whole redoubt.LSN) {

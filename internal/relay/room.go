@@ -39,6 +39,19 @@ func (r *Relay) spare() int64 {
 	return max(0, int64(free)-int64(min(size/20, maxHeadroom)))
 }
 
+// short reports whether a host waits for room, or soon would.
+func (r *Relay) short() bool {
+	spare := r.spare()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, a := range r.accounts {
+		if a.state.full {
+			return true
+		}
+	}
+	return r.total.used > r.room(spare)/4*3
+}
+
 // room returns the bytes that all spools may have. Like usable, fits and recount it is called
 // under the lock.
 func (r *Relay) room(spare int64) int64 {

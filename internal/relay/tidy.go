@@ -22,8 +22,7 @@ func (r *Relay) keepTidy() {
 		case <-tick:
 			r.measure()
 		}
-		all := r.all()
-		short := slices.ContainsFunc(all, func(a *account) bool { return a.snapshot().full })
+		all, short := r.all(), r.short()
 		for _, a := range all {
 			if err := errors.Join(a.trim(short), a.closeIfSettled(all)); err != nil {
 				a.warn("the relay cannot delete what it has delivered", err)
