@@ -160,7 +160,8 @@ func (x *exit) handOn(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) er
 	x.in.locked(func() {
 		w := weight(p.size, p.entries)
 		x.held, x.in.held, x.news.freed = x.held-w, x.in.held-w, x.news.freed+w
-		if x.news.freed >= smallWeight/2 {
+		// Below this no lane waits for the window.
+		if x.in.unreported += w; x.in.held+x.in.unreported >= window/32 {
 			x.in.reportNow()
 		}
 	})

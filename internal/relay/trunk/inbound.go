@@ -31,12 +31,13 @@ type inbound struct {
 	hurry   chan struct{} // holds one when the relay may be waiting for a report
 	ring    *ring
 
-	mu       sync.Mutex // also guards the exits
-	exits    map[uint64]*exit
-	held     int  // of the window
-	warrants int  // bytes of those that wait for an owner's answer
-	trusted  bool // one was accepted: others get no room on the disk
-	status   RelayStatus
+	mu         sync.Mutex // also guards the exits
+	exits      map[uint64]*exit
+	held       int  // of the window
+	unreported int  // of the window, what is free and the relay does not know it
+	warrants   int  // bytes of those that wait for an owner's answer
+	trusted    bool // one was accepted: others get no room on the disk
+	status     RelayStatus
 }
 
 func newInbound(g *Gateway, conn net.Conn, peer pki.Identity) *inbound {
@@ -191,6 +192,7 @@ func (in *inbound) reviewLimits() {
 func (in *inbound) news() (body []byte) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.unreported = 0
 	for id, x := range in.exits {
 		if x.accepted && (x.told == nil || *x.told != x.news) {
 			body = x.news.append(body, id)

@@ -15,7 +15,7 @@ const (
 )
 
 // maxPacked bounds a packed piece, with the heads of its spans.
-const maxPacked = maxPiece + 1<<10
+const maxPacked = maxPiece + blockSize
 
 type span struct{ kind, off, end, slot int }
 

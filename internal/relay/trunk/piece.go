@@ -2,6 +2,9 @@ package trunk
 
 import "github.com/redoubt-dr/redoubt/internal/slab"
 
+// usualPiece is the size of a piece, unless the link is fast or a limit low.
+const usualPiece = 64<<10 + blockSize
+
 // piece is the next bytes of a lane's flat delta.
 type piece struct {
 	lane   *Lane
@@ -35,7 +38,8 @@ func (c *cutter) write(data []byte, ofDisk bool) error {
 			}
 		}
 		if c.open == nil {
-			c.open, c.most = &piece{lane: c.lane, data: slab.Get(maxPiece)[:0]}, c.lane.pieceSize()
+			c.most = c.lane.pieceSize()
+			c.open = &piece{lane: c.lane, data: slab.Get(c.most)[:0]}
 		}
 		if ofDisk && n == blockSize {
 			c.open.blocks = append(c.open.blocks, block{len(c.open.data), fingerprintOf(data[:n])})

@@ -29,7 +29,7 @@ const (
 // Caps in bytes that both ends hold to.
 const (
 	blockSize = 4 << 10
-	maxPiece  = 64 << 10 // expanded
+	maxPiece  = 256<<10 + blockSize // expanded: the largest write, and an outline
 	maxName   = 255
 	maxFrame  = ship.MaxWarrant + 1<<10
 	maxWeight = 40 << 20  // of a delta

@@ -24,9 +24,10 @@ type session struct {
 	opened  uint64  // lanes so far
 	control []frame // go before all pieces
 	queue   queue
-	work    signal    // control or queue has grown
-	held    int       // of the window
-	freed   signal    // held has fallen
+	work    signal // control or queue has grown
+	held    int    // of the window
+	freed   signal // held has fallen
+	flow    flow
 	paid    time.Time // when the relay's limit allows the next piece
 }
 
@@ -42,7 +43,7 @@ func newSession(ctx context.Context, t *Trunk, c connection) *session {
 	s := &session{t: t, conn: c, lanes: map[uint64]*Lane{}, hosts: map[string]*host{}}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	if c, ok := c.Conn.(interface{ LimitUnsent(int) }); ok {
-		c.LimitUnsent(maxPiece / 2)
+		c.LimitUnsent(usualPiece / 2)
 	}
 	return s
 }
@@ -144,6 +145,7 @@ func (s *session) account(p *piece, shared, n int) {
 	s.t.mu.Lock()
 	defer s.t.mu.Unlock()
 	s.t.status.Sent += int64(n)
+	s.flow.add(time.Now(), n)
 	if p == nil {
 		return
 	}

@@ -1,7 +1,7 @@
 package trunk
 
 // smallWeight is what a lane that keeps up has under way at most.
-const smallWeight = 2 << 20
+const smallWeight = 512 << 10
 
 // reserve waits until the gateway has room for all of a delta. So the gateway never stops
 // reading, and a group that is stuck at its owner blocks no other.
