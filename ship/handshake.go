@@ -34,7 +34,7 @@ func ask(ctx context.Context, conn net.Conn, h Hello) (Welcome, error) {
 // exchange sends Hello and reads Welcome. Its Troubles are set also with an error.
 func exchange(conn net.Conn, h Hello) (Welcome, error) {
 	addr := conn.RemoteAddr().String()
-	h.Troubles = true
+	h.Troubles, h.Origin = true, originOf(conn)
 	var troubles []Trouble
 	body, err := encodeJSON(h)
 	if err != nil {

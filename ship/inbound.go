@@ -145,7 +145,7 @@ func (in *inbound) greet() error {
 	if in.hello, err = wire.DecodeJSON[Hello](b); err != nil {
 		return err
 	}
-	in.hello.From = hostOf(in.conn.RemoteAddr())
+	in.hello.From = in.hello.from(in.conn)
 	_ = in.conn.SetDeadline(time.Time{})
 	return in.ctx.Err()
 }

@@ -55,6 +55,8 @@ type Hello struct {
 	Warrant []byte `json:"warrant,omitempty"`
 	// From is the host that the sender speaks from. Set by the Receiver.
 	From string `json:"-"`
+	// Origin is the IP address of a sender behind a relay, by its own word. It is taken for From.
+	Origin string `json:"origin,omitempty"`
 }
 
 // Inquires reports whether this is the question of a source that has nothing of the

@@ -29,6 +29,9 @@ type Route interface {
 	Nodes() []string
 	Dial(ctx context.Context, node, proto string) (net.Conn, error)
 	Registrars() []string // ports that take netmux.ProtoJoin
+	// Barred reports whether certificates are what keeps Dial from the site: a relay may have a new
+	// key, of which only the Registrars can tell then.
+	Barred() bool
 }
 
 // direct is the Route of an Agent that has no other.
@@ -39,6 +42,9 @@ func (d direct) Nodes() []string { return Nodes(d.Credentials, d.Targets) }
 
 // Registrars implements Route.
 func (d direct) Registrars() []string { return d.Nodes() }
+
+// Barred implements Route.
+func (direct) Barred() bool { return false }
 
 // Dial implements Route.
 func (d direct) Dial(ctx context.Context, node, proto string) (net.Conn, error) {
@@ -132,7 +138,11 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 	said := ""
 	for pause := pace; sleep(ctx, pause); {
 		t := cred.Trust()
-		if left := next.Sub(cred.Now().Round(0)); t.Serial == 0 && t.Lost == nil || t.Serial == done && left > 0 && left <= time.Hour {
+		var early time.Duration
+		if a.route().Barred() {
+			early = time.Hour - patience
+		}
+		if left := next.Sub(cred.Now().Round(0)); t.Serial == 0 && t.Lost == nil || t.Serial == done && left > early && left <= time.Hour {
 			continue
 		}
 		before := cred.Certificate().Leaf

@@ -3,6 +3,7 @@ package tunnel
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"log/slog"
 	"net"
 	"slices"
@@ -31,7 +32,7 @@ type Host struct {
 type exit struct {
 	name, addr string
 
-	down    bool     // its line has failed
+	down    error    // why its line has failed; nil: it has not
 	nodes   []string // that it has told last
 	tunnels map[*tunnel]struct{}
 }
@@ -75,6 +76,14 @@ func (h *Host) Registrars() (addrs []string) {
 	return union(addrs, h.listed, h.cred.Trust().Nodes)
 }
 
+// Barred reports whether the host has no line, and a certificate is refused on the way to a relay.
+func (h *Host) Barred() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !slices.ContainsFunc(h.relays, func(r *exit) bool { return r.down == nil }) &&
+		slices.ContainsFunc(h.relays, func(r *exit) bool { return errors.Is(r.down, redoubt.ErrDenied) })
+}
+
 // Dial is netmux.Dial for a node, by the first way that works.
 func (h *Host) Dial(ctx context.Context, addr, proto string) (net.Conn, error) {
 	_, relay := netmux.Split(addr)
@@ -96,7 +105,7 @@ func (h *Host) ways(anyNode bool) netmux.Ways {
 			}
 			return h.connect(ctx, r, node)
 		}
-		if r.down {
+		if r.down != nil {
 			last = append(last, way)
 		} else {
 			first = append(first, way)
@@ -167,7 +176,7 @@ func (h *Host) Run(ctx context.Context, port *netmux.Mux) {
 		wg.Go(func() {
 			for pause := time.Duration(0); sleep(ctx, pause); pause = min(pause+redial, beat) {
 				if err := h.attend(ctx, r, port, &wg); ctx.Err() == nil {
-					h.lost(r)
+					h.lost(r, err)
 					h.causes.Warn(h.log, time.Now(), r.name, "no line to a relay", "relay", r.addr, "err", err, "hint", redoubt.Hint(err))
 				}
 			}
@@ -199,7 +208,7 @@ func (h *Host) attend(ctx context.Context, r *exit, port *netmux.Mux, wg *sync.W
 			return err
 		case typ == frameLine:
 			h.mu.Lock()
-			r.down, r.nodes = false, m.Nodes
+			r.down, r.nodes = nil, m.Nodes
 			h.mu.Unlock()
 		case typ == frameRing:
 			l.pickUp(wg, func() {
@@ -213,16 +222,15 @@ func (h *Host) attend(ctx context.Context, r *exit, port *netmux.Mux, wg *sync.W
 
 // lost cuts the tunnels through a relay whose line has failed: their users find another way at
 // once, and need not wait for their own timeouts.
-func (h *Host) lost(r *exit) {
+func (h *Host) lost(r *exit, why error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r.down {
-		return
+	if r.down == nil {
+		for t := range r.tunnels {
+			t.line.Close()
+		}
 	}
-	r.down = true
-	for t := range r.tunnels {
-		t.line.Close()
-	}
+	r.down = why
 }
 
 // tunnel is a connection through a relay.
