@@ -41,12 +41,12 @@ func (c *caller) deliver(ctx, conn context.Context) (w ship.Welcome, _ ship.Stre
 	if _, err := s.noteRun(ctx, &c.g, h.Run, nil); err != nil {
 		return w, nil, err
 	}
-	if st == nil || st.unattended && ship.Run(st.feeds.lowest.Load()) != h.Run { // another run may have other disks
+	if st == nil || st.unattended && ship.Run(st.inlets.lowest.Load()) != h.Run { // another run may have other disks
 		if st, err = c.openUnattended(ctx); err != nil {
 			return w, nil, err
 		}
 	}
-	return s.welcome(&c.g), st.newFeed(conn, h.Run, until), nil
+	return s.welcome(&c.g), st.newInlet(conn, h.Run, until), nil
 }
 
 // later is a refusal that may pass.

@@ -28,9 +28,9 @@ type stream struct {
 	life   string                    // of the sender; "": it told none
 	number uint64                    // rises with every stream that the store opens
 
-	relayed    bool // its deltas come by feeds
+	relayed    bool // its deltas come by inlets
 	unattended bool // and the source is not connected
-	feeds      feeds
+	inlets     inlets
 
 	whole  *wholeness
 	notice chan struct{} // one token: the job of the group has news for the source

@@ -1,0 +1,124 @@
+package ship
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
+)
+
+// ward is a journal of 100 records of which the secondary has 10, and a run at relay "a".
+type ward struct {
+	*Custody
+	t    *testing.T
+	cur  *journal.Cursor
+	life *Life
+	run  Run
+}
+
+func newWard(t *testing.T) *ward {
+	j, err := journal.Open(filepath.Join(t.TempDir(), "j"), journal.Options{Create: true, SegmentSize: 1 << 20, Start: redoubt.Position{Epoch: 1}})
+	succeeds(t, err)
+	t.Cleanup(func() { succeeds(t, j.Close()) })
+	for i := range uint64(100) {
+		succeeds(t, j.Append([]redoubt.Write{{Kind: redoubt.KindZero, Disk: 1, Extent: redoubt.Extent{Off: i << 12, Len: 1 << 12}}}))
+	}
+	w := &ward{t: t, life: &Life{ID: "one", Sent: 100}}
+	w.cur, err = j.Cursor("target", 10)
+	succeeds(t, err)
+	w.Custody, err = OpenCustody(j)
+	succeeds(t, err)
+	succeeds(t, w.meet(1, 0))
+	w.begins("a", Holding{}, 11)
+	return w
+}
+
+func (w *ward) begins(relay string, h Holding, want redoubt.LSN) {
+	w.t.Helper()
+	run, start, err := w.begin(map[string]Holding{relay: h}, w.cur.Acked(), w.life)
+	if err != nil || run <= w.run || start != want {
+		w.t.Fatalf("run %d after %d begins at %d, want %d: %v", run, w.run, start, want, err)
+	}
+	w.run = run
+}
+
+func (w *ward) holds(first, last redoubt.LSN) Holding {
+	return Holding{First: first, Last: last, Run: w.run}
+}
+
+func (w *ward) hears(copies int, all ...Holding) {
+	succeeds(w.t, w.learn(all, copies, true, w.cur.Acked(), w.life))
+}
+
+// is asks a Custody that was opened anew: all of this is durable.
+func (w *ward) is(entrusted redoubt.LSN, gap bool) {
+	w.t.Helper()
+	c, err := OpenCustody(w.j)
+	succeeds(w.t, err)
+	if _, on := c.Gap(); on != gap || c.Entrusted(w.cur.Acked()).UpTo != entrusted {
+		w.t.Fatalf("gap %v and %+v, want %v and up to %d", on, c.Entrusted(w.cur.Acked()), gap, entrusted)
+	}
+}
+
+func TestCustody(t *testing.T) {
+	for name, then := range map[string]func(w *ward){
+		"delivered": func(w *ward) {
+			succeeds(w.t, w.cur.Ack(40))
+			w.hears(1)
+			if w.is(0, false); w.j.GivenUp() != 0 {
+				w.t.Error("the dirty map stays")
+			}
+		},
+		"lost": func(w *ward) {
+			succeeds(w.t, w.forfeit())
+			w.hears(1, w.holds(11, 60)) // too late: the gap may have been told
+			w.is(0, true)
+		},
+		"more is given up than is held": func(w *ward) {
+			succeeds(w.t, w.GiveUp(w.cur, 80))
+			w.is(60, true)
+			if run, _ := w.bind(nil, 59); run != 0 {
+				w.t.Error("what the relay holds is made void")
+			}
+			w.hears(1, w.holds(11, 90))
+			w.is(80, false)
+		},
+		"another relay": func(w *ward) {
+			old := w.holds(11, 60)
+			w.begins("b", Holding{}, 41)
+			w.hears(1, old)
+			succeeds(w.t, w.GiveUp(w.cur, 50))
+			w.is(40, true)
+		},
+		"two copies": func(w *ward) {
+			w.hears(2, w.holds(11, 90))
+			succeeds(w.t, w.Entrust(w.cur, 100))
+			w.is(40, false)
+			w.hears(2, w.holds(11, 90), w.holds(11, 70))
+			succeeds(w.t, w.Entrust(w.cur, 100))
+			w.is(70, false)
+		},
+		"another epoch": func(w *ward) {
+			succeeds(w.t, w.j.SetEpoch(2))
+			w.is(0, true)
+		},
+		"the host restarts": func(w *ward) {
+			w.life = &Life{ID: "two", Sent: 100, Before: []PastLife{{"one", 100}}}
+			w.begins("a", w.holds(11, 60), 61)
+		},
+		"the host was put back": func(w *ward) {
+			w.life = &Life{ID: "two", Sent: 100, Before: []PastLife{{"one", 50}}}
+			w.begins("a", w.holds(11, 60), 41)
+		},
+		"the relay has a hole": func(w *ward) { w.begins("a", w.holds(45, 60), 41) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWard(t)
+			w.hears(1, w.holds(11, 60))
+			succeeds(t, w.GiveUp(w.cur, 40))
+			w.is(40, false)
+			then(w)
+		})
+	}
+}
