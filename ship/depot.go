@@ -64,6 +64,8 @@ type Holding struct {
 	Lost      bool        `json:"lost,omitempty"` // it has lost its state
 	// Stuck says why it cannot deliver: it has no link, or is refused. A limit is no such cause.
 	Stuck string `json:"stuck,omitempty"`
+	// HeldBy names the limit that holds its deltas back, if one does.
+	HeldBy string `json:"held_by,omitempty"`
 }
 
 // Terms are what a source tells a relay beside its deltas.

@@ -31,6 +31,7 @@ type lineState struct {
 
 // keep connects again and again, until ctx is done.
 func (l *line) keep(ctx context.Context, y *way, a Account) {
+	breaks := 0 // in quick succession; to end a run may take one
 	for wait := backoffFirst; ctx.Err() == nil; wait = min(2*wait, backoffMost/2) {
 		if y.second.Load() {
 			l.state.Store(&lineState{err: errSecond})
@@ -47,7 +48,10 @@ func (l *line) keep(ctx context.Context, y *way, a Account) {
 			case <-d.Done():
 			case <-ctx.Done():
 			}
-			if err = d.Err(); time.Since(since) > steady {
+			if breaks++; time.Since(since) > steady {
+				breaks = 0
+			}
+			if err = d.Err(); breaks < 3 {
 				err, wait = nil, backoffFirst
 			}
 			_ = d.Close() // it only hangs up
@@ -67,7 +71,7 @@ func (l *line) look(now time.Time, acked redoubt.LSN) {
 	}
 	if l.holding = (Holding{}); l.depot != nil {
 		l.holding = l.depot.Holding()
-		l.holding.Stuck = redoubt.Clip(l.holding.Stuck, maxReason)
+		l.holding.Stuck, l.holding.HeldBy = redoubt.Clip(l.holding.Stuck, maxReason), redoubt.Clip(l.holding.HeldBy, maxText)
 	}
 	if h := l.holding; h.Stuck == "" && (!h.Full || h.Last > acked) {
 		l.sound = now

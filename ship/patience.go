@@ -56,8 +56,12 @@ func (y *way) losePatience() error {
 			y.s.o.Logger.Warn("writes that only relays had are given up: there is a gap, and what they changed is shipped again", "after", acked, "up_to", awaited, "why", why)
 			return y.o.Custody.forfeit()
 		}
-	case y.to != nil && y.stalls(y.to.lines[0], now, 0):
-		l := y.to.lines[0]
+	case y.to != nil:
+		i := slices.IndexFunc(y.to.lines, func(l *line) bool { return y.stalls(l, now, 0) })
+		if i < 0 {
+			break
+		}
+		l := y.to.lines[i]
 		l.penalty = min(max(2*l.penalty, 6*y.s.o.PeerTimeout), shunMost)
 		l.shunned, y.moved = now.Add(l.penalty), now
 		y.s.o.Logger.Warn("the relay delivers nothing, and is passed over", "relay", l.name, "says", l.holding.Stuck, "full", l.holding.Full, "for", l.penalty)

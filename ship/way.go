@@ -88,6 +88,7 @@ func (s *Sender) steer(ctx context.Context, wg *sync.WaitGroup, cur *journal.Cur
 		}
 		y.mu.Lock()
 		defer y.mu.Unlock()
+		_ = y.look() // for the last acks; the next Run makes up for a failure
 		y.endFree()
 	})
 	return y

@@ -90,7 +90,7 @@ func (l *limit) holding() string {
 	case l.shared() > 0 && waits(l.host.Link.Bucket()):
 		return l.host.Link.String()
 	}
-	return ""
+	return l.contact.heldAtRelay()
 }
 
 // delays says why the group ships less than it could.

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/ship"
@@ -66,4 +67,18 @@ func (g *Group) addRelaying(s *Status) {
 		}
 	}
 	s.Relaying = r
+}
+
+// heldAtRelay names the limit that holds writes back at a relay, if one does.
+func (c *contact) heldAtRelay() (limit string) {
+	s := c.sending()
+	if s == nil || c.host.Relays == nil {
+		return ""
+	}
+	if st := s.Status(); st.Way != nil && st.LagWrites > 0 {
+		for _, r := range st.Way.Relays {
+			limit = cmp.Or(limit, r.HeldBy)
+		}
+	}
+	return limit
 }

@@ -48,6 +48,9 @@ func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, lif
 			return nil, err
 		}
 		doc.Body = body
+		if doc.Version == 0 {
+			return append(forgottenRuns(c), doc), nil
+		}
 		return []catalog.Document{doc}, nil
 	}
 	if docs, err := decide(s.catalog); len(docs) == 0 {
@@ -55,6 +58,17 @@ func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, lif
 	}
 	err = s.node.Amend(ctx, decide)
 	return lowest, err
+}
+
+// forgottenRuns returns what deletes the documents of groups that are gone.
+func forgottenRuns(c *catalog.Catalog) (out []catalog.Document) {
+	for _, doc := range c.Documents(runsKind) {
+		if _, ok := c.Group(redoubt.GroupID(doc.Name)); !ok {
+			doc.Body = nil
+			out = append(out, doc)
+		}
+	}
+	return out
 }
 
 // overtaken answers a Hello that would begin a run which is not the newest. It was held up on its

@@ -36,6 +36,8 @@ func TestDefaults(t *testing.T) {
 			Redundancy: Redundancy{2, 1}, Memory: 256 * MiB, NBD: NBD{ReadMemory: 256 * MiB}, Verify: Verify{Rate: 64 * MiB},
 			Disks: []Disk{{Name: "root", Path: "/srv/root.img"}, {Name: "007", Path: "/dev/sdb"}},
 			Hooks: Hooks{Time: Duration(30 * time.Second), Hold: Duration(time.Minute)},
+
+			SafeAt: "secondary", RelayCopies: 1, RelayWait: Duration(15 * time.Minute),
 		}}},
 	}
 	if !reflect.DeepEqual(c, want) {
