@@ -42,6 +42,7 @@ type node struct {
 	addr    string
 	fs      *vfs.Mem
 	unready atomic.Bool
+	ring    atomic.Int64
 }
 
 // newBed gives rings that many bytes.
@@ -69,9 +70,10 @@ func (b *bed) newNode(name string, ring int64) *node {
 	mux, err := netmux.Listen("127.0.0.1:0", cred, slog.New(slog.DiscardHandler))
 	b.must(err)
 	n := &node{b: b, addr: mux.Addr().String(), fs: vfs.NewMem()}
+	n.ring.Store(ring)
 	n.Gateway = NewGateway(GatewayOptions{
 		Dial: dialer(netmux.ProtoShip, cred), Self: n.addr, SharesLink: func(string) bool { return false },
-		FS: n.fs, Dir: "/rings", Room: func() int64 { return 2 * ring },
+		FS: n.fs, Dir: "/rings", Room: func() int64 { return 2 * n.ring.Load() },
 		Ready: func() error {
 			if n.unready.Load() {
 				return redoubt.ErrUnavailable

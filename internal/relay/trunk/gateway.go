@@ -141,7 +141,7 @@ func (g *Gateway) enter(in *inbound, known ringState) error {
 			b.in.cancel(errors.New("the same relay has connected again"))
 			return false
 		}
-		if r := b.ring; r.ID != known.ID || r.Slots == 0 || !r.failed.IsZero() {
+		if r := b.ring; r.ID != known.ID || r.Slots == 0 || !r.failed.IsZero() || g.crowds(r) {
 			g.renew(b)
 		}
 		b.in, in.ring = in, b.ring
@@ -149,12 +149,15 @@ func (g *Gateway) enter(in *inbound, known ringState) error {
 	})
 }
 
+// crowds reports whether the disk has filled so much that a ring must make way.
+func (g *Gateway) crowds(r *ring) bool { return int64(r.Slots)*blockSize > 4*g.o.Room() }
+
 // renew gives a relay an empty ring, with half of the room that the others leave.
 func (g *Gateway) renew(b *berth) {
 	b.ring.remove()
 	room := g.o.Room()
 	for _, other := range g.berths {
-		if other != b {
+		if other != b && (other.in != nil || other.ring.file != nil) {
 			room -= int64(other.ring.Slots) * blockSize
 		}
 	}

@@ -2,6 +2,7 @@ package trunk
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"time"
@@ -166,6 +167,9 @@ func (in *inbound) speak() error {
 				ready = now
 			} else if now.Sub(ready) > unreadyFor {
 				return err
+			}
+			if in.g.crowds(in.ring) {
+				return errors.New("the node's disk fills, and the cache of relayed blocks makes way")
 			}
 			in.reviewLimits()
 		}

@@ -77,6 +77,17 @@ func TestFaultOfTheRingCostsAResend(t *testing.T) {
 	}
 }
 
+func TestRingMakesWayOnADiskThatFills(t *testing.T) {
+	b := newBed(t, 8*mib, Options{})
+	g, n := b.group("h", "g"), b.nodes[0]
+	g.write(noise(b.rng, mib))
+	n.ring.Store(mib / 8)
+	b.until("the end of the ring", func() bool { return g.lane.Err() != nil })
+	if g.write(noise(b.rng, mib)); n.fs.Used() != mib/8 {
+		t.Errorf("rings have %d bytes", n.fs.Used())
+	}
+}
+
 func TestAnotherGatewayTakesOver(t *testing.T) {
 	for name, lose := range map[string]func(*node){
 		"dead":    func(n *node) { n.Close() },
