@@ -53,6 +53,7 @@ var importTable = []importRule{
 	{"ship", with(libraries, "journal")},
 	{"internal/relay", with(libraries, "ship")},
 	{"seed", with(libraries, "ship")},
+	{"internal/relay/report", with(libraries, "admin/v1")},
 	{"internal/relay/trunk", with(libraries, "ship")},
 	{"link", with(libraries, "internal/config", "cluster")},
 	{"timeline", []string{"."}},

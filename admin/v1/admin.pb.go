@@ -590,6 +590,7 @@ type GetStatusResponse struct {
 	Cluster       []*ClusterNode         `protobuf:"bytes,3,rep,name=cluster,proto3" json:"cluster,omitempty"`        // empty at a node without the role target
 	Healing       *Healing               `protobuf:"bytes,20,opt,name=healing,proto3" json:"healing,omitempty"`       // of this node's store; unset at a node without the role target
 	Operations    []*Operation           `protobuf:"bytes,21,rep,name=operations,proto3" json:"operations,omitempty"` // under way, on the group if one is named; empty at a node without the role target
+	Relays        []*Relay               `protobuf:"bytes,22,rep,name=relays,proto3" json:"relays,omitempty"`         // this node if it is one, and those that report to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -655,6 +656,13 @@ func (x *GetStatusResponse) GetHealing() *Healing {
 func (x *GetStatusResponse) GetOperations() []*Operation {
 	if x != nil {
 		return x.Operations
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetRelays() []*Relay {
+	if x != nil {
+		return x.Relays
 	}
 	return nil
 }
@@ -989,6 +997,7 @@ type Group struct {
 	Bookmarks         *BookmarkFigures       `protobuf:"bytes,80,opt,name=bookmarks,proto3" json:"bookmarks,omitempty"`                  // unset at a target
 	LastCheck         *Check                 `protobuf:"bytes,81,opt,name=last_check,json=lastCheck,proto3" json:"last_check,omitempty"` // without its receipt; unset at a source, and if there was none
 	Machine           *Machine               `protobuf:"bytes,120,opt,name=machine,proto3" json:"machine,omitempty"`                     // unset if the group is no virtual machine
+	Way               *Way                   `protobuf:"bytes,140,opt,name=way,proto3" json:"way,omitempty"`                             // unset if its host names no relay, or does not write
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1341,6 +1350,13 @@ func (x *Group) GetLastCheck() *Check {
 func (x *Group) GetMachine() *Machine {
 	if x != nil {
 		return x.Machine
+	}
+	return nil
+}
+
+func (x *Group) GetWay() *Way {
+	if x != nil {
+		return x.Way
 	}
 	return nil
 }
@@ -7734,7 +7750,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -7776,7 +7792,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bunfrozen\x18\x10 \x01(\bR\bunfrozen\x12'\n" +
 	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\x9f\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xd0\x02\n" +
 	"\x11GetStatusResponse\x12.\n" +
 	"\x04node\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.NodeInfoR\x04node\x12/\n" +
 	"\x06groups\x18\x02 \x03(\v2\x17.redoubt.admin.v1.GroupR\x06groups\x127\n" +
@@ -7784,7 +7800,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\ahealing\x18\x14 \x01(\v2\x19.redoubt.admin.v1.HealingR\ahealing\x12;\n" +
 	"\n" +
 	"operations\x18\x15 \x03(\v2\x1b.redoubt.admin.v1.OperationR\n" +
-	"operations\"\x12\n" +
+	"operations\x12/\n" +
+	"\x06relays\x18\x16 \x03(\v2\x17.redoubt.admin.v1.RelayR\x06relays\"\x12\n" +
 	"\x10WatchSiteRequest\"\xec\x01\n" +
 	"\x11WatchSiteResponse\x12,\n" +
 	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x127\n" +
@@ -7804,7 +7821,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xcd\x0f\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xf7\x0f\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -7860,7 +7877,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tbookmarks\x18P \x01(\v2!.redoubt.admin.v1.BookmarkFiguresR\tbookmarks\x126\n" +
 	"\n" +
 	"last_check\x18Q \x01(\v2\x17.redoubt.admin.v1.CheckR\tlastCheck\x123\n" +
-	"\amachine\x18x \x01(\v2\x19.redoubt.admin.v1.MachineR\amachineB\x0e\n" +
+	"\amachine\x18x \x01(\v2\x19.redoubt.admin.v1.MachineR\amachine\x12(\n" +
+	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03wayB\x0e\n" +
 	"\f_lag_seconds\"\xc6\x01\n" +
 	"\x0fRetentionStatus\x12\x14\n" +
 	"\x05plans\x18\x01 \x01(\x04R\x05plans\x12#\n" +
@@ -8431,7 +8449,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xf9K\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xcfL\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8475,7 +8493,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\aSetLink\x12 .redoubt.admin.v1.SetLinkRequest\x1a!.redoubt.admin.v1.SetLinkResponse\x12W\n" +
 	"\n" +
 	"DeleteLink\x12#.redoubt.admin.v1.DeleteLinkRequest\x1a$.redoubt.admin.v1.DeleteLinkResponse\x12Y\n" +
-	"\tListLinks\x12\".redoubt.admin.v1.ListLinksRequest\x1a#.redoubt.admin.v1.ListLinksResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\tListLinks\x12\".redoubt.admin.v1.ListLinksRequest\x1a#.redoubt.admin.v1.ListLinksResponse\"\x03\x90\x02\x01\x12T\n" +
+	"\tDropSpool\x12\".redoubt.admin.v1.DropSpoolRequest\x1a#.redoubt.admin.v1.DropSpoolResponse\x12Y\n" +
 	"\n" +
 	"ExportSeed\x12#.redoubt.admin.v1.ExportSeedRequest\x1a$.redoubt.admin.v1.ExportSeedResponse0\x01\x12W\n" +
 	"\n" +
@@ -8668,168 +8687,172 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),       // 96: google.protobuf.Timestamp
 	(*JoinProgress)(nil),                // 97: redoubt.admin.v1.JoinProgress
 	(*Operation)(nil),                   // 98: redoubt.admin.v1.Operation
-	(*Health)(nil),                      // 99: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 100: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 101: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 102: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 103: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 104: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 105: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 106: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 107: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 108: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 109: redoubt.admin.v1.Machine
-	(*PointDisk)(nil),                   // 110: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 111: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 112: google.protobuf.Duration
-	(*HookStep)(nil),                    // 113: redoubt.admin.v1.HookStep
-	(*GetLagHistoryRequest)(nil),        // 114: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetTimelineRequest)(nil),          // 115: redoubt.admin.v1.GetTimelineRequest
-	(*ResolvePointRequest)(nil),         // 116: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 117: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 118: redoubt.admin.v1.ReadFileRequest
-	(*StartMachineRequest)(nil),         // 119: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 120: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 121: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 122: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 123: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 124: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 125: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 126: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 127: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 128: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 129: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 130: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 131: redoubt.admin.v1.ListLinksRequest
-	(*ExportSeedRequest)(nil),           // 132: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 133: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 134: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 135: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 136: redoubt.admin.v1.PlannedFailoverRequest
-	(*ListJobsRequest)(nil),             // 137: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 138: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 139: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 140: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 141: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 142: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 143: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 144: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 145: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 146: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 147: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 148: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 149: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 150: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 151: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 152: redoubt.admin.v1.SetMachineRequest
-	(*CreateGroupRequest)(nil),          // 153: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 154: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 155: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 156: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 157: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 158: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 159: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 160: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 161: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 162: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 163: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 164: redoubt.admin.v1.RotateAuthorityRequest
-	(*InviteToConsoleRequest)(nil),      // 165: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 166: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 167: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 168: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 169: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 170: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 171: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 172: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 173: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 174: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 175: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 176: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 177: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 178: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 179: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 180: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 181: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 182: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 183: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 184: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 185: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 186: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 187: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 188: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 189: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetTimelineResponse)(nil),         // 190: redoubt.admin.v1.GetTimelineResponse
-	(*ResolvePointResponse)(nil),        // 191: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 192: redoubt.admin.v1.ListFilesResponse
-	(*StartMachineResponse)(nil),        // 193: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 194: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 195: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 196: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 197: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 198: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 199: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 200: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 201: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 202: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 203: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 204: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 205: redoubt.admin.v1.ListLinksResponse
-	(*ExportSeedResponse)(nil),          // 206: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 207: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 208: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 209: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 210: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 211: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 212: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 213: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 214: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 215: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 216: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 217: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 218: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 219: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 220: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 221: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 222: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 223: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 224: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 225: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 226: redoubt.admin.v1.SetMachineResponse
-	(*CreateGroupResponse)(nil),         // 227: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 228: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 229: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 230: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 231: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 232: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 233: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 234: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 235: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 236: redoubt.admin.v1.RotateAuthorityResponse
-	(*InviteToConsoleResponse)(nil),     // 237: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 238: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 239: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 240: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 241: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 242: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 243: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 244: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 245: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 246: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 247: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 248: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 249: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 250: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 251: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 252: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 253: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 254: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 255: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 256: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 257: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 258: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 259: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 260: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Relay)(nil),                       // 99: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 100: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 101: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 102: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 103: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 104: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 105: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 106: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 107: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 108: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 109: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 110: redoubt.admin.v1.Machine
+	(*Way)(nil),                         // 111: redoubt.admin.v1.Way
+	(*PointDisk)(nil),                   // 112: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 113: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 114: google.protobuf.Duration
+	(*HookStep)(nil),                    // 115: redoubt.admin.v1.HookStep
+	(*GetLagHistoryRequest)(nil),        // 116: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetTimelineRequest)(nil),          // 117: redoubt.admin.v1.GetTimelineRequest
+	(*ResolvePointRequest)(nil),         // 118: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 119: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 120: redoubt.admin.v1.ReadFileRequest
+	(*StartMachineRequest)(nil),         // 121: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 122: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 123: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 124: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 125: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 126: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 127: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 128: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 129: redoubt.admin.v1.ListBookmarksRequest
+	(*ResynchroniseRequest)(nil),        // 130: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 131: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 132: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 133: redoubt.admin.v1.ListLinksRequest
+	(*DropSpoolRequest)(nil),            // 134: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 135: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 136: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 137: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 138: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 139: redoubt.admin.v1.PlannedFailoverRequest
+	(*ListJobsRequest)(nil),             // 140: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 141: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 142: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 143: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 144: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 145: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 146: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 147: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 148: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 149: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 150: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 151: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 152: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 153: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 154: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 155: redoubt.admin.v1.SetMachineRequest
+	(*CreateGroupRequest)(nil),          // 156: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 157: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 158: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 159: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 160: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 161: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 162: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 163: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 164: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 165: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 166: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 167: redoubt.admin.v1.RotateAuthorityRequest
+	(*InviteToConsoleRequest)(nil),      // 168: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 169: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 170: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 171: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 172: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 173: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 174: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 175: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 176: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 177: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 178: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 179: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 180: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 181: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 182: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 183: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 184: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 185: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 186: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 187: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 188: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 189: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 190: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 191: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 192: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetTimelineResponse)(nil),         // 193: redoubt.admin.v1.GetTimelineResponse
+	(*ResolvePointResponse)(nil),        // 194: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 195: redoubt.admin.v1.ListFilesResponse
+	(*StartMachineResponse)(nil),        // 196: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 197: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 198: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 199: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 200: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 201: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 202: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 203: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 204: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 205: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 206: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 207: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 208: redoubt.admin.v1.ListLinksResponse
+	(*DropSpoolResponse)(nil),           // 209: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 210: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 211: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 212: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 213: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 214: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 215: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 216: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 217: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 218: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 219: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 220: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 221: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 222: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 223: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 224: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 225: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 226: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 227: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 228: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 229: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 230: redoubt.admin.v1.SetMachineResponse
+	(*CreateGroupResponse)(nil),         // 231: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 232: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 233: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 234: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 235: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 236: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 237: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 238: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 239: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 240: redoubt.admin.v1.RotateAuthorityResponse
+	(*InviteToConsoleResponse)(nil),     // 241: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 242: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 243: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 244: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 245: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 246: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 247: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 248: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 249: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 250: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 251: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 252: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 253: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 254: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 255: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 256: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 257: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 258: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 259: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 260: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 261: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 262: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 263: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 264: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	96,  // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -8841,361 +8864,365 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
 	98,  // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	96,  // 9: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
-	6,   // 10: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
-	11,  // 11: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	96,  // 12: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	96,  // 13: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	99,  // 14: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
-	10,  // 15: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	96,  // 16: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
-	1,   // 17: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
-	0,   // 18: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	96,  // 19: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
-	0,   // 20: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	96,  // 21: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
-	13,  // 22: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
-	14,  // 23: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
-	15,  // 24: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
-	16,  // 25: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
-	4,   // 26: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
-	23,  // 27: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
-	24,  // 28: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
-	30,  // 29: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
-	12,  // 30: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	100, // 31: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	101, // 32: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	99,  // 33: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	102, // 34: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	103, // 35: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	104, // 36: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	105, // 37: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	106, // 38: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	107, // 39: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	108, // 40: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	109, // 41: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	31,  // 42: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	96,  // 43: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 44: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 45: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 46: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	96,  // 47: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	96,  // 48: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	96,  // 49: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 50: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 51: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 52: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 53: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 54: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	96,  // 55: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	96,  // 56: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	96,  // 57: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	96,  // 58: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 59: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 60: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	96,  // 61: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 62: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 63: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 64: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 65: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 66: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 67: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 68: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 69: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 70: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 71: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	96,  // 72: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 73: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 74: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 75: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 76: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	106, // 77: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	0,   // 78: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	96,  // 79: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	96,  // 80: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	110, // 81: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	111, // 82: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 83: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	96,  // 84: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	112, // 85: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	113, // 86: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	96,  // 87: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	96,  // 88: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 89: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	96,  // 90: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	96,  // 91: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	96,  // 92: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 93: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 94: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	96,  // 95: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	96,  // 96: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	96,  // 97: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 98: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 99: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 100: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	96,  // 101: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 102: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	96,  // 103: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 104: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 105: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	96,  // 106: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 107: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	96,  // 108: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	59,  // 109: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 110: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	96,  // 111: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 112: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	96,  // 113: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	60,  // 114: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	102, // 115: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 116: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	63,  // 117: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	64,  // 118: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	65,  // 119: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 120: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	96,  // 121: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 122: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	59,  // 123: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 124: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 125: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 126: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 127: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 128: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 129: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 130: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 131: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	94,  // 132: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 133: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	25,  // 134: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 135: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 136: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 137: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	92,  // 138: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 139: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	96,  // 140: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 141: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	96,  // 142: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	96,  // 143: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	96,  // 144: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	96,  // 145: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	93,  // 146: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	94,  // 147: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	96,  // 148: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 149: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 150: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 151: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 152: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 153: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	114, // 154: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	115, // 155: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	116, // 156: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	117, // 157: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	118, // 158: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	57,  // 159: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	90,  // 160: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	119, // 161: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	120, // 162: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	121, // 163: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	122, // 164: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	123, // 165: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	124, // 166: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 167: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	125, // 168: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	126, // 169: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	127, // 170: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 171: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 172: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 173: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	49,  // 174: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 175: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 176: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 177: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	66,  // 178: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 179: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 180: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 181: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 182: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 183: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 184: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 185: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 186: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	128, // 187: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	129, // 188: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	130, // 189: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	131, // 190: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	132, // 191: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	133, // 192: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	134, // 193: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	135, // 194: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 195: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	136, // 196: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	137, // 197: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	138, // 198: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	139, // 199: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	140, // 200: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	141, // 201: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	142, // 202: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	143, // 203: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	144, // 204: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	145, // 205: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	146, // 206: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	147, // 207: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	148, // 208: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	149, // 209: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	150, // 210: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	151, // 211: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	152, // 212: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	153, // 213: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	154, // 214: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	155, // 215: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	156, // 216: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	157, // 217: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	158, // 218: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	159, // 219: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	160, // 220: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	161, // 221: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	162, // 222: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	163, // 223: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	162, // 224: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	162, // 225: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	164, // 226: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	165, // 227: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	166, // 228: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	82,  // 229: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	84,  // 230: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	86,  // 231: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	88,  // 232: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	167, // 233: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	168, // 234: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	169, // 235: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	170, // 236: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	171, // 237: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	172, // 238: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	173, // 239: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	174, // 240: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	175, // 241: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	176, // 242: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	177, // 243: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	178, // 244: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	179, // 245: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	180, // 246: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	181, // 247: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	182, // 248: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	183, // 249: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	184, // 250: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	185, // 251: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	186, // 252: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	187, // 253: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	188, // 254: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 255: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 256: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 257: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	189, // 258: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	190, // 259: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	191, // 260: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	192, // 261: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 262: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	58,  // 263: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	91,  // 264: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	193, // 265: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	194, // 266: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	195, // 267: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	196, // 268: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	197, // 269: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	198, // 270: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 271: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	199, // 272: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	200, // 273: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	201, // 274: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 275: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 276: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 277: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	50,  // 278: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 279: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 280: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 281: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 282: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 283: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 284: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 285: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 286: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 287: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 288: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 289: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 290: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	202, // 291: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	203, // 292: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	204, // 293: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	205, // 294: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	206, // 295: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	207, // 296: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	208, // 297: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	209, // 298: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 299: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	210, // 300: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	211, // 301: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	212, // 302: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	213, // 303: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	214, // 304: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	215, // 305: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	216, // 306: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	217, // 307: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	218, // 308: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	219, // 309: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	220, // 310: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	221, // 311: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	222, // 312: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	223, // 313: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	224, // 314: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	225, // 315: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	226, // 316: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	227, // 317: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	228, // 318: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	229, // 319: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	230, // 320: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	231, // 321: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	232, // 322: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	233, // 323: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	234, // 324: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	235, // 325: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	235, // 326: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	235, // 327: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	235, // 328: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	235, // 329: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	236, // 330: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	237, // 331: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	238, // 332: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	83,  // 333: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	85,  // 334: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	87,  // 335: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	89,  // 336: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	239, // 337: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	240, // 338: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	241, // 339: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	242, // 340: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	243, // 341: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	244, // 342: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	245, // 343: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	246, // 344: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	247, // 345: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	248, // 346: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	249, // 347: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	250, // 348: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	251, // 349: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	252, // 350: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	253, // 351: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	254, // 352: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	255, // 353: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	256, // 354: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	257, // 355: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	258, // 356: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	259, // 357: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	260, // 358: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	255, // [255:359] is the sub-list for method output_type
-	151, // [151:255] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	99,  // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	96,  // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
+	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
+	96,  // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	96,  // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	100, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
+	96,  // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
+	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
+	96,  // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
+	96,  // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
+	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
+	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
+	16,  // 26: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
+	4,   // 27: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
+	23,  // 28: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
+	24,  // 29: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
+	30,  // 30: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
+	12,  // 31: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
+	101, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	102, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	100, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	103, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	104, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	105, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	106, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	107, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	108, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	109, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	110, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	111, // 43: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	31,  // 44: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	96,  // 45: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 46: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 47: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 48: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	96,  // 49: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	96,  // 50: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	96,  // 51: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 52: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 53: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 54: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 55: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 56: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	96,  // 57: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	96,  // 58: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	96,  // 59: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	96,  // 60: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 61: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 62: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	96,  // 63: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 64: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 65: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 66: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 67: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 68: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 69: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 70: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 71: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 72: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 73: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	96,  // 74: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 75: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 76: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 77: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 78: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	107, // 79: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	0,   // 80: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	96,  // 81: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	96,  // 82: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	112, // 83: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	113, // 84: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 85: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	96,  // 86: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	114, // 87: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	115, // 88: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	96,  // 89: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	96,  // 90: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 91: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	96,  // 92: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	96,  // 93: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	96,  // 94: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 95: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 96: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	96,  // 97: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	96,  // 98: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	96,  // 99: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 100: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 101: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 102: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	96,  // 103: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 104: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	96,  // 105: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 106: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 107: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	96,  // 108: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 109: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	96,  // 110: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	59,  // 111: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 112: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	96,  // 113: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 114: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	96,  // 115: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	60,  // 116: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	103, // 117: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 118: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	63,  // 119: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	64,  // 120: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	65,  // 121: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 122: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	96,  // 123: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 124: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	59,  // 125: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 126: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 127: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 128: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 129: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 130: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 131: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 132: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 133: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	94,  // 134: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 135: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	25,  // 136: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 137: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 138: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 139: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	92,  // 140: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 141: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	96,  // 142: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 143: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	96,  // 144: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	96,  // 145: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	96,  // 146: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	96,  // 147: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	93,  // 148: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	94,  // 149: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	96,  // 150: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 151: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 152: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 153: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 154: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 155: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	116, // 156: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	117, // 157: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	118, // 158: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	119, // 159: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	120, // 160: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	57,  // 161: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	90,  // 162: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	121, // 163: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	122, // 164: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	123, // 165: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	124, // 166: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	125, // 167: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	126, // 168: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 169: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	127, // 170: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	128, // 171: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	129, // 172: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 173: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 174: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 175: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	49,  // 176: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 177: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 178: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 179: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	66,  // 180: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 181: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 182: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 183: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 184: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 185: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 186: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 187: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 188: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	130, // 189: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	131, // 190: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	132, // 191: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	133, // 192: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	134, // 193: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	135, // 194: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	136, // 195: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	137, // 196: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	138, // 197: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 198: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	139, // 199: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	140, // 200: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	141, // 201: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	142, // 202: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	143, // 203: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	144, // 204: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	145, // 205: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	146, // 206: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	147, // 207: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	148, // 208: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	149, // 209: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	150, // 210: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	151, // 211: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	152, // 212: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	153, // 213: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	154, // 214: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	155, // 215: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	156, // 216: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	157, // 217: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	158, // 218: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	159, // 219: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	160, // 220: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	161, // 221: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	162, // 222: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	163, // 223: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	164, // 224: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	165, // 225: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	166, // 226: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	165, // 227: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	165, // 228: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	167, // 229: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	168, // 230: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	169, // 231: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	82,  // 232: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	84,  // 233: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	86,  // 234: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	88,  // 235: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	170, // 236: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	171, // 237: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	172, // 238: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	173, // 239: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	174, // 240: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	175, // 241: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	176, // 242: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	177, // 243: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	178, // 244: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	179, // 245: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	180, // 246: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	181, // 247: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	182, // 248: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	183, // 249: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	184, // 250: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	185, // 251: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	186, // 252: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	187, // 253: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	188, // 254: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	189, // 255: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	190, // 256: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	191, // 257: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 258: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 259: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 260: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	192, // 261: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	193, // 262: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	194, // 263: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	195, // 264: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 265: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	58,  // 266: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	91,  // 267: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	196, // 268: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	197, // 269: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	198, // 270: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	199, // 271: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	200, // 272: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	201, // 273: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 274: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	202, // 275: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	203, // 276: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	204, // 277: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 278: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 279: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 280: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	50,  // 281: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 282: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 283: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 284: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 285: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 286: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 287: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 288: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 289: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 290: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 291: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 292: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 293: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	205, // 294: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	206, // 295: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	207, // 296: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	208, // 297: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	209, // 298: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	210, // 299: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	211, // 300: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	212, // 301: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	213, // 302: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 303: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	214, // 304: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	215, // 305: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	216, // 306: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	217, // 307: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	218, // 308: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	219, // 309: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	220, // 310: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	221, // 311: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	222, // 312: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	223, // 313: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	224, // 314: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	225, // 315: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	226, // 316: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	227, // 317: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	228, // 318: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	229, // 319: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	230, // 320: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	231, // 321: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	232, // 322: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	233, // 323: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	234, // 324: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	235, // 325: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	236, // 326: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	237, // 327: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	238, // 328: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	239, // 329: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	239, // 330: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	239, // 331: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	239, // 332: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	239, // 333: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	240, // 334: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	241, // 335: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	242, // 336: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	83,  // 337: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	85,  // 338: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	87,  // 339: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	89,  // 340: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	243, // 341: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	244, // 342: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	245, // 343: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	246, // 344: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	247, // 345: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	248, // 346: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	249, // 347: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	250, // 348: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	251, // 349: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	252, // 350: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	253, // 351: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	254, // 352: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	255, // 353: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	256, // 354: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	257, // 355: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	258, // 356: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	259, // 357: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	260, // 358: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	261, // 359: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	262, // 360: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	263, // 361: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	264, // 362: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	258, // [258:363] is the sub-list for method output_type
+	153, // [153:258] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -9210,6 +9237,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_enrol_proto_init()
 	file_admin_v1_signin_proto_init()
 	file_admin_v1_link_proto_init()
+	file_admin_v1_relay_proto_init()
 	file_admin_v1_verify_proto_init()
 	file_admin_v1_states_proto_init()
 	file_admin_v1_branch_proto_init()

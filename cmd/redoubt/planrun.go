@@ -31,6 +31,7 @@ and retention do not notice. Afterwards: redoubt plan cleanup RUN.`,
 
 func planRunCommand(a *app) *cobra.Command {
 	r := &adminv1.StartPlanRequest{}
+	relays := &relayWait{app: a}
 	var noWait bool
 	c := &cobra.Command{
 		Use: "run NAME", Short: "carry a plan out", Args: args("NAME"),
@@ -49,6 +50,11 @@ a lost primary: it goes on after an error, and says at the end what failed.`,
 				if err := a.meantUnplanned(c.Context(), "redoubt plan run "+r.Name+" --kind planned", p.Plan.GetGroups()...); err != nil {
 					return err
 				}
+				left, err := relays.before(c.Context(), p.Plan.GetGroups()...)
+				if err != nil {
+					return err
+				}
+				a.warn(left)
 			}
 			return a.startPlan(c.Context(), r, noWait)
 		}),
@@ -56,6 +62,7 @@ a lost primary: it goes on after an error, and says at the end what failed.`,
 	c.Flags().StringVar(&r.Kind, "kind", "", "planned or unplanned")
 	c.Flags().StringVar(&r.Point, "point", "", "of an unplanned run: latest (default), a time, or bookmark:NAME")
 	directionFlag(c, &r.Direction)
+	relays.flag(c)
 	noWaitFlag(c, &noWait)
 	return c
 }

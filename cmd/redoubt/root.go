@@ -46,7 +46,7 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
 		{"Both sites compared:", []*cobra.Command{verifyCommand(a), resyncCommand(a)}},
-		{"The link between the sites:", []*cobra.Command{linkCommand(a), seedCommand(a)}},
+		{"The link between the sites:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},
 		{"Files of a node, without its daemon:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a), spoolCommand(a)}},
 		{setUp, []*cobra.Command{siteCommand(a), joinCommand(a), tokenCommand(a), renewCommand(a), caCommand(a), configCommand(a), demoCommand(a), crashtestCommand(a), crashtestWorkerCommand(a), manCommand(a), versionCommand(a)}},
 	} {

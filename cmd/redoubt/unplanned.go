@@ -14,7 +14,7 @@ import (
 func unplannedCommand(a *app) *cobra.Command {
 	var node string
 	var hydrate bool
-	l := &launch{app: a}
+	l, relays := &launch{app: a}, &relayWait{app: a}
 	c := pointCommand(a, "unplanned GROUP", "the source is lost: open a point as the new production",
 		`Raises the group's epoch, so that the old source may not write any more, and opens
 the point as writable disks. Until commit another point can be chosen, or all of it cancelled.
@@ -23,6 +23,11 @@ opens what is stored, and that is final.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if a.interactive() { // the answer tells a script
 				if err := a.meantUnplanned(ctx, "redoubt failover planned "+group, group); err != nil {
+					return err
+				}
+			}
+			if a.interactive() || relays.limit > 0 {
+				if _, err := relays.before(ctx, group); err != nil {
 					return err
 				}
 			}
@@ -42,6 +47,7 @@ opens what is stored, and that is final.`,
 		})
 	hydrateFlag(c, &hydrate)
 	l.flags(c)
+	relays.flag(c)
 	c.Flags().StringVar(&node, "node", "", "the master target to open it on; default: the one that is asked")
 	return c
 }

@@ -92,6 +92,7 @@ func printWatch(w io.Writer, st *adminv1.GetStatusResponse) {
 	for _, line := range nodeConcerns(st.GetHealing()) {
 		fmt.Fprintln(w, line)
 	}
+	printWays(w, st)
 	if len(st.Cluster) > 0 {
 		fmt.Fprintln(w)
 		printNodes(w, st)

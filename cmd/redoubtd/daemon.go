@@ -111,6 +111,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 		src.start()
 		undo.add(inBackground(src.policies.Run))
 	}
+	undo.add(exchangeReports(n, svc, src, tgt))
 	if tgt != nil {
 		tgt.serveHosts(n)
 	}
@@ -227,7 +228,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Policies: tgt.policies, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
 	}
 	s := service.New(service.Node{
-		Config: n.cfg, Groups: n.groups,
+		Config: n.cfg, Groups: n.groups, Relay: n.relay,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Logger: n.log,
 	}, host, t)

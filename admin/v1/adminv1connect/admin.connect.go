@@ -152,6 +152,8 @@ const (
 	AdminServiceDeleteLinkProcedure = "/redoubt.admin.v1.AdminService/DeleteLink"
 	// AdminServiceListLinksProcedure is the fully-qualified name of the AdminService's ListLinks RPC.
 	AdminServiceListLinksProcedure = "/redoubt.admin.v1.AdminService/ListLinks"
+	// AdminServiceDropSpoolProcedure is the fully-qualified name of the AdminService's DropSpool RPC.
+	AdminServiceDropSpoolProcedure = "/redoubt.admin.v1.AdminService/DropSpool"
 	// AdminServiceExportSeedProcedure is the fully-qualified name of the AdminService's ExportSeed RPC.
 	AdminServiceExportSeedProcedure = "/redoubt.admin.v1.AdminService/ExportSeed"
 	// AdminServiceImportSeedProcedure is the fully-qualified name of the AdminService's ImportSeed RPC.
@@ -397,6 +399,8 @@ type AdminServiceClient interface {
 	DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error)
 	// ListLinks lists them.
 	ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error)
+	// DropSpool deletes what a relay holds of a group (relay).
+	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
 	ExportSeed(context.Context, *v1.ExportSeedRequest) (*connect.ServerStreamForClient[v1.ExportSeedResponse], error)
 	// ImportSeed stores a part of a seed.
@@ -797,6 +801,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			baseURL+AdminServiceListLinksProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ListLinks")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		dropSpool: connect.NewClient[v1.DropSpoolRequest, v1.DropSpoolResponse](
+			httpClient,
+			baseURL+AdminServiceDropSpoolProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DropSpool")),
 			connect.WithClientOptions(opts...),
 		),
 		exportSeed: connect.NewClient[v1.ExportSeedRequest, v1.ExportSeedResponse](
@@ -1246,6 +1256,7 @@ type adminServiceClient struct {
 	setLink             *connect.Client[v1.SetLinkRequest, v1.SetLinkResponse]
 	deleteLink          *connect.Client[v1.DeleteLinkRequest, v1.DeleteLinkResponse]
 	listLinks           *connect.Client[v1.ListLinksRequest, v1.ListLinksResponse]
+	dropSpool           *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
 	exportSeed          *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
 	importSeed          *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
 	verify              *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
@@ -1654,6 +1665,15 @@ func (c *adminServiceClient) DeleteLink(ctx context.Context, req *v1.DeleteLinkR
 // ListLinks calls redoubt.admin.v1.AdminService.ListLinks.
 func (c *adminServiceClient) ListLinks(ctx context.Context, req *v1.ListLinksRequest) (*v1.ListLinksResponse, error) {
 	response, err := c.listLinks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DropSpool calls redoubt.admin.v1.AdminService.DropSpool.
+func (c *adminServiceClient) DropSpool(ctx context.Context, req *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error) {
+	response, err := c.dropSpool.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2313,6 +2333,8 @@ type AdminServiceHandler interface {
 	DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error)
 	// ListLinks lists them.
 	ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error)
+	// DropSpool deletes what a relay holds of a group (relay).
+	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
 	ExportSeed(context.Context, *v1.ExportSeedRequest, *connect.ServerStream[v1.ExportSeedResponse]) error
 	// ImportSeed stores a part of a seed.
@@ -2709,6 +2731,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		svc.ListLinks,
 		connect.WithSchema(adminServiceMethods.ByName("ListLinks")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDropSpoolHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDropSpoolProcedure,
+		svc.DropSpool,
+		connect.WithSchema(adminServiceMethods.ByName("DropSpool")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceExportSeedHandler := connect.NewServerStreamHandlerSimple(
@@ -3195,6 +3223,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceDeleteLinkHandler.ServeHTTP(w, r)
 		case AdminServiceListLinksProcedure:
 			adminServiceListLinksHandler.ServeHTTP(w, r)
+		case AdminServiceDropSpoolProcedure:
+			adminServiceDropSpoolHandler.ServeHTTP(w, r)
 		case AdminServiceExportSeedProcedure:
 			adminServiceExportSeedHandler.ServeHTTP(w, r)
 		case AdminServiceImportSeedProcedure:
@@ -3490,6 +3520,10 @@ func (UnimplementedAdminServiceHandler) DeleteLink(context.Context, *v1.DeleteLi
 
 func (UnimplementedAdminServiceHandler) ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListLinks is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DropSpool is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ExportSeed(context.Context, *v1.ExportSeedRequest, *connect.ServerStream[v1.ExportSeedResponse]) error {

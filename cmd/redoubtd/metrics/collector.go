@@ -26,6 +26,7 @@ type collector struct {
 	checks  shelf[*adminv1.Check]
 	certs   shelf[*adminv1.Certificate]
 	reasons shelf[reason]
+	relays  *relayShelves
 }
 
 // stream is one way to another site.
@@ -36,7 +37,7 @@ type stream struct {
 }
 
 func newCollector(s Status) *collector {
-	return &collector{status: s, groups: groupShelf(), images: imageShelf(), journal: journalShelf(), disks: diskShelf(), streams: streamShelf(), healing: healingShelf(), nodes: nodeShelf(), marks: bookmarkShelf(), checks: checkShelf(), certs: certificateShelf(), reasons: reasonShelf()}
+	return &collector{status: s, groups: groupShelf(), images: imageShelf(), journal: journalShelf(), disks: diskShelf(), streams: streamShelf(), healing: healingShelf(), nodes: nodeShelf(), marks: bookmarkShelf(), checks: checkShelf(), certs: certificateShelf(), reasons: reasonShelf(), relays: newRelayShelves()}
 }
 
 // Describe implements prometheus.Collector.
@@ -52,6 +53,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	c.checks.describe(ch)
 	c.certs.describe(ch)
 	c.reasons.describe(ch)
+	c.relays.describe(ch)
 }
 
 func (s *shelf[T]) describe(ch chan<- *prometheus.Desc) {
@@ -79,6 +81,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		c.certs.collect(ch, x, x.GetHolder(), x.GetKind())
 	}
 	c.collectReasons(ch, st.GetNode().GetHealth(), "", "")
+	c.relays.collect(ch, st)
 	for _, n := range st.GetCluster() {
 		c.nodes.collect(ch, n, n.GetId(), n.GetState(), n.GetDomain())
 	}

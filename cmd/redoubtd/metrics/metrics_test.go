@@ -25,7 +25,9 @@ func (fixedStatus) GetStatus(context.Context, *adminv1.GetStatusRequest) (*admin
 	h := &adminv1.Histogram{Sum: 30, Buckets: []*adminv1.HistogramBucket{{Upper: 1, Count: 2}, {Upper: 4095, Count: 1}}}
 	ship := func() *adminv1.ShipFigures { return &adminv1.ShipFigures{LinkBytesPerSecond: 1e6, Codec: "zstd"} }
 	healing := &adminv1.Healing{Repair: &adminv1.Repair{EtaSeconds: proto.Float64(1)}, Scrub: &adminv1.Scrub{Finished: timestamppb.Now()}}
-	return &adminv1.GetStatusResponse{Healing: healing, Node: &adminv1.NodeInfo{Certificates: []*adminv1.Certificate{{Holder: "target/t1", Kind: "node", Expires: timestamppb.Now()}}}, Cluster: []*adminv1.ClusterNode{{Id: "t1", State: "active", Domain: "r1", FreeBytes: proto.Uint64(1 << 30)}}, Groups: []*adminv1.Group{{
+	leg := &adminv1.Leg{LagSeconds: proto.Float32(1), BytesPerSecond: proto.Uint64(1)}
+	relay := &adminv1.Relay{Name: "r1", LastsSeconds: proto.Float32(1), LimitBytesPerSecond: 1, Spools: []*adminv1.Spool{{Group: "db", Epoch: 1}, {Group: "db", Epoch: 3}}}
+	return &adminv1.GetStatusResponse{Relays: []*adminv1.Relay{relay}, Healing: healing, Node: &adminv1.NodeInfo{Certificates: []*adminv1.Certificate{{Holder: "target/t1", Kind: "node", Expires: timestamppb.Now()}}}, Cluster: []*adminv1.ClusterNode{{Id: "t1", State: "active", Domain: "r1", FreeBytes: proto.Uint64(1 << 30)}}, Groups: []*adminv1.Group{{
 		Id: "db", Role: "source", State: "Protected", LagSeconds: proto.Float64(0.5), Redundancy: &adminv1.Redundancy{}, Retention: &adminv1.RetentionStatus{}, Overflow: &adminv1.Overflow{}, Gap: &adminv1.Gap{},
 		Figures: &adminv1.GroupFigures{}, Verify: &adminv1.VerifyStatus{Last: &adminv1.Verification{Finished: timestamppb.Now()}}, Health: &adminv1.Health{Level: "Critical", Reasons: []*adminv1.HealthReason{{Level: "Critical", Code: "no-room"}, {Level: "Warning", Code: "no-room"}}},
 		LastCheck: &adminv1.Check{Script: "e2fsck", Node: "t1", Time: timestamppb.Now(), Rto: durationpb.New(time.Second)},
@@ -35,6 +37,7 @@ func (fixedStatus) GetStatus(context.Context, *adminv1.GetStatusRequest) (*admin
 			{Name: "root", Figures: &adminv1.DiskFigures{ReadLatencyNs: h, WriteLatencyNs: h, FlushLatencyNs: h}},
 			{Name: "data", Figures: &adminv1.DiskFigures{}},
 		},
+		Way:     &adminv1.Way{Legs: []*adminv1.Leg{leg, leg}},
 		Link:    &adminv1.Link{Figures: ship()},
 		Reverse: &adminv1.Reverse{Figures: ship()},
 	}}}, nil

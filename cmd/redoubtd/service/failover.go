@@ -3,12 +3,14 @@ package service
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -19,6 +21,7 @@ type failovers struct {
 	*secondary
 	source Source // nil without the role
 	peers  *peers
+	board  *report.Board
 }
 
 // PlannedFailover begins a planned failover to the node that is asked.
@@ -66,7 +69,7 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 	if err := s.target.Dispatcher.Expect(ctx, id, !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
-	warnings := append(s.sourceAnswers(id), s.troubleAtHome(id)...)
+	warnings := slices.Concat(s.sourceAnswers(id), s.troubleAtHome(id), s.leftAtRelays(id))
 	in, err := s.target.Exports.Failover(asked(ctx), id, at, r.GetHydrate())
 	if err != nil {
 		return nil, err

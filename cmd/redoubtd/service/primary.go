@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -21,6 +22,7 @@ import (
 type primary struct {
 	node   Node
 	source Source // nil without the role
+	meter  report.Meter
 }
 
 func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
@@ -97,6 +99,7 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 		out.Verify = briefly(verifyStatus(g))
 	}
 	out.Disks, out.Figures, out.Bookmarks = s.disks(st), groupFigures(st.Images), bookmarkFigures(st.Bookmarks)
+	out.Way = s.way(st, out)
 	return out
 }
 

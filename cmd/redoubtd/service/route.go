@@ -19,6 +19,7 @@ import (
 type router struct {
 	source Source  // nil without the role
 	target *Target // nil without the role
+	relay  bool
 	peers  *peers
 }
 

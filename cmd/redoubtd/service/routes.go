@@ -25,6 +25,9 @@ var (
 	sourceHost = role{has: func(r *router, _ any) bool { return r.source != nil },
 		why: "this node is not a source", hint: "ask the host whose disks are protected: --server https://HOST:PORT"}
 
+	relayHost = role{has: func(r *router, _ any) bool { return r.relay },
+		why: "this node is not a relay", hint: "ask the relay that holds it: --server https://HOST:PORT"}
+
 	// stoppedSource can be asked when the secondary site cannot.
 	stoppedSource = role{has: sourceHost.has,
 		why: "this node is not a source", hint: "--force is for the source whose writers are stopped; ask redoubtd there"}
@@ -125,6 +128,7 @@ var routes = map[string]route{
 	"SetLink":    {masterTarget, "set link", nil},
 	"DeleteLink": {masterTarget, "delete link", nil},
 	"ListLinks":  {masterTarget, "list links", nil},
+	"DropSpool":  {relayHost, "drop spool of group", nil},
 	"ExportSeed": {sourceHost, "export seed of group", nil},
 	"ImportSeed": {masterTarget, "import seed of group", to(client.ImportSeed, toOwner)},
 

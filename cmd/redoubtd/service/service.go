@@ -18,6 +18,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/relay"
+	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -39,6 +41,7 @@ type Node struct {
 
 	Config *config.Config
 	Groups *registry.Registry // nil without the role source
+	Relay  *relay.Relay       // nil without that role
 }
 
 // Source is what a Service asks of the role source.
@@ -84,6 +87,7 @@ type Service struct {
 	*runners
 	*receipts
 	*links
+	*relays
 	*comparisons
 	*nodes
 	*enrolment
@@ -102,14 +106,15 @@ func New(n Node, src Source, t *Target) *Service {
 	if t != nil {
 		p.cluster, p.ways = t.Node, t.Ways
 	}
-	r := &router{source: src, target: t, peers: p}
+	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p}
 	here := &secondary{node: n, target: t}
 	h := &health{secondary: here, source: src, peers: p}
 	b := &branches{node: n, source: src, target: t, peers: p}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
 	ps := &points{target: t, tests: ts}
-	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h}
+	rs := &relays{name: n.Name, relay: n.Relay, board: report.NewBoard(time.Now)}
+	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs}
 	return &Service{
 		status:      st,
 		watch:       newWatch(st),
@@ -123,10 +128,11 @@ func New(n Node, src Source, t *Target) *Service {
 		retention:   &retention{target: t},
 		policies:    &policies{target: t},
 		tests:       ts,
-		failovers:   &failovers{secondary: here, source: src, peers: p},
+		failovers:   &failovers{secondary: here, source: src, peers: p, board: rs.board},
 		runners:     &runners{t},
 		branches:    b,
 		links:       &links{source: src, target: t},
+		relays:      rs,
 		receipts:    &receipts{node: n, source: src, target: t, peers: p},
 		comparisons: &comparisons{source: src, target: t, peers: p, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
 		nodes:       &nodes{here},

@@ -22,6 +22,7 @@ type status struct {
 	secondary *secondary
 	peers     *peers
 	health    *health
+	relays    *relays
 }
 
 // GetStatus describes this node and what it knows. Of a group that is named it
@@ -38,13 +39,21 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 		out.Operations = s.secondary.operations(catalog.OperationFilter{Group: want, UnderWay: true})
 	}
 	out.Node.Health, out.Node.Certificates = s.health.siteHealth(out.Cluster), s.health.certificates()
+	s.relays.traceWays(out.Groups)
+	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
 	for _, g := range out.Groups {
 		if want != "" && g.Role == "target" && g.Reverse == nil {
 			g.Reverse = s.reverseElsewhere(ctx, g.Id)
 		}
-		g.Health = admin.Health(g, s.health.beside(g, out.Node.Health))
+		beside := s.health.beside(g, out.Node.Health)
+		beside.Site = slices.Concat(admin.WayHealth(g, out.Relays).Reasons, beside.Site)
+		g.Health = admin.Health(g, beside)
 	}
-	if want != "" && len(out.Groups) == 0 {
+	spooled := false
+	if s.node.Relay != nil {
+		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0
+	}
+	if want != "" && len(out.Groups) == 0 && !spooled {
 		return nil, noGroup(want)
 	}
 	return out, nil

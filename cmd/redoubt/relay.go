@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+func relayCommand(a *app) *cobra.Command {
+	return parent("relay", "what relays hold for the secondary site", relayListCommand(a), relayDropCommand(a))
+}
+
+func relayListCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "the relays, their room, and what they hold of each group", Args: args(),
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			st, err := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(&adminv1.GetStatusResponse{Node: st.Node, Relays: st.Relays}, func(w io.Writer) {
+				if len(st.Relays) == 0 {
+					fmt.Fprintf(w, "no relay reports to %s\n", st.GetNode().GetName())
+					return
+				}
+				printRelays(w, st.Relays, nil)
+				fmt.Fprintln(w)
+				printSpools(w, st.Relays)
+			})
+		}),
+	}
+}
+
+func relayDropCommand(a *app) *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use: "drop HOST/GROUP", Short: "delete what this relay holds of a group", Args: args("HOST/GROUP"),
+		Long: "For writes that the secondary will not take, as after a failover. Asked of the relay.",
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			host, group, _ := strings.Cut(args[0], "/")
+			if host == "" || group == "" {
+				return usage(c, "redoubt relay list names the spools", "%q is not HOST/GROUP", args[0])
+			}
+			r, err := ask(c.Context(), a, (*admin.Client).DropSpool, &adminv1.DropSpoolRequest{Host: host, Group: group, Force: force})
+			if err != nil {
+				return err
+			}
+			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "dropped %s of %s\n", iec(r.Bytes), args[0]) })
+		}),
+	}
+	c.Flags().BoolVar(&force, "force", false, "although it may be the only copy of writes")
+	return c
+}
+
+func printSpools(w io.Writer, relays []*adminv1.Relay) {
+	t := newTable(w, "RELAY", "SPOOL", "EPOCH", "HELD", "SAFE", "UNDELIVERED", "OLDEST", "NOTE")
+	for _, r := range relays {
+		for _, s := range r.Spools {
+			out, oldest := s.GetDelivery(), ""
+			if s.Bytes > 0 {
+				oldest = spanOf(out.GetLagSeconds())
+			}
+			note := cmp.Or(out.GetError(), out.GetHeldBy())
+			if s.Full {
+				note = "waits for room"
+			}
+			t.row(r.Name, s.Host+"/"+s.Group, number(s.Epoch), number(s.HeldLsn), number(s.CommittedLsn), iec(s.Bytes), oldest, note)
+		}
+	}
+	t.flush()
+}

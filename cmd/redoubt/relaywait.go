@@ -1,0 +1,103 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+)
+
+const (
+	offeredWait  = 24 * time.Hour   // for an operator who has said yes
+	firstReports = 20 * time.Second // so long after its start a node has heard the relays that reach it
+)
+
+// relayWait lets relays deliver the writes of a lost host, which a failover would fence out.
+type relayWait struct {
+	*app
+	limit time.Duration
+}
+
+func (r *relayWait) flag(c *cobra.Command) {
+	c.Flags().DurationVar(&r.limit, "wait-for-relay", 0, "first let relays deliver what they hold; fail, and change nothing, if that takes longer than this")
+}
+
+// before waits for the relays of these groups if the flag says so, or the operator when asked.
+// Otherwise it returns what a script should be warned of.
+func (r *relayWait) before(ctx context.Context, groups ...string) (left []string, _ error) {
+	if r.limit > 0 {
+		return nil, r.wait(ctx, groups)
+	}
+	st, _ := r.look(ctx, groups) // the failover itself says what is wrong
+	if left = leftAtRelays(st); len(left) == 0 || !r.interactive() {
+		return left, nil
+	}
+	fmt.Fprintf(r.err, "%s.\nAfter the failover they cannot be delivered.\nType wait to wait for them, or press Enter to fail over now: ", strings.Join(left, ".\n"))
+	answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
+	if strings.TrimSpace(answer) == "" {
+		return nil, nil
+	}
+	r.limit = offeredWait
+	return nil, r.wait(ctx, groups)
+}
+
+// wait returns when each relay has reported again, and all that it had then is committed.
+func (r *relayWait) wait(ctx context.Context, groups []string) error {
+	var began, shown time.Time // by the node's clock
+	for start := time.Now(); ; {
+		st, err := r.look(ctx, groups)
+		if err != nil {
+			return err
+		}
+		now := st.GetNode().GetNow().AsTime()
+		if began.IsZero() {
+			began = now
+		}
+		open := func(b *adminv1.Backlog) bool { return b.Writes > 0 || !b.GetHeard().AsTime().After(began) }
+		uninformed := len(st.Relays) == 0 && now.Sub(st.GetNode().GetStarted().AsTime()) < firstReports
+		if !uninformed && !slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return slices.ContainsFunc(g.GetWay().GetBacklogs(), open) }) {
+			return nil
+		}
+		why := "the relay has not reported"
+		if left := leftAtRelays(st); len(left) > 0 {
+			why = strings.Join(left, "; ")
+		}
+		if time.Since(start) >= r.limit {
+			return &redoubt.Error{Op: "wait for the relay of", Object: strings.Join(groups, ", "), Err: fmt.Errorf("after %s %s: %w", r.limit, why, redoubt.ErrUnavailable),
+				Hint: "nothing was changed: wait longer, or fail over without --wait-for-relay"}
+		}
+		if !r.json && now.Sub(shown) >= 5*time.Second {
+			fmt.Fprintln(r.err, "waiting: "+why)
+			shown = now
+		}
+		if err := uptime.Sleep(ctx, 200*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+// look returns the secondary's status of these groups.
+func (r *relayWait) look(ctx context.Context, groups []string) (*adminv1.GetStatusResponse, error) {
+	st, err := ask(ctx, r.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
+	if err == nil {
+		st.Groups = slices.DeleteFunc(st.Groups, func(g *adminv1.Group) bool { return g.Role != "target" || !slices.Contains(groups, g.Id) })
+	}
+	return st, err
+}
+
+func leftAtRelays(st *adminv1.GetStatusResponse) (out []string) {
+	for _, g := range st.GetGroups() {
+		out = append(out, admin.LeftAtRelays(g)...)
+	}
+	return out
+}
