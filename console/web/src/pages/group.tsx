@@ -13,6 +13,7 @@ import { Failover } from "./failover/page";
 import { Files } from "./files";
 import { mend } from "./remedy";
 import { Timeline } from "./timeline";
+import { Way } from "./way";
 
 export interface GroupProps {
   group: Group;
@@ -50,6 +51,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
       </Heading>
       <Reasons of={group.health?.reasons.filter(({ code }) => current !== "Failover" || !ofFailover.includes(code))} />
       <Standing group={group} />
+      <Way group={group} />
       <Tabs
         label="Group"
         current={current}

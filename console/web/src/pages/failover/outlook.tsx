@@ -5,6 +5,7 @@ import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
 import { atSecondary, writer } from "../../group";
 import { Notice } from "../../ui/notice";
 import { Ago, Time } from "../../ui/time";
+import { Backlogs } from "../way";
 
 export type Kind = "test" | "planned" | "unplanned";
 
@@ -92,6 +93,7 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
           )}
         </ul>
       </Notice>
+      <Backlogs group={group} />
       {atSecondary(group) ? (
         <Notice tone="warn">
           <strong>This cannot be cancelled.</strong> If {from} can be started again, do that instead.

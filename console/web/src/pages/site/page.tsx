@@ -7,9 +7,10 @@ import { Certificates, Hosts } from "./hosts";
 import { Links } from "./links";
 import { Nodes } from "./nodes";
 import { Policies } from "./policies";
+import { Relays } from "./relays";
 
 export function Site() {
-  const { node, cluster = [] } = site.value ?? {};
+  const { node, cluster = [], relays = [] } = site.value ?? {};
   return (
     <>
       <Heading title="Site">
@@ -20,6 +21,7 @@ export function Site() {
       </Heading>
       <Reasons of={node?.health?.reasons} />
       <Nodes nodes={cluster.filter(({ state }) => state !== "removed")} />
+      <Relays relays={relays} />
       <Hosts />
       <div class="columns">
         <Links />
