@@ -25,6 +25,10 @@ deps: ## install or name the Debian packages that tests need
 demo: build ## the whole way on loopback: protect, fail over, come back (under 3 minutes)
 	bin/redoubt demo
 
+.PHONY: demo-relay
+demo-relay: build ## a tour through a relay: killed, back, and holding writes for an absent secondary
+	bin/redoubt demo --relay
+
 .PHONY: crashtest
 crashtest: build ## the crash contract: SECONDS=60; BROKEN=1 shows that the judge sees broken builds
 	bin/redoubt crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(filter-out 0,$(BROKEN)),--broken all)

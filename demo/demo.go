@@ -21,6 +21,7 @@ type Options struct {
 	Out     io.Writer // report
 	JSON    bool      // one JSON document (Result) instead of text
 	Seed    uint64    // of the workload; 0: from the clock
+	Relay   bool      // the writes go through a relay
 }
 
 const (
@@ -46,6 +47,7 @@ type tour struct {
 	load  *load
 	epoch redoubt.Epoch
 
+	via       *site.Node // the daemon with the role relay; nil without one
 	down      *site.Node // the target that was killed
 	prod      *site.Node // the target that exports production
 	killedAt  time.Time  // of the source
@@ -74,10 +76,30 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer func() { t.close(err) }()
-	for _, step := range []struct {
-		name string
-		do   func(context.Context) error
-	}{
+	for _, step := range t.steps() {
+		t.step(step.name)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := step.do(ctx); err != nil {
+			return err
+		}
+	}
+	t.res.Headline = append(t.res.Headline, Fact{"whole-disk hashes compared with the model", fmt.Sprint(t.judgments)})
+	return nil
+}
+
+// stage is a step of the tour.
+type stage struct {
+	name string
+	do   func(context.Context) error
+}
+
+func (t *tour) steps() []stage {
+	if t.o.Relay {
+		return t.relaySteps()
+	}
+	return []stage{
 		{"two sites: certificates, one source, three targets", t.buildSites},
 		{"two disks with data: a file system from real files, and a raw disk", t.makeDisks},
 		{"protect: initial copy while both disks are being written", t.protect},
@@ -96,17 +118,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		{"failback", t.failback},
 		{"work goes on at the primary; both sites hold the same", t.workAtPrimary},
 		{"planned failover, and home again: no write is lost", t.plannedFailover},
-	} {
-		t.step(step.name)
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		if err := step.do(ctx); err != nil {
-			return err
-		}
 	}
-	t.res.Headline = append(t.res.Headline, Fact{"whole-disk hashes compared with the model", fmt.Sprint(t.judgments)})
-	return nil
 }
 
 // folder makes the folder to work in.
@@ -129,6 +141,9 @@ func (t *tour) close(failed error) {
 	t.unmount()
 	if t.relay != nil {
 		t.relay.Close()
+	}
+	if t.via != nil {
+		t.via.Kill()
 	}
 	if t.site != nil {
 		t.site.Close()
@@ -153,7 +168,11 @@ func (t *tour) keepLogs() string {
 	if err != nil || t.site == nil {
 		return "nowhere"
 	}
-	for _, n := range t.site.Nodes() {
+	nodes := t.site.Nodes()
+	if t.via != nil {
+		nodes = append(nodes, t.via)
+	}
+	for _, n := range nodes {
 		for _, p := range []string{n.LogPath(), n.Config()} {
 			if b, err := os.ReadFile(p); err == nil {
 				os.WriteFile(filepath.Join(to, n.Name+"-"+filepath.Base(p)), b, 0o600)

@@ -18,7 +18,8 @@ import (
 // a hold, a policy and a plan. Its first target serves the console.
 type Showcase struct {
 	*site.Site
-	temporary bool // the folder goes with Close
+	Relay     *site.Node // nil without one
+	temporary bool       // the folder goes with Close
 	stop      context.CancelFunc
 	writers   sync.WaitGroup
 }
@@ -54,7 +55,7 @@ site=$(dirname "$0")/..
 exec e2fsck -fn "$REDOUBT_SCRATCH/disk"
 `
 
-// OpenShowcase starts the site. Of o it takes the folders, Keep and Seed. Close it after use.
+// OpenShowcase starts the site. Of o it takes the folders, Keep, Seed and Relay. Close it after use.
 func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
 	dir, err := o.folder()
 	if err != nil {
@@ -68,7 +69,7 @@ func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
 		}
 	}()
 	others := []string{"billing", "mail", "wiki"}
-	if err := s.start(ctx, others); err != nil {
+	if err := s.start(ctx, others, o.Relay); err != nil {
 		return nil, err
 	}
 	for i, name := range append(others, group) {
@@ -80,7 +81,15 @@ func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
 	return s, s.furnish(ctx)
 }
 
-func (s *Showcase) start(ctx context.Context, others []string) error {
+// Node returns the node of this name, which may be the relay.
+func (s *Showcase) Node(name string) (*site.Node, error) {
+	if s.Relay != nil && s.Relay.Name == name {
+		return s.Relay, nil
+	}
+	return s.Site.Node(name)
+}
+
+func (s *Showcase) start(ctx context.Context, others []string, relay bool) error {
 	image, err := s.makeDisk(ctx, group)
 	if err != nil {
 		return err
@@ -101,6 +110,11 @@ func (s *Showcase) start(ctx context.Context, others []string) error {
 	s.Site = made
 	if err := errors.Join(s.ServeConsole(s.Targets[0]), os.MkdirAll(s.Checks, 0o700)); err != nil {
 		return err
+	}
+	if relay {
+		if s.Relay, err = startRelay(ctx, s.Site); err != nil {
+			return err
+		}
 	}
 	for _, n := range s.Nodes() {
 		if err := n.Start(); err != nil {
@@ -191,6 +205,9 @@ func (s *Showcase) Close() {
 		s.Site.Close()
 	}
 	s.writers.Wait()
+	if s.Relay != nil {
+		s.Relay.Kill()
+	}
 	if s.temporary {
 		os.RemoveAll(s.Dir)
 	}

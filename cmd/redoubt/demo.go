@@ -25,6 +25,9 @@ that it keeps outside of Redoubt. It exits non-zero at the first thing that does
 not hold. It needs redoubtd beside redoubt, and e2fsprogs; as root with FUSE it
 mounts the protected file system.
 
+With --relay the writes go through a relay, which is killed, returns, and holds
+them while the secondary is away.
+
 With --console it keeps a site with four groups running until Ctrl-C, and opens
 the web console on it.`,
 		Args: args(),
@@ -48,6 +51,7 @@ the web console on it.`,
 	f.StringVar(&o.WorkDir, "dir", "", "folder to work in; default: a new one that is removed afterwards")
 	f.BoolVar(&o.Keep, "keep", false, "leave the folder behind")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of the workload; 0: from the clock")
+	f.BoolVar(&o.Relay, "relay", false, "put a relay between the source and the secondary site")
 	f.BoolVar(&showcase, "console", false, "keep a site running, and open the web console on it")
 	local.flags(c)
 	return c
