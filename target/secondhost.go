@@ -247,6 +247,8 @@ func (st *stream) noteLater(g *catalog.Group) {
 	st.s.run(func() {
 		if err := st.s.noteSender(st.ctx, g, h); err != nil {
 			st.fail(err) // it is noted when the sender connects again
+		} else if h.Run != 0 {
+			st.fail(fmt.Errorf("the site takes deltas from relays now: %w", redoubt.ErrUnavailable)) // the next Welcome tells
 		}
 	})
 }

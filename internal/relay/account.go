@@ -165,6 +165,9 @@ func (a *account) holding() (h ship.Holding) {
 		h.Last, h.Run = s.Last, ship.Run(s.Run)
 	}
 	a.r.locked(func() { h.Lost = a.r.lostLately() && (st.damaged || !st.begun && h.Last == 0) })
+	if st.lane != nil {
+		h.HeldBy = st.lane.Status().HeldBy
+	}
 	stuck := cmp.Or(a.r.o.Trunk.Status().Err, st.refusal)
 	if stuck != nil {
 		h.Stuck = redoubt.Clip(stuck.Error(), maxText)
