@@ -145,6 +145,11 @@ func (a *account) hear(t ship.Terms) {
 	if was.lane != nil && (t.Standby || was.laneRun < t.Void) {
 		was.lane.Close()
 	}
+	if was.lane == nil && t.Committed > was.committed {
+		if next, _ := a.spool.Next(t.Committed); next == t.Committed+1 { // another way has filled a hole
+			a.retry.ring()
+		}
+	}
 	if t.Urgent != was.terms.Urgent || t.Standby != was.terms.Standby || t.Void != was.terms.Void {
 		a.retry.ring()
 		a.r.untidy.ring()

@@ -43,12 +43,12 @@ func pause(failures int, err error) time.Duration {
 	switch {
 	case failures < 8:
 		return 5 * time.Millisecond << (failures - 1)
-	case failures < 100:
+	case failures < 40:
 		return beat / 2
 	case strands(err):
 		return time.Minute
 	}
-	return 3 * beat
+	return 5 * beat
 }
 
 func (a *account) setRefusal(err error) {
