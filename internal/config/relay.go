@@ -3,6 +3,9 @@ package config
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/netmux"
 )
 
 // Relay makes the daemon store and forward what the hosts of its site ship.
@@ -20,7 +23,11 @@ func (k *checker) relay(r *Relay) {
 		k.add("relay.targets", "is missing", "HOST:PORT of master targets")
 	}
 	for i, addr := range r.Targets {
-		k.hostPort(fmt.Sprintf("relay.targets[%d]", i), addr, true)
+		if key := fmt.Sprintf("relay.targets[%d]", i); strings.HasPrefix(addr, netmux.RelayPrefix) {
+			k.add(key, "names a relay", "a relay delivers to master targets only")
+		} else {
+			k.hostPort(key, addr, true)
+		}
 	}
 	if r.Room != 0 {
 		k.size("relay.room", r.Room, MiB, 1<<20*GiB)
