@@ -47,6 +47,8 @@ func (g *Group) submit(s submission) error {
 	}
 	var giveUp <-chan time.Time
 	var lag redoubt.LSN
+	var delay time.Duration
+	defer func() { pause(delay, s.quit()) }() // outside of the order
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for {
@@ -62,7 +64,8 @@ func (g *Group) submit(s submission) error {
 		if s.replica {
 			err = g.j.AppendReplica(s.epoch, s.ws)
 		} else {
-			err = g.j.Append(s.ws)
+			g.places = slices.Grow(g.places[:0], len(s.ws))[:len(s.ws)]
+			err = g.j.AppendPlaced(s.ws, g.places)
 		}
 		if err == nil {
 			break
@@ -89,11 +92,21 @@ func (g *Group) submit(s submission) error {
 			return err
 		}
 	}
+	var large int64
 	for i := range s.ws {
-		g.insert(&s.ws[i])
-		if d := g.byID(s.ws[i].Disk); d != nil {
-			d.count.wrote(&s.ws[i])
+		w := &s.ws[i]
+		var r *record
+		if d := g.byID(w.Disk); d != nil {
+			d.count.wrote(w)
+			if w.Kind == redoubt.KindWrite && len(w.Data) >= g.o.LargeWrite && g.room.limit > 0 && !s.replica {
+				r = &record{disk: d, extent: w.Extent, place: g.places[i], lsn: w.LSN, at: max(1, g.clock())}
+				g.large, large = append(g.large, r), large+int64(len(w.Data))
+			}
 		}
+		g.insert(w, r)
+	}
+	if large > 0 {
+		delay = g.arrived(large)
 	}
 	if g.active >= g.o.MemoryLimit/4 {
 		g.kickApplier()
@@ -119,7 +132,7 @@ func (g *Group) admit(s *submission, need int64) error {
 			return &redoubt.Error{Op: "write", Err: redoubt.ErrNotFound, Hint: "the disk was removed from its group"}
 		case g.stopped > 0:
 		case g.holds > 0 && !s.replica && !s.control:
-		case g.used == 0 || g.used+need <= g.o.MemoryLimit:
+		case g.used == 0 || g.used+g.backlog.memory+need <= g.o.MemoryLimit:
 			return nil
 		default:
 			g.kickApplier()
@@ -144,7 +157,8 @@ func (g *Group) admit(s *submission, need int64) error {
 // waitFull waits until the journal may have room, or reports false at giveUp.
 // The caller holds g.mu, which is let go in between.
 func (g *Group) waitFull(giveUp <-chan time.Time, quit <-chan struct{}) bool {
-	g.kickApplier() // perhaps our own lag holds the segments
+	g.hurry() // perhaps our own lag holds the segments
+	g.kickApplier()
 	g.kickSyncer()
 	g.waiting++
 	changed := g.changed
@@ -167,7 +181,7 @@ func (g *Group) waitFull(giveUp <-chan time.Time, quit <-chan struct{}) bool {
 }
 
 // insert lays a journaled write over its disk. The caller holds g.mu.
-func (g *Group) insert(w *redoubt.Write) {
+func (g *Group) insert(w *redoubt.Write, r *record) {
 	g.head = w.LSN
 	g.recent.add(w)
 	if g.since.active == 0 {
@@ -178,27 +192,32 @@ func (g *Group) insert(w *redoubt.Write) {
 	if d == nil || n == 0 {
 		return
 	}
-	d.put(w)
+	d.put(w, r)
 	g.active += n
 	g.used += n
 }
 
 // cost is the memory that w holds until it is applied, in bytes.
 func cost(w *redoubt.Write) int64 {
-	switch {
-	case w.Kind == redoubt.KindWrite, w.Kind.Zeroes(), w.Kind == redoubt.KindCopy && len(w.Data) > 0:
+	if changes(w.Kind, len(w.Data)) {
 		return pieceCost + int64(len(w.Data))
 	}
 	return 0
 }
 
-// check tells whether w, which comes from the journal or from the other site, fits its disk.
-func (g *Group) check(w *redoubt.Write) error {
+// changes reports whether a record with that many bytes of data changes its disk.
+func changes(k redoubt.Kind, data int) bool {
+	return k == redoubt.KindWrite || k.Zeroes() || k == redoubt.KindCopy && data > 0
+}
+
+// check tells whether w, which comes from the journal or from the other site with
+// that many bytes of data, fits its disk.
+func (g *Group) check(w *redoubt.Write, data int) error {
 	if !w.Kind.Valid() {
 		return &redoubt.Error{Op: "take write", Object: w.LSN.String(), Err: fmt.Errorf("%s: %w", w.Kind, redoubt.ErrInvalid)}
 	}
 	if w.Kind.Shapes() {
-		return g.checkShape(w)
+		return g.checkShape(w, data)
 	}
 	if w.Kind == redoubt.KindBaseline || w.Kind == redoubt.KindBookmark {
 		return nil
@@ -206,9 +225,9 @@ func (g *Group) check(w *redoubt.Write) error {
 	if _, err := g.disk("take write", w.Disk, w.Extent); err != nil {
 		return err
 	}
-	if (w.Kind == redoubt.KindWrite || len(w.Data) > 0) && uint64(len(w.Data)) != w.Extent.Len {
+	if (w.Kind == redoubt.KindWrite || data > 0) && uint64(data) != w.Extent.Len {
 		return &redoubt.Error{Op: "take write", Object: w.LSN.String(),
-			Err: fmt.Errorf("%d bytes for %s: %w", len(w.Data), w.Extent, redoubt.ErrInvalid)}
+			Err: fmt.Errorf("%d bytes for %s: %w", data, w.Extent, redoubt.ErrInvalid)}
 	}
 	return nil
 }
@@ -223,7 +242,7 @@ const replicaBatch = 4 << 20
 // taken: the journal's head says how much.
 func (g *Group) Replicate(e redoubt.Epoch, ws []redoubt.Write) error {
 	for i := range ws {
-		if err := g.check(&ws[i]); err != nil {
+		if err := g.check(&ws[i], len(ws[i].Data)); err != nil {
 			return err
 		}
 	}
@@ -255,10 +274,10 @@ func (g *Group) Replicate(e redoubt.Epoch, ws []redoubt.Write) error {
 func (g *Group) AppendControl(ws []redoubt.Write) error {
 	for i := range ws {
 		w := &ws[i]
-		if w.Kind == redoubt.KindWrite || w.Kind.Zeroes() || w.Kind == redoubt.KindCopy && len(w.Data) > 0 {
+		if changes(w.Kind, len(w.Data)) {
 			return &redoubt.Error{Op: "append control record", Object: w.Kind.String(), Err: redoubt.ErrInvalid}
 		}
-		if err := g.check(w); err != nil {
+		if err := g.check(w, len(w.Data)); err != nil {
 			return err
 		}
 	}

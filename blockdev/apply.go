@@ -13,7 +13,22 @@ import (
 // applier moves writes from memory to the backings, in rounds: after every
 // ApplyInterval, when a quarter of the memory is used, or when somebody waits.
 func (g *Group) applier() {
-	g.repeat(g.o.ApplyInterval, g.kick, "apply journal to disks", g.round)
+	g.repeat(g.o.ApplyInterval, g.kick, "apply journal to disks", g.turn)
+}
+
+// turn does a round, and then destages what is due of the backlog: a stride at
+// least, and more until it is time for the next round.
+func (g *Group) turn() error {
+	if err := g.round(); err != nil {
+		return err
+	}
+	end := g.clock() + int64(g.o.ApplyInterval)
+	for first := true; g.regulate() && (first || len(g.kick) == 0 && g.clock() < end); first = false {
+		if err := g.destage(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // repeat does work after every interval and when now is signalled, until the
@@ -62,11 +77,12 @@ func (g *Group) kickApplier() { signal(g.kick) }
 
 // round writes everything up to the present head to the backings and frees its
 // memory: reads find it in the backings' page cache. Making it durable there is
-// the syncer's. Only one round runs at a time.
+// the syncer's. The large writes of a burst go to the backlog instead.
+// Only one round runs at a time.
 func (g *Group) round() error {
 	g.mu.Lock()
 	upTo, bytes, volumes := g.head, g.active, g.volumes()
-	if upTo == g.written {
+	if upTo == g.settled {
 		g.mu.Unlock()
 		return nil
 	}
@@ -74,7 +90,12 @@ func (g *Group) round() error {
 		v.disk.freeze()
 	}
 	g.recent.freeze()
-	g.active = 0
+	var deferred []*record
+	deferring := g.deferring()
+	if deferring {
+		deferred = g.large
+	}
+	g.active, g.large = 0, nil
 	g.since.freeze()
 	g.mu.Unlock()
 
@@ -85,7 +106,7 @@ func (g *Group) round() error {
 		return err
 	}
 	for _, v := range volumes {
-		n, calls, err := v.disk.apply()
+		n, calls, err := v.disk.apply(deferring)
 		v.disk.count.applied.Add(n)
 		v.disk.count.appliedCalls.Add(uint64(calls))
 		if err != nil {
@@ -93,6 +114,7 @@ func (g *Group) round() error {
 		}
 	}
 	for _, v := range volumes {
+		v.disk.sink(deferring)
 		v.disk.drop()
 	}
 
@@ -101,8 +123,9 @@ func (g *Group) round() error {
 	g.recent.drop()
 	g.chunks.release(upTo) // inside mu: see Recent
 	g.used -= bytes
-	g.unsynced += bytes
-	g.written = upTo
+	g.unsynced += bytes - g.backlog.push(deferred...)
+	g.settled = upTo
+	g.account()
 	g.since.wrote()
 	g.rounds++
 	g.wake()
@@ -117,6 +140,7 @@ func (g *Group) round() error {
 func (g *Group) Drain(ctx context.Context) error {
 	g.mu.Lock()
 	upTo := g.head
+	g.hurry()
 	for g.applied < upTo {
 		if g.failed != nil {
 			defer g.mu.Unlock()
@@ -159,7 +183,7 @@ func (g *Group) Reset(ctx context.Context, p redoubt.Position) error {
 	if err := g.j.Reset(p); err != nil {
 		return err
 	}
-	g.head, g.written, g.applied = p.LSN, p.LSN, p.LSN
+	g.head, g.settled, g.written, g.wanted, g.applied = p.LSN, p.LSN, p.LSN, p.LSN, p.LSN
 	g.recent.forget()
 	g.chunks.release(p.LSN)
 	return nil

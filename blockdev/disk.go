@@ -6,15 +6,18 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
 )
 
-// disk is one disk of a group: the backing and, over it, two layers of newer
+// disk is one disk of a group: the backing and, over it, three layers of newer
 // content. New pieces go into active; frozen is what the applier is writing to
-// the backing, and does not change until it is dropped as a whole.
+// the backing, and does not change until it is dropped as a whole; deferred
+// is the disk's part of the backlog.
 type disk struct {
 	info    redoubt.Disk // as it was opened; see size
 	size    atomic.Uint64
 	backing Backing
+	journal *journal.Journal
 	quick   quickReader  // backing, or nil
 	vector  vectorWriter // backing, or nil
 	holes   dataMap      // backing, or nil
@@ -22,17 +25,18 @@ type disk struct {
 	gone    atomic.Bool // removed from the group; its backing is closed or about to be
 	touched atomic.Bool // the backing was written to since its last sync began
 
-	mu      sync.RWMutex
-	active  *intervals
-	frozen  *intervals // nil when the applier rests
-	changes uint64     // puts into active
+	mu       sync.RWMutex
+	active   *intervals
+	frozen   *intervals // nil when the applier rests
+	deferred intervals  // only the applier changes it, and reads it without mu
+	changes  uint64     // puts into active
 
 	count   counters
 	latency latencies
 }
 
-func newDisk(m Member) *disk {
-	d := &disk{info: m.Disk, backing: m.Backing, active: new(intervals)}
+func newDisk(m Member, j *journal.Journal) *disk {
+	d := &disk{info: m.Disk, backing: m.Backing, journal: j, active: new(intervals)}
 	d.size.Store(m.Disk.Size)
 	d.quick, _ = m.Backing.(quickReader)
 	d.vector, _ = m.Backing.(vectorWriter)
@@ -41,21 +45,13 @@ func newDisk(m Member) *disk {
 }
 
 // put lays a write that is in the journal over the disk. Calls follow the
-// order of LSNs. w.Data is kept.
-func (d *disk) put(w *redoubt.Write) {
-	p := piece{off: w.Extent.Off, end: w.Extent.End()}
-	switch {
-	case w.Extent.Empty():
-		return
-	case w.Kind.Zeroes():
-		p.punch = w.Kind == redoubt.KindTrim
-	case w.Kind == redoubt.KindWrite, w.Kind == redoubt.KindCopy && len(w.Data) > 0:
-		p.data = w.Data
-	default:
+// order of LSNs. w.Data is kept. With a record it may be deferred.
+func (d *disk) put(w *redoubt.Write, r *record) {
+	if w.Extent.Empty() {
 		return
 	}
 	d.mu.Lock()
-	d.active.put(p)
+	d.active.put(pieceOf(w, r))
 	d.changes++
 	d.mu.Unlock()
 }
@@ -73,23 +69,24 @@ func (d *disk) fill(p []byte, off uint64, gaps []redoubt.Extent) []redoubt.Exten
 
 // read fills p with the newest content at off.
 func (d *disk) read(p []byte, off uint64) error {
-	_, err := d.readVia(p, off, func(p []byte, off uint64) (bool, error) {
+	_, err := d.readVia(p, off, true, func(p []byte, off uint64) (bool, error) {
 		return true, d.backing.ReadAt(p, off)
 	})
 	return err
 }
 
-// tryRead is read, but gives up with false where the backing would wait.
+// tryRead is read, but gives up with false where the backing would wait, or the
+// journal is needed.
 func (d *disk) tryRead(p []byte, off uint64) bool {
-	ok, _ := d.readVia(p, off, func(p []byte, off uint64) (bool, error) {
+	ok, _ := d.readVia(p, off, false, func(p []byte, off uint64) (bool, error) {
 		return d.quick != nil && d.quick.TryReadAt(p, off), nil
 	})
 	return ok
 }
 
-// readVia looks into memory, reads what is missing from the backing, and looks
-// again for what was written meanwhile: see gate.
-func (d *disk) readVia(p []byte, off uint64, from func([]byte, uint64) (bool, error)) (bool, error) {
+// readVia looks into memory, reads what is missing from the journal (if it may
+// wait) and the backing, and looks again for what was written meanwhile: see gate.
+func (d *disk) readVia(p []byte, off uint64, wait bool, from func([]byte, uint64) (bool, error)) (bool, error) {
 	var buf [8]redoubt.Extent
 	d.mu.RLock()
 	gaps := d.fill(p, off, buf[:0])
@@ -97,12 +94,21 @@ func (d *disk) readVia(p []byte, off uint64, from func([]byte, uint64) (bool, er
 		d.mu.RUnlock()
 		return true, nil
 	}
+	deferred, rest := d.locate(gaps)
 	seen := d.changes
 	turn := d.gate.enter()
 	d.mu.RUnlock()
 	defer d.gate.leave(turn)
 
-	for _, g := range gaps {
+	if len(deferred) > 0 {
+		if !wait {
+			return false, nil
+		}
+		if err := d.fetch(p, off, deferred); err != nil {
+			return false, err
+		}
+	}
+	for _, g := range rest {
 		if ok, err := from(p[g.Off-off:g.End()-off], g.Off); !ok || err != nil {
 			return ok, err
 		}
@@ -133,9 +139,9 @@ func (d *disk) nextData(from uint64) (redoubt.Extent, bool) {
 	best, ok := d.holes.NextData(from)
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	for _, m := range []*intervals{d.active, d.frozen} {
+	for _, m := range []*intervals{d.active, d.frozen, &d.deferred} {
 		m.walk(rest, func(q piece) bool {
-			if q.data == nil {
+			if q.zeros() {
 				return true
 			}
 			if !ok || q.off < best.Off {
@@ -156,7 +162,7 @@ func (d *disk) freeze() {
 	d.mu.Unlock()
 }
 
-// drop forgets the frozen layer, which the backing has.
+// drop forgets the frozen layer, which the backing or the deferred layer has.
 func (d *disk) drop() {
 	d.gate.pass()
 	d.mu.Lock()
@@ -168,7 +174,7 @@ func (d *disk) drop() {
 func (d *disk) pieces() int {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
-	n := d.active.n
+	n := d.active.n + d.deferred.n
 	if d.frozen != nil {
 		n += d.frozen.n
 	}
@@ -183,8 +189,9 @@ const (
 )
 
 // apply writes the frozen layer to the backing, in rising order, neighbours
-// together. It returns the bytes of data written and the calls.
-func (d *disk) apply() (bytes uint64, calls int, err error) {
+// together; with deferring not its large writes. It returns the bytes of data
+// written and the calls.
+func (d *disk) apply(deferring bool) (bytes uint64, calls int, err error) {
 	d.mu.RLock()
 	m := d.frozen // immutable while it is here
 	d.mu.RUnlock()
@@ -216,6 +223,9 @@ func (d *disk) apply() (bytes uint64, calls int, err error) {
 	}
 	for _, leaf := range m.leaves {
 		for _, p := range leaf {
+			if deferring && p.rec != nil {
+				continue
+			}
 			if p.data == nil {
 				if zero.end == p.off && zero.punch == p.punch && zero.end > zero.off {
 					zero.end = p.end

@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ type GroupOptions struct {
 	// MemoryLimit bounds the bytes that unapplied writes hold; writers wait
 	// when it is reached. Default 256 MiB, at least 4 MiB.
 	MemoryLimit int64
-	// ApplyInterval is the longest time that a write stays unapplied while the
+	// ApplyInterval is the longest time that a write stays in memory while the
 	// backing keeps up. Default 500 ms.
 	ApplyInterval time.Duration
 	// SyncInterval and SyncBytes bound what is in the backings and not yet
@@ -35,6 +36,12 @@ type GroupOptions struct {
 	// journal but at most 2 GiB.
 	SyncInterval time.Duration
 	SyncBytes    int64
+	// BacklogBytes is how much of the journal a burst of large writes may take
+	// before they are copied to the backings; they wait for a SyncInterval at most.
+	// Default half of a journal of 16 segments or more, at most 4 GiB; negative: none.
+	BacklogBytes int64
+	// LargeWrite is the length of the shortest such write in bytes. Default 32 KiB.
+	LargeWrite int
 	// FullWait is how long a write waits for room in the journal before it
 	// fails with redoubt.ErrJournalFull, once nothing waits for the backings
 	// any more. Default 0: it fails at once then.
@@ -66,6 +73,9 @@ func (o *GroupOptions) setDefaults(journalMax int64) {
 	if o.SyncInterval <= 0 {
 		o.SyncInterval = 10 * time.Second
 	}
+	if o.LargeWrite <= 0 {
+		o.LargeWrite = 32 << 10
+	}
 	if o.SyncBytes <= 0 {
 		o.SyncBytes = min(journalMax/2, 2<<30)
 	}
@@ -89,14 +99,21 @@ type Group struct {
 	// the disk without letting mu go in between.
 	mu       sync.Mutex
 	recent   recent
-	head     redoubt.LSN // last record that is in the journal and in memory
-	written  redoubt.LSN // last record that is in the backings
-	applied  redoubt.LSN // last record that is in the backings, synced
-	active   int64       // bytes held by writes after the last freeze
-	used     int64       // bytes held by all unapplied writes
-	unsynced int64       // bytes that went to the backings since the last sync began
-	syncing  int64       // bytes that the sync under way makes durable
-	since    stages      // when the oldest write of each stage came
+	backlog  backlog
+	room     room
+	pace     pace
+	large    []*record       // of the large writes after the last freeze
+	places   []journal.Place // of the present submission
+	head     redoubt.LSN     // last record that is in the journal and in memory
+	settled  redoubt.LSN     // last record that has left memory, for the backings or the backlog
+	written  redoubt.LSN     // last record before the backlog
+	wanted   redoubt.LSN     // somebody waits until it is applied
+	applied  redoubt.LSN     // last record that is in the backings, synced
+	active   int64           // bytes held by writes after the last freeze
+	used     int64           // bytes held by all writes in memory
+	unsynced int64           // bytes that went to the backings since the last sync began
+	syncing  int64           // bytes that the sync under way makes durable
+	since    stages          // when the oldest write of each stage came
 	rounds   uint64
 	waiting  int
 	stopped  int // nothing enters the order while it is not 0
@@ -108,15 +125,15 @@ type Group struct {
 	changed  chan struct{} // closed and replaced when any of the above lets a waiter go on
 }
 
-// OpenGroup opens the disks over j, brings what is in the journal but not in
-// the backings into memory, and starts the applier. The group owns the
+// OpenGroup opens the disks over j, lays what is in the journal but not in
+// the backings over them, and starts the applier. The group owns the
 // backings from now on, also when it fails; the journal stays the caller's.
 func OpenGroup(j *journal.Journal, members []Member, o GroupOptions) (*Group, error) {
 	o.setDefaults(j.Stats().MaxBytes)
 	g := &Group{
 		j: j, log: o.Logger, o: o, opened: time.Now(),
 		kick: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), stop: make(chan struct{}),
-		changed: make(chan struct{}), readOnly: asReadOnly(o.ReadOnly),
+		changed: make(chan struct{}), readOnly: asReadOnly(o.ReadOnly), room: roomFor(&o, j.Stats()),
 	}
 	g.chunks.keep = int(o.MemoryLimit / 2 / largeChunk)
 	g.lineup.Store(&lineup{})
@@ -156,52 +173,6 @@ func checkMember(m Member, known []*Volume) error {
 		if v.disk.info.Name == m.Disk.Name {
 			return fail(fmt.Errorf("name used twice: %w", redoubt.ErrInvalid), "")
 		}
-	}
-	return nil
-}
-
-// errPause ends a pass of replay when memory is full.
-var errPause = errors.New("pause")
-
-// replay lays the journal's unapplied records over the disks. Nobody else uses
-// the group yet.
-func (g *Group) replay() error {
-	g.applied = g.j.Applied()
-	g.chunks.release(g.applied)
-	head := g.j.Head().LSN
-	g.head, g.written = g.applied, g.applied
-	for g.head < head {
-		from := g.head
-		err := g.j.Replay(from+1, func(w *redoubt.Write) error {
-			if g.used >= g.o.MemoryLimit/2 && w.LSN != g.head {
-				return errPause
-			}
-			// The parts of a copied extent share an LSN.
-			if w.LSN != g.head+1 && (w.LSN != g.head || g.head == from) {
-				return &redoubt.Error{Op: "replay journal", Object: w.LSN.String(), Err: fmt.Errorf("expected %d: %w", g.head+1, redoubt.ErrGap)}
-			}
-			if !slices.Contains(g.o.Gone, w.Disk) {
-				if err := g.check(w); err != nil {
-					return err
-				}
-			}
-			g.insert(w) // its data is ours to keep
-			return nil
-		})
-		if err != nil && !errors.Is(err, errPause) {
-			return err
-		}
-		if err == nil && g.head < head {
-			return &redoubt.Error{Op: "replay journal", Object: g.head.String(), Err: fmt.Errorf("ends before its head %d: %w", head, redoubt.ErrCorrupt)}
-		}
-		if g.used >= g.o.MemoryLimit/2 {
-			if err := g.round(); err != nil {
-				return err
-			}
-		}
-	}
-	if g.head > g.applied {
-		g.log.Info("journal replayed", "applied", g.applied, "head", g.head, "bytes", g.used)
 	}
 	return nil
 }
@@ -268,8 +239,11 @@ func (g *Group) fail(op string, err error) {
 	if g.failed != nil {
 		return
 	}
-	g.failed = &redoubt.Error{Op: op, Err: fmt.Errorf("%w: %w", redoubt.ErrFailed, err),
-		Hint: "repair the disk or the file system, then restart redoubtd: the journal has every acknowledged write"}
+	hint := "repair the disk or the file system, then restart redoubtd: the journal has every acknowledged write"
+	if errors.Is(err, redoubt.ErrCorrupt) { // perhaps it has not
+		hint = cmp.Or(redoubt.Hint(err), hint)
+	}
+	g.failed = &redoubt.Error{Op: op, Err: fmt.Errorf("%w: %w", redoubt.ErrFailed, err), Hint: hint}
 	g.log.Error("group failed; no write succeeds until it is opened again", "op", op, "err", err)
 	g.wake()
 }

@@ -9,9 +9,9 @@ import (
 
 // checkShape tells whether a record that shapes a disk makes sense. One that leaves
 // may be unknown here: it is told again after a restart.
-func (g *Group) checkShape(w *redoubt.Write) error {
+func (g *Group) checkShape(w *redoubt.Write, data int) error {
 	d, size := g.byID(w.Disk), w.Extent.Off
-	if w.Disk == 0 || d == nil && w.Kind != redoubt.KindLeave || w.Extent.Len != 0 || len(w.Data) > 0 || size == 0 || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize {
+	if w.Disk == 0 || d == nil && w.Kind != redoubt.KindLeave || w.Extent.Len != 0 || data > 0 || size == 0 || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize {
 		return &redoubt.Error{Op: "take " + w.Kind.String(), Object: w.LSN.String(), Err: fmt.Errorf("disk %d to %d bytes: %w", w.Disk, size, redoubt.ErrInvalid)}
 	}
 	return nil

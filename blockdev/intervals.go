@@ -7,12 +7,28 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// piece is content of a range of a disk: data, or zeros if data is nil.
+// piece is content of a range of a disk: data in memory, a part of a record's
+// data in the journal, or zeros.
 type piece struct {
 	off, end uint64
 	data     []byte
-	punch    bool // zeros whose space may be given back
+	rec      *record // of a piece that is deferred, or may be
+	punch    bool    // zeros whose space may be given back
 }
+
+// pieceOf returns what w makes of its extent.
+func pieceOf(w *redoubt.Write, r *record) piece {
+	p := piece{off: w.Extent.Off, end: w.Extent.End(), rec: r, punch: w.Kind == redoubt.KindTrim}
+	if !w.Kind.Zeroes() {
+		p.data = w.Data
+	}
+	return p
+}
+
+func (p piece) zeros() bool { return p.data == nil && (p.rec == nil || p.rec.place.Len() == 0) }
+
+// of returns p's part of the data of its record.
+func (p piece) of(data []byte) []byte { return data[p.off-p.rec.extent.Off : p.end-p.rec.extent.Off] }
 
 // cut returns the part of p inside [off, end), which must overlap it.
 func (p piece) cut(off, end uint64) piece {
@@ -24,7 +40,7 @@ func (p piece) cut(off, end uint64) piece {
 	return p
 }
 
-// leafMax is the number of pieces at which a leaf is split. 64 pieces are 3 KiB:
+// leafMax is the number of pieces at which a leaf is split. 64 pieces are 3.5 KiB:
 // a move inside a leaf stays within the first-level cache.
 const leafMax = 64
 
@@ -82,6 +98,27 @@ func (m *intervals) put(q piece) {
 		}
 	}
 	m.insert(l, i, q)
+}
+
+// remove forgets what m has of [off, end).
+func (m *intervals) remove(off, end uint64) {
+	if l, i := m.seek(off); l == len(m.leaves) || m.leaves[l][i].off >= end {
+		return
+	}
+	m.put(piece{off: off, end: end})
+	l, i := m.seek(off)
+	m.removeCovered(l, i, end)
+	m.join(l)
+	m.join(l - 1)
+}
+
+// join makes one of leaf l and the next if that leaves room, so that memory
+// follows the number of pieces.
+func (m *intervals) join(l int) {
+	if l >= 0 && l+1 < len(m.leaves) && len(m.leaves[l])+len(m.leaves[l+1]) <= leafMax*3/4 {
+		m.leaves[l] = append(m.leaves[l], m.leaves[l+1]...)
+		m.leaves = slices.Delete(m.leaves, l+1, l+2)
+	}
 }
 
 func (p *piece) cutInPlace(off, end uint64) { *p = p.cut(off, end) }
@@ -158,16 +195,23 @@ func (m *intervals) walk(e redoubt.Extent, fn func(piece) bool) {
 // fill copies what m has of e into p, which lies at off, and appends the ranges
 // of e that m does not have to gaps.
 func (m *intervals) fill(p []byte, off uint64, e redoubt.Extent, gaps []redoubt.Extent) []redoubt.Extent {
-	at := e.Off
-	m.walk(e, func(q piece) bool {
-		if at < q.off {
-			gaps = append(gaps, redoubt.Extent{Off: at, Len: q.off - at})
-		}
+	return m.cover(e, gaps, func(q piece) {
 		if dst := p[q.off-off : q.end-off]; q.data != nil {
 			copy(dst, q.data)
 		} else {
 			clear(dst)
 		}
+	})
+}
+
+// cover calls fn for the parts of pieces inside e, and appends the rest of e to gaps.
+func (m *intervals) cover(e redoubt.Extent, gaps []redoubt.Extent, fn func(piece)) []redoubt.Extent {
+	at := e.Off
+	m.walk(e, func(q piece) bool {
+		if at < q.off {
+			gaps = append(gaps, redoubt.Extent{Off: at, Len: q.off - at})
+		}
+		fn(q)
 		at = q.end
 		return true
 	})

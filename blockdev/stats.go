@@ -54,23 +54,24 @@ type DiskStats struct {
 
 // Stats is a snapshot of a group's state.
 type Stats struct {
-	Disks       []DiskStats
-	Head        redoubt.LSN // last write visible to readers
-	Applied     redoubt.LSN // everything up to here is in the backings, synced
-	Lag         Lag
-	MemoryBytes int64 // held by unapplied writes
-	MemoryLimit int64
-	Rounds      uint64 // of the applier
-	Waiting     int    // writers held back for memory or journal space now
-	ReadOnly    error  // nil if clients may write
-	Err         error  // the latched failure, if any
+	Disks        []DiskStats
+	Head         redoubt.LSN // last write visible to readers
+	Applied      redoubt.LSN // everything up to here is in the backings, synced
+	Lag          Lag
+	MemoryBytes  int64 // held by unapplied writes
+	MemoryLimit  int64
+	BacklogBytes int64  // of unapplied writes whose data only the journal has
+	Rounds       uint64 // of the applier
+	Waiting      int    // writers held back for memory or journal space now
+	ReadOnly     error  // nil if clients may write
+	Err          error  // the latched failure, if any
 }
 
 // Stats returns a snapshot.
 func (g *Group) Stats() Stats {
 	g.mu.Lock()
 	s := Stats{
-		Head: g.head, Applied: g.applied, Lag: g.lag(), MemoryBytes: g.used, MemoryLimit: g.o.MemoryLimit,
+		Head: g.head, Applied: g.applied, Lag: g.lag(), MemoryBytes: g.used + g.backlog.memory, BacklogBytes: g.backlog.bytes, MemoryLimit: g.o.MemoryLimit,
 		Rounds: g.rounds, Waiting: g.waiting, ReadOnly: g.readOnly, Err: g.failed,
 	}
 	g.mu.Unlock()

@@ -37,6 +37,9 @@ func (g *Group) syncBackings() error {
 	g.mu.Lock()
 	g.applied, g.syncing = upTo, 0
 	g.since.synced()
+	if !g.backlog.empty() {
+		g.kickApplier() // it may wait for this sync, see regulate
+	}
 	g.wake()
 	g.mu.Unlock()
 	return nil

@@ -16,6 +16,7 @@ type writer struct {
 	fresh       []*segment // spares that the present append takes
 	page        []byte     // head page of the batch being written
 	bufs        [][]byte
+	places      []Place // of the records of the present append
 }
 
 var zeroPage [pageSize]byte // only ever read
@@ -28,7 +29,11 @@ var zeroPage [pageSize]byte // only ever read
 // redoubt.ErrJournalFull means that nothing was appended; it goes away when
 // SetApplied or a cursor's Ack lets segments be trimmed. Any other failure of
 // the disk is final, see Err. Concurrent calls are put one after the other.
-func (j *Journal) Append(ws []redoubt.Write) error {
+func (j *Journal) Append(ws []redoubt.Write) error { return j.AppendPlaced(ws, nil) }
+
+// AppendPlaced is Append that also copies the place of each record to places, as
+// far as that reaches.
+func (j *Journal) AppendPlaced(ws []redoubt.Write, places []Place) error {
 	if len(ws) == 0 {
 		return nil
 	}
@@ -48,6 +53,7 @@ func (j *Journal) Append(ws []redoubt.Write) error {
 		}
 		return err
 	}
+	copy(places, j.wr.places)
 	j.noteTime(before, ws[0].LSN, now)
 	return nil
 }
@@ -111,7 +117,7 @@ func (j *Journal) append(op string, e redoubt.Epoch, ws []redoubt.Write) error {
 	}
 	wr := &j.wr
 	need := wr.split(ws, j.segmentSize())
-	wr.fresh = wr.fresh[:0]
+	wr.fresh, wr.places = wr.fresh[:0], wr.places[:0]
 	if need > 0 {
 		if err := j.takeSpares(op, need); err != nil {
 			return err
@@ -163,6 +169,7 @@ func (j *Journal) writeBatch(e redoubt.Epoch, p pendingBatch, ws []redoubt.Write
 	if err != nil {
 		return err
 	}
+	wr.places = notePlaces(wr.places, s, h.off, ws)
 	s.w.add(&h, spacing(s.size))
 	return nil
 }

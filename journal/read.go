@@ -30,6 +30,7 @@ type reader struct {
 	off   int64 // of the next batch
 	end   int64 // of what was published when it was looked up
 	chunk int64
+	page  []byte // not nil: only heads are read, each into this
 
 	buf    []byte // another for each read: records refer to it
 	bufOff int64
@@ -111,6 +112,9 @@ func (r *reader) load(n int64) ([]byte, error) {
 	}
 	if r.off+n > r.end {
 		return nil, fmt.Errorf("batch reaches over the end %d: %w", r.end, redoubt.ErrCorrupt)
+	}
+	if r.page != nil {
+		return r.page, readFull(r.seg.file, r.page, r.off)
 	}
 	r.buf, r.bufOff = r.lent.get(int(min(max(n, r.chunk), r.end-r.off))), r.off
 	if err := readFull(r.seg.file, r.buf, r.off); err != nil {
@@ -261,25 +265,7 @@ func (j *Journal) Dirty(after redoubt.LSN) (map[redoubt.DiskID][]redoubt.Extent,
 // heads calls fn with the records after LSN after, without their data, until it
 // returns false.
 func (j *Journal) heads(after redoubt.LSN, fn func(*redoubt.Write) bool) error {
-	r, err := j.seek(after+1, nil)
-	if r == nil || err != nil {
-		return err
-	}
-	defer r.close()
-	r.chunk = pageSize
-	for {
-		h, _, ok, err := r.next(false)
-		if err != nil || !ok {
-			return err
-		}
-		for i := range h.count {
-			var w redoubt.Write
-			h.write(i, &w)
-			if w.LSN > after && !fn(&w) {
-				return nil
-			}
-		}
-	}
+	return j.Places(after, func(w *redoubt.Write, _ Place) bool { return fn(w) })
 }
 
 // dirtyMap gathers extents, merging them when there are many more than before.
