@@ -39,7 +39,8 @@ func (r *results) chart() string {
 		}
 		y += chartGap - chartRow
 	}
-	return r.frame(lo, hi, x, y) + rows.String() + "</svg>\n"
+	end := r.courseCharts(&rows, y)
+	return r.frame(lo, hi, x, y, end) + rows.String() + "</svg>\n"
 }
 
 func bar(c *cell, goal float64, x func(float64) float64, y int, colour string) string {
@@ -55,7 +56,7 @@ func bar(c *cell, goal float64, x func(float64) float64, y int, colour string) s
 }
 
 // frame is the head of the file: colours for light and dark, title, grid.
-func (r *results) frame(lo, hi float64, x func(float64) float64, bottom int) string {
+func (r *results) frame(lo, hi float64, x func(float64) float64, bottom, end int) string {
 	var b strings.Builder
 	width := chartLeft + chartPlot + chartRight
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" font-family="sans-serif" font-size="11">
@@ -65,7 +66,7 @@ text{fill:#222}.back{fill:#fff}.grid{stroke:#ddd}.one{stroke:#777}.goal{stroke:#
 </style>
 <rect width="100%%" height="100%%" class="back"/>
 <text x="8" y="18" font-size="13">IOPS of %s / IOPS of the rival: dot median, bar single rounds, upright tick target; right of 1: faster</text>
-`, width, bottom+8, width, bottom+8, html.EscapeString(r.Subject))
+`, width, end+8, width, end+8, html.EscapeString(r.Subject))
 	for v := lo; v <= hi*1.001; v *= 2 {
 		class := "grid"
 		if v == 1 {

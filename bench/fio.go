@@ -20,6 +20,9 @@ type measurement struct {
 	P99us      float64 `json:"p99_us"`
 	FlushP50us float64 `json:"flush_p50_us,omitempty"`
 	FlushP99us float64 `json:"flush_p99_us,omitempty"`
+
+	Course  *course  `json:"course,omitempty"` // of a sustained job
+	Restart *restart `json:"restart,omitempty"`
 }
 
 // load says how to run a job.
@@ -35,7 +38,12 @@ func fioFile(o options, l load, t *target) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "[global]\n%s\nsize=%d\nrandseed=%d\nrefill_buffers=1\nthread=1\ngroup_reporting=1\n",
 		strings.Join(t.engine, "\n"), o.diskSize(l.job.disk), l.seed)
-	if l.job.disk != diskLong {
+	switch {
+	case l.job.shape == shapeBurst:
+		fmt.Fprintf(&b, "io_size=%d\n", o.long/2)
+	case l.job.shape == shapeSustained:
+		b.WriteString("write_lat_log=course\n")
+	case l.job.disk != diskLong:
 		fmt.Fprintf(&b, "time_based=1\nruntime=%d\n", l.secs)
 	}
 	b.WriteString(l.job.text)
@@ -89,7 +97,15 @@ func measure(ctx context.Context, o options, l load, t *target) (measurement, er
 	if err != nil {
 		return measurement{}, fmt.Errorf("fio: %w: %s%s", err, stderr.String(), out)
 	}
-	return parseFIO(out)
+	m, err := parseFIO(out)
+	if err != nil || l.job.shape != shapeSustained {
+		return m, err
+	}
+	log, err := os.ReadFile(filepath.Join(o.dir, "course_clat.1.log"))
+	if err == nil {
+		m.Course, err = parseCourse(string(log))
+	}
+	return m, err
 }
 
 // fioSide is the part of fio's JSON for one direction.

@@ -11,8 +11,11 @@ import (
 
 // diskSize returns the size of a kind of image in bytes.
 func (o options) diskSize(d disk) int64 {
-	if d == diskLong {
+	switch d {
+	case diskLong:
 		return o.long
+	case diskVast:
+		return o.vast
 	}
 	return o.size
 }

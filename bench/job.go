@@ -16,7 +16,20 @@ const (
 	diskFull   disk = "full"   // every block is written
 	diskSparse disk = "sparse" // one hole
 	diskLong   disk = "long"   // every block is written; longer than the caches; the job goes over it once
+	diskVast   disk = "vast"   // the same, and longer than the journal
 )
+
+// shape is how the length of a job relates to the journal. Without one the
+// journal holds all of it.
+type shape string
+
+const (
+	shapeBurst     shape = "burst"     // half of the long disk, with a journal as large as that disk
+	shapeSustained shape = "sustained" // the vast disk, with the same journal
+	shapeCrash     shape = "crash"     // the long disk, with a journal of twice that; then kill -9
+)
+
+var diskOfShape = map[shape]disk{shapeBurst: diskLong, shapeSustained: diskVast, shapeCrash: diskLong}
 
 // job is a fio job file without the engine's lines. Its lines that begin with
 // a semicolon are for the harness; fio takes them for comments.
@@ -24,6 +37,7 @@ type job struct {
 	name, title string
 	text        string
 	disk        disk
+	shape       shape
 	journal     int64    // MiB of journal per second that the fastest disk may need
 	loop        []string // options for loop devices, after the file's
 	targets     []goal   // with one disk
@@ -89,6 +103,11 @@ func parseJob(name, text string) (j job, err error) {
 			j.disk = disk(rest)
 			if j.disk != diskSparse && j.disk != diskLong {
 				err = fmt.Errorf("no such disk")
+			}
+		case "shape":
+			j.shape = shape(rest)
+			if j.disk = diskOfShape[j.shape]; j.disk == "" {
+				err = fmt.Errorf("no such shape")
 			}
 		case "journal":
 			j.journal, err = strconv.ParseInt(strings.TrimSuffix(rest, "MiB/s"), 10, 64)

@@ -12,8 +12,8 @@ func TestJobFilesHoldTheTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(jobs) != 14 {
-		t.Errorf("%d job files, want 14", len(jobs))
+	if len(jobs) != 21 {
+		t.Errorf("%d job files, want 21", len(jobs))
 	}
 	for _, j := range jobs {
 		if strings.Contains(j.text, "rw=randw") || strings.Contains(j.text, "rw=write") {
@@ -23,6 +23,12 @@ func TestJobFilesHoldTheTable(t *testing.T) {
 		}
 		if !strings.Contains(j.text, "["+j.name+"]") || j.title == "" {
 			t.Errorf("%s: section or title does not fit", j.name)
+		}
+		if j.shape != "" {
+			if (len(j.targets) == 0) != (j.shape == shapeCrash) {
+				t.Errorf("%s has targets %v", j.name, j.targets)
+			}
+			continue
 		}
 		var rivals []string
 		for _, g := range j.targets {
@@ -51,7 +57,7 @@ func TestParseJob(t *testing.T) {
 	if g := j.goals(true); len(g) != 1 || g[0].Min != 3 {
 		t.Errorf("goals with two disks %v", g)
 	}
-	for _, bad := range []string{"; target a>1", "; target a>=x", "; disk round", "; what 1", "; journal much"} {
+	for _, bad := range []string{"; target a>1", "; target a>=x", "; disk round", "; shape round", "; what 1", "; journal much"} {
 		if _, err := parseJob("x", bad); err == nil {
 			t.Errorf("%q is accepted", bad)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -13,10 +14,11 @@ import (
 type options struct {
 	bin, dir, journalDir, jobs, results string
 	rounds, seconds, rpoSeconds         int
-	size, long                          int64 // bytes of the disks
+	size, long, vast                    int64 // bytes of the disks
 	rivals, match                       *regexp.Regexp
 	replicate                           bool
 	base                                string // revision to compare with; empty: bench
+	with                                string // revision that is a further rival
 }
 
 // parse reads the command line. -quick and -replicate change defaults only:
@@ -36,6 +38,8 @@ func parse(args []string) (options, error) {
 	fs.IntVar(&o.rpoSeconds, "rpo-seconds", 15, "with -replicate: length of a run at half rate")
 	fs.Int64Var(&o.size, "mib", 512, "size of the disk in MiB")
 	fs.Int64Var(&o.long, "long-mib", 4096, "size in MiB of the disk that the sequential rows write once from end to end")
+	fs.Int64Var(&o.vast, "vast-mib", 0, "size in MiB of the disk that the sustained rows write once (default: twice the long one)")
+	fs.StringVar(&o.with, "with", "", "redoubt of this revision of git as a further rival")
 	fs.BoolVar(&quick, "quick", false, "3 rounds of 2 s, long disk of 1 GiB")
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")
 	fs.StringVar(&match, "match", "", "only jobs whose name matches this expression")
@@ -53,10 +57,10 @@ func parse(args []string) (options, error) {
 	if quick || o.replicate {
 		preset(given, "long-mib", &o.long, 1024)
 	}
-	if o.rounds < 1 || o.seconds < 1 || o.rpoSeconds < 1 || o.size < 1 || o.long < 1 || fs.NArg() > 0 {
+	if o.rounds < 1 || o.seconds < 1 || o.rpoSeconds < 1 || o.size < 1 || o.long < 1 || o.vast < 0 || fs.NArg() > 0 {
 		return o, fmt.Errorf("rounds, seconds and sizes must be positive, and nothing may follow the flags: %q", fs.Args())
 	}
-	o.size, o.long = o.size<<20, o.long<<20
+	o.size, o.long, o.vast = o.size<<20, o.long<<20, cmp.Or(o.vast, 2*o.long)<<20
 	var err1, err2 error
 	o.rivals, err1 = regexp.Compile(only)
 	o.match, err2 = regexp.Compile(match)

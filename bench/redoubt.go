@@ -19,7 +19,12 @@ const patience = 5 * time.Minute
 // of it is trimmed, and with it the sender may fall behind.
 func (o options) journalMax(j job) int64 {
 	const least = 256 << 20
-	if j.disk == diskLong {
+	switch {
+	case j.shape == shapeCrash:
+		return max(least, 2*o.long)
+	case j.shape != "":
+		return max(least, o.long)
+	case j.disk == diskLong:
 		return least + o.long + o.long/8
 	}
 	seconds := o.seconds
@@ -84,6 +89,7 @@ func (t *target) connect(ctx context.Context, s *site.Site, replicate bool) erro
 		return err
 	}
 	t.engine = nbdEngine(g.Disks[0].Socket, g.Disks[0].Export)
+	t.crash = func(ctx context.Context) (*restart, error) { return crash(ctx, s) }
 	if !replicate {
 		return nil
 	}

@@ -18,6 +18,7 @@ type target struct {
 	stop   func() error
 	lag    func(ctx context.Context) (seconds float64, err error) // nil: not replicated
 	drain  func(ctx context.Context) error                        // waits until nothing is on its way
+	crash  func(ctx context.Context) (*restart, error)            // nil: not redoubt
 }
 
 // skipError says that a rival cannot run here.

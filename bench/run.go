@@ -17,8 +17,16 @@ func bench(ctx context.Context, o options) error {
 		return err
 	}
 	defer done()
+	rivals := rivalsOf(o)
+	if o.with != "" {
+		bin, err := buildRevision(ctx, o, o.with)
+		if err != nil {
+			return err
+		}
+		rivals = append(rivals, version(o, o.subject()+"@"+o.with, bin))
+	}
 	r := newResults(ctx, o, jobs)
-	failed := r.rounds(ctx, o, rivalsOf(o))
+	failed := r.rounds(ctx, o, rivals)
 	if failed != nil {
 		r.Incomplete = failed.Error()
 	}
@@ -55,7 +63,7 @@ func prepare(o *options) (jobs []job, done func(), err error) {
 
 func newResults(ctx context.Context, o options, jobs []job) *results {
 	return &results{Machine: machine(ctx, o.dir, o.journalDir), Subject: o.subject(), TwoDisks: o.twoDisks(), jobs: jobs,
-		Options: map[string]any{"rounds": o.rounds, "seconds": o.seconds, "disk_bytes": o.size, "long_disk_bytes": o.long, "journal_dir": o.journalDir}}
+		Options: map[string]any{"rounds": o.rounds, "seconds": o.seconds, "disk_bytes": o.size, "long_disk_bytes": o.long, "vast_disk_bytes": o.vast, "journal_dir": o.journalDir}}
 }
 
 func (r *results) rounds(ctx context.Context, o options, rivals []rival) error {
@@ -97,13 +105,19 @@ func (r *results) turn(ctx context.Context, o options, round, i int, j job, riva
 }
 
 func (r *results) one(ctx context.Context, o options, l load, name string, round int, t *target) error {
+	if l.job.shape == shapeCrash && t.crash == nil {
+		return nil
+	}
 	m, err := measure(ctx, o, l, t)
+	if err == nil && l.job.shape == shapeCrash {
+		m.Restart, err = t.crash(ctx)
+	}
 	if err != nil {
 		return err
 	}
 	fmt.Printf("round %d  %-28s %-18s %9.0f IOPS  %7.1f MiB/s  p50 %7.0f us  p99 %8.0f us\n", round+1, l.job.name, name, m.IOPS, m.MiBps, m.P50us, m.P99us)
 	r.add(l.job.name, name, m)
-	if t.lag == nil || !l.job.writes() {
+	if t.lag == nil || !l.job.writes() || l.job.shape != "" {
 		return nil
 	}
 	p, err := measureRPO(ctx, o, l, t, m)
@@ -111,6 +125,9 @@ func (r *results) one(ctx context.Context, o options, l load, name string, round
 		return fmt.Errorf("RPO: %w", err)
 	}
 	fmt.Printf("round %d  %-28s at %.0f of %.0f IOPS: lag p99 %.2f s, max %.2f s\n", round+1, l.job.name, p.IOPS, p.LimitIOPS, p.p99(), p.max())
+	if name != r.Subject {
+		p.Job += " on " + name
+	}
 	r.RPO = append(r.RPO, p)
 	return nil
 }

@@ -16,7 +16,7 @@ func (r *results) markdown(chart string) string {
 		fmt.Fprintf(&b, "**The run ended early: %s**\n\n", first)
 	}
 	b.WriteString(chart)
-	if t := r.verdictTable(); t != "" {
+	if t := r.verdictTable() + r.restartTable(); t != "" {
 		b.WriteString(t + r.rpoTable() + "\n## Medians\n\n")
 	}
 	fmt.Fprintf(&b, "| job | rival | IOPS | MiB/s | p50 us | p99 us | flush p50 us | flush p99 us | spread | %s / rival | rounds |\n", r.Subject)

@@ -98,7 +98,7 @@ func (r *results) verdictTable() string {
 		if v.Ceiling > 0 {
 			top = fmt.Sprintf("%.2f", v.Ceiling)
 		}
-		fmt.Fprintf(&b, "| %s | %s | >= %.1f | %s | %s | %s | %s |\n", v.Job, v.Rival, v.Min, ratio, rounds, top, v.word())
+		fmt.Fprintf(&b, "| %s | %s | >= %s | %s | %s | %s | %s |\n", v.Job, v.Rival, strings.TrimSuffix(fmt.Sprintf("%.2f", v.Min), "0"), ratio, rounds, top, v.word())
 	}
 	return b.String()
 }
