@@ -24,10 +24,12 @@ const (
 	NoCRC    Mode = "no-crc"    // payload is damaged on its way to disk, and no checksum tells
 	// EarlyReply is about real kills: the process reports a write before it is made.
 	EarlyReply Mode = "early-reply"
+	// Recycled lets the journal recycle segments that the backlog still refers to.
+	Recycled Mode = "recycled"
 )
 
 // Modes returns all broken variants, in the order in which they run.
-func Modes() []Mode { return []Mode{SkipSync, EarlyAck, NoCRC, EarlyReply} }
+func Modes() []Mode { return []Mode{SkipSync, EarlyAck, NoCRC, EarlyReply, Recycled} }
 
 // ParseMode returns the mode of that name. Errors wrap redoubt.ErrInvalid.
 func ParseMode(s string) (Mode, error) {

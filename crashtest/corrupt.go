@@ -17,8 +17,9 @@ func (w *world) driveRot() error {
 	if err := w.flushed(3); err != nil { // what is behind vouches for what is before
 		return err
 	}
-	low, high := max(w.born, w.j.Applied()), w.synced-2 // what must be replayed
+	j, born, high := w.j, w.born, w.synced-2
 	w.stop(w.rng.IntN(2) == 0)
+	low := max(born, j.Applied()) // what lies between must be replayed
 	for range 20 {
 		if low >= high {
 			break

@@ -19,11 +19,12 @@ const (
 	fateFault             // an operation fails, then a cut or kill
 	fateLie               // a sync lies, later ones do not, then a cut
 	fateRot               // a durable byte of the journal changes
+	fateBurst             // large writes fill segments, perhaps up to a power cut
 )
 
 // String names the fate.
 func (f fate) String() string {
-	return [...]string{"power cut", "kill", "failing operation", "lying sync", "changed byte"}[f]
+	return [...]string{"power cut", "kill", "failing operation", "lying sync", "changed byte", "burst and power cut"}[f]
 }
 
 // errNoticed ends a world whose disk betrayed it and was caught.
@@ -71,7 +72,7 @@ func (w *world) tell(err error) error {
 }
 
 func (w *world) draw() fate {
-	switch n := w.rng.IntN(20); {
+	switch n := w.rng.IntN(23); {
 	case n < 10:
 		return fateCut
 	case n < 12:
@@ -80,6 +81,8 @@ func (w *world) draw() fate {
 		return fateFault
 	case n < 18:
 		return fateLie
+	case n < 21:
+		return fateBurst
 	}
 	return fateRot
 }
@@ -90,8 +93,10 @@ func (w *world) life(f fate) error {
 	p := &power{}
 	at := 1 + w.rng.Int64N(150)
 	switch f {
-	case fateCut:
-		p.cutAt = at
+	case fateCut, fateBurst:
+		if w.mode != Recycled { // see driveBurst
+			p.cutAt = at
+		}
 	case fateFault:
 		p.failAt, p.stayDown = at, w.rng.IntN(3) == 0
 		p.fault = []error{syscall.EIO, syscall.ENOSPC, errShort}[w.rng.IntN(3)]
@@ -121,10 +126,14 @@ func (w *world) life(f fate) error {
 		err = w.driveFault()
 	case fateLie:
 		err = w.driveLie()
+	case fateBurst:
+		err = w.driveBurst()
 	case fateRot:
 		err = w.driveRot()
 	default:
-		err = w.drive(20+w.rng.IntN(200), never)
+		if err = w.drive(20+w.rng.IntN(200), never); err == nil {
+			err = w.checkDisks()
+		}
 	}
 	var breach *Finding
 	switch {

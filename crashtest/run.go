@@ -114,6 +114,7 @@ func (x *runner) sound(ctx context.Context) error {
 	t := x.r.Tally
 	x.say("simulated: %d rounds, %d power cuts, %d kills, %d failing recoveries, %d failing disks", t.Rounds, t.Cuts, t.Kills, t.Recoveries, t.Faults)
 	x.say("simulated: %d lying syncs and %d changed bytes, %d noticed at open, the others without effect", t.Lies, t.Damaged, t.Noticed)
+	x.say("simulated: %d crashes with a backlog in the journal", t.Backlogs)
 	var killErr error
 	if x.o.Command != nil && ctx.Err() == nil {
 		killErr = x.within(ctx, part, func(ctx context.Context) error { return x.kill(ctx, Sound) })

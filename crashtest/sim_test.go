@@ -66,7 +66,7 @@ func TestSound(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := r.Tally
-	if c.Cuts == 0 || c.Kills == 0 || c.RealKills == 0 || c.Latched == 0 || c.Noticed == 0 || c.Dropped == 0 || c.Acknowledged == 0 || c.Flushed == 0 {
+	if c.Cuts == 0 || c.Kills == 0 || c.Backlogs == 0 || c.RealKills == 0 || c.Latched == 0 || c.Noticed == 0 || c.Dropped == 0 || c.Acknowledged == 0 || c.Flushed == 0 {
 		t.Errorf("not everything was tried: %+v", c)
 	}
 	if left, err := os.ReadDir(o.Dir); err != nil || len(left) > 0 {

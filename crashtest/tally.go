@@ -7,6 +7,7 @@ type Tally struct {
 	Kills        int64 `json:"kills"`             // simulated
 	RealKills    int64 `json:"real_kills"`        // processes killed with SIGKILL
 	Recoveries   int64 `json:"recoveries_broken"` // crashes and failures in the middle of a recovery
+	Backlogs     int64 `json:"backlogs"`          // simulated crashes while the disks referred to the journal
 	Faults       int64 `json:"faults"`            // lives with EIO, ENOSPC or a short write
 	Latched      int64 `json:"latched"`           // of these: seen by the client, and nothing succeeded afterwards
 	Lies         int64 `json:"lies"`              // syncs of the journal's disk that did nothing
@@ -29,6 +30,7 @@ func (t *Tally) add(o Tally) {
 	t.Kills += o.Kills
 	t.RealKills += o.RealKills
 	t.Recoveries += o.Recoveries
+	t.Backlogs += o.Backlogs
 	t.Faults += o.Faults
 	t.Latched += o.Latched
 	t.Lies += o.Lies

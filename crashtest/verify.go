@@ -75,6 +75,11 @@ func (w *world) verify() error {
 	if err := checkJournal(w.j, func(l redoubt.LSN) *op { return &w.ops[l-1] }); err != nil {
 		return err
 	}
+	return w.checkDisks()
+}
+
+// checkDisks reads the disks: they are what all ops make them.
+func (w *world) checkDisks() error {
 	want := w.model()
 	for i, v := range w.g.Volumes() {
 		got := make([]byte, w.sizes[i])
@@ -82,7 +87,7 @@ func (w *world) verify() error {
 			return err
 		}
 		if d := differ(got, want[i]); d != "" {
-			return found(1, "disk %d at write %d: %s", i+1, head, d)
+			return found(1, "disk %d at write %d: %s", i+1, len(w.ops), d)
 		}
 	}
 	return nil

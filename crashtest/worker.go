@@ -62,8 +62,8 @@ type Worker struct {
 // Work writes until it is killed, or the judge is gone.
 func (w Worker) Work() error {
 	dice := rand.New(rand.NewPCG(w.Seed, w.Life))
-	s, err := openSite(w.Dir, blockdev.GroupOptions{
-		ApplyInterval: time.Duration(1+dice.IntN(100)) * time.Millisecond, SyncInterval: time.Duration(1+dice.IntN(300)) * time.Millisecond, FullWait: time.Minute})
+	s, err := openSite(w.Dir, withBacklog(blockdev.GroupOptions{
+		ApplyInterval: time.Duration(1+dice.IntN(100)) * time.Millisecond, SyncInterval: time.Duration(1+dice.IntN(300)) * time.Millisecond, FullWait: time.Minute}, dice, 32<<20))
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func (w *world) open(p *power, apply time.Duration) error {
 	if err != nil {
 		return err
 	}
-	w.g, err = openGroup(w.j, w.disks, blockdev.GroupOptions{ApplyInterval: apply, SyncInterval: 3 * apply})
+	w.g, err = openGroup(w.j, w.disks, withBacklog(blockdev.GroupOptions{ApplyInterval: apply, SyncInterval: 3 * apply}, w.rng, 2<<20))
 	return err
 }
 
@@ -108,6 +108,9 @@ func (w *world) stop(kill bool) {
 		w.p.off()
 	}
 	w.p.mu.Unlock()
+	if w.g != nil && w.g.Stats().BacklogBytes > 0 {
+		w.tally.Backlogs++
+	}
 	w.letGo()
 	w.fs, w.disks = w.next.fs, w.next.disks
 	w.tally.Acknowledged += int64(w.acked - w.born)

@@ -73,7 +73,7 @@ judge sees it.`,
 	f.Float64Var(&seconds, "seconds", 60, "how long it may take; half of it simulated, half with real kills")
 	f.StringVar(&o.Dir, "dir", ".", "folder on the disk to be tested: real kills happen in a new folder there")
 	f.Uint64Var(&o.Seed, "seed", 0, "seed of workloads and crashes; 0: from the clock")
-	f.StringVar(&broken, "broken", "", "run a broken variant until it is caught: skip-sync, early-ack, no-crc, early-reply, or all")
+	f.StringVar(&broken, "broken", "", "run a broken variant until it is caught: skip-sync, early-ack, no-crc, early-reply, recycled, or all")
 	return c
 }
 
