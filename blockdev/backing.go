@@ -44,6 +44,11 @@ type prefetcher interface {
 	Prefetch(e redoubt.Extent)
 }
 
+// eagerWriter is a Backing that can begin to do what the next Sync will wait for.
+type eagerWriter interface {
+	StartWriteBack()
+}
+
 // zeroer is a Backing that knows whether it makes zeros without writing them.
 type zeroer interface {
 	ZeroesFast() bool

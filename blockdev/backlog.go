@@ -87,6 +87,10 @@ func (g *Group) account() {
 	}
 }
 
+// writeBehind is after how many destaged bytes their write-back begins, so that
+// the disk works while the next ones are copied.
+const writeBehind = 8 << 20
+
 // destage copies the oldest stride of the backlog from the journal to the
 // backings, but for what was overwritten since. It does not run beside a round.
 func (g *Group) destage() error {
@@ -96,11 +100,19 @@ func (g *Group) destage() error {
 	buf := slab.Get(redoubt.MaxWriteData)
 	defer slab.Put(buf)
 	var done []piece
+	dirty := 0
 	for _, r := range rs {
 		n := len(done)
 		done = r.disk.remains(done, r)
 		if err := r.disk.destage(done[n:], buf); err != nil {
 			return err
+		}
+		// Small writes are better merged by the page cache.
+		if e, ok := r.disk.backing.(eagerWriter); ok && len(done) > n && r.place.Len() >= g.o.LargeWrite {
+			if dirty += r.place.Len(); dirty >= writeBehind {
+				e.StartWriteBack()
+				dirty = 0
+			}
 		}
 	}
 	g.passGates() // who has asked a backing for its holes too early still finds the pieces

@@ -249,6 +249,16 @@ func (im *Image) WritevAt(bufs [][]byte, off uint64) error {
 	return nil
 }
 
+// StartWriteBack has the system begin to write what is dirty, without waiting for
+// it. A failure is left for the next Sync to report.
+func (im *Image) StartWriteBack() {
+	if im.use("start write-back") != nil {
+		return
+	}
+	defer im.life.RUnlock()
+	_ = unix.SyncFileRange(im.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+}
+
 // Sync makes everything written so far durable.
 func (im *Image) Sync() error {
 	if err := im.use("sync disk"); err != nil {

@@ -62,7 +62,7 @@ func TestLinearizable(t *testing.T) {
 		rounds = 6
 	}
 	rng := seeded.Rand(t)
-	r := &rig{fs: vfs.NewMem(), o: GroupOptions{ApplyInterval: 20 * time.Microsecond, SyncInterval: time.Millisecond},
+	r := &rig{fs: vfs.NewMem(), o: GroupOptions{ApplyInterval: 20 * time.Microsecond, SyncInterval: time.Millisecond, BacklogBytes: 32 << 10, LargeWrite: 1024},
 		wrap: func(b *memBacking) Backing { return &shredder{memBacking: b} }}
 	for range historyDisks {
 		r.disks = append(r.disks, newMemBacking(64<<10, nil))

@@ -136,7 +136,7 @@ func TestModelOverNBD(t *testing.T) {
 		}
 		all++
 		sub := filepath.Join(dir, fmt.Sprint(all))
-		d := &desk{dir: sub, rig: &rig{fs: vfs.NewMem(), o: GroupOptions{ApplyInterval: interval}, wrap: func(b *memBacking) Backing { return mapped{b} }}}
+		d := &desk{dir: sub, rig: &rig{fs: vfs.NewMem(), o: GroupOptions{ApplyInterval: interval, BacklogBytes: 256 << 10, LargeWrite: 2048}, wrap: func(b *memBacking) Backing { return mapped{b} }}}
 		for i, n := range sizes {
 			d.rig.disks = append(d.rig.disks, newMemBacking(n, nil))
 			d.model[i] = make([]byte, n)

@@ -108,7 +108,7 @@ func (g *Group) regulate() bool {
 	g.pace.perByte = g.room.throttle(held)
 	if g.unsynced >= g.room.stride && g.written > g.applied {
 		g.kickSyncer() // room comes back in small steps
-		return g.written < g.wanted
+		return !g.deferring()
 	}
 	return !g.deferring() || held > g.room.limit || g.clock()-g.backlog.since() > int64(g.o.SyncInterval)
 }

@@ -13,8 +13,10 @@ func (g *Group) kickSyncer() { signal(g.syncNow) }
 // syncBackings makes everything that was written before the call durable. Only
 // one runs at a time.
 func (g *Group) syncBackings() error {
-	g.chunks.shrink()
 	g.mu.Lock()
+	if g.backlog.empty() { // else syncs come too often to tell what is spare
+		g.chunks.shrink()
+	}
 	upTo := g.written
 	if upTo == g.applied {
 		g.mu.Unlock()

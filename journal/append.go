@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // writer is what an append works with. It is guarded by Journal.appendMu.
@@ -171,8 +172,18 @@ func (j *Journal) writeBatch(e redoubt.Epoch, p pendingBatch, ws []redoubt.Write
 	}
 	wr.places = notePlaces(wr.places, s, h.off, ws)
 	s.w.add(&h, spacing(s.size))
+	if from := h.off &^ (writeBehind - 1); s.w.end >= from+writeBehind && p.bytes >= int64(len(ws))*largeRecord {
+		vfs.StartWriteBack(s.file, from, writeBehind)
+	}
 	return nil
 }
+
+// Large records go to the disk as they come, writeBehind bytes at a time: else it
+// rests until their segment is full.
+const (
+	largeRecord = 32 << 10
+	writeBehind = 2 << 20
+)
 
 // publish shows what was written to readers and syncs. first is the segment
 // that was open before. It is called with appendMu held.

@@ -38,7 +38,7 @@ func imageShelf() shelf[*adminv1.GroupFigures] {
 	type figures = *adminv1.GroupFigures
 	s := shelf[figures]{prefix: "redoubt_apply_", labels: []string{"group", "role"}}
 	s.gauge("unapplied_writes", "Writes not yet in the images.", func(f figures) (float64, bool) { return known(f.UnappliedWrites) })
-	s.gauge("unapplied_bytes", "Memory held by writes not yet in the images.", func(f figures) (float64, bool) { return known(f.UnappliedBytes) })
+	s.gauge("unapplied_bytes", "Bytes of writes not yet in the images, in memory or only in the journal.", func(f figures) (float64, bool) { return known(f.UnappliedBytes) })
 	s.gauge("unapplied_seconds", "Age of the oldest write not yet in the images.", func(f figures) (float64, bool) { return known(f.UnappliedSeconds) })
 	s.gauge("unsynced_writes", "Writes not yet durable in the images.", func(f figures) (float64, bool) { return known(f.UnsyncedWrites) })
 	s.gauge("unsynced_bytes", "Bytes of writes not yet durable in the images.", func(f figures) (float64, bool) { return known(f.UnsyncedBytes) })
