@@ -41,12 +41,16 @@ func (b *bed) heldBack(n *site.Node, by string) {
 // -link.minute, it is a minute, and the limit must be reached.
 func (b *bed) keepsLimit(what string, meanwhile func(), hosts ...*lan.Host) {
 	b.Helper()
-	sent := func() (n uint64) {
+	b.keepsLimitOf(what, meanwhile, func() (n uint64) {
 		for _, h := range hosts {
 			n += b.counted(h).Sent
 		}
 		return n
-	}
+	})
+}
+
+func (b *bed) keepsLimitOf(what string, meanwhile func(), sent func() uint64) {
+	b.Helper()
 	began, before, both := time.Now(), sent(), *linkMinute && meanwhile == nil
 	if both {
 		time.Sleep(time.Minute)
