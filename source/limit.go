@@ -55,7 +55,7 @@ func (l *limit) own() int64 {
 }
 
 func (l *limit) shared() int64 {
-	if l.host.Link == nil || l.lifted() {
+	if l.host.Link == nil || l.lifted() || l.contact.deposits() { // a relay has a share of its own
 		return 0
 	}
 	return l.host.Link.Rate()
@@ -103,6 +103,9 @@ func (g *Group) delays() ship.Delays {
 func (c *copier) lead() uint64 {
 	if rate := uint64(c.contact.limit.Rate()); rate > 0 {
 		return min(c.host.room.share(), max(4*rate, 4*copyExtent))
+	}
+	if c.contact.heldAtRelay() != "" {
+		return copyAheadLeast
 	}
 	return c.host.room.share()
 }

@@ -2,6 +2,7 @@ package source
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/ship"
@@ -69,14 +70,25 @@ func (g *Group) addRelaying(s *Status) {
 	s.Relaying = r
 }
 
+// relays returns them as the sender sees them; none unless this side ships.
+func (c *contact) relays() []ship.RelayStatus {
+	if s := c.sending(); s != nil && c.host.Relays != nil {
+		if way := s.Status().Way; way != nil {
+			return way.Relays
+		}
+	}
+	return nil
+}
+
+// deposits reports whether the deltas go to a relay at present.
+func (c *contact) deposits() bool {
+	return slices.ContainsFunc(c.relays(), func(r ship.RelayStatus) bool { return r.InUse })
+}
+
 // heldAtRelay names the limit that holds writes back at a relay, if one does.
 func (c *contact) heldAtRelay() (limit string) {
-	s := c.sending()
-	if s == nil || c.host.Relays == nil {
-		return ""
-	}
-	if st := s.Status(); st.Way != nil && st.LagWrites > 0 {
-		for _, r := range st.Way.Relays {
+	for _, r := range c.relays() {
+		if r.Last > c.shipped() {
 			limit = cmp.Or(limit, r.HeldBy)
 		}
 	}
