@@ -14,6 +14,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 )
 
+// longestForecast is from where on a relay counts as not filling.
+const longestForecast = 365 * 24 * time.Hour
+
 // relays describes this relay, and those that report to this daemon.
 type relays struct {
 	name  string
@@ -36,7 +39,7 @@ func (s *relays) DescribeRelay() *adminv1.Relay {
 	st, now := s.relay.Status(), time.Now()
 	out := &adminv1.Relay{Name: s.name, RoomBytes: uint64(st.Room), UsedBytes: uint64(st.Used), Full: st.Full, Lost: st.Lost,
 		LimitBytesPerSecond: uint64(st.Link.Limit), OfferedBytes: uint64(st.Link.Offered), SharedBytes: uint64(st.Link.Shared), SentBytes: uint64(st.Link.Sent)}
-	if st.FullIn > 0 {
+	if st.FullIn > 0 && st.FullIn < longestForecast {
 		out.LastsSeconds = new(float32(st.FullIn.Seconds()))
 	}
 	var oldest float32

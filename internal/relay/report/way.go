@@ -102,7 +102,7 @@ func (b *Board) backlogs(g *adminv1.Group, w *adminv1.Way) (out []*adminv1.Backl
 		if l.Writes > 0 {
 			l.Bytes = s.Bytes
 		}
-		if l.Writes > 0 || u.InUse {
+		if l.Writes > 0 || u.InUse || !l.Silent { // the host may have turned to it since it reported
 			out = append(out, l)
 		}
 	}
