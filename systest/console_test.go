@@ -83,7 +83,7 @@ func (c *siteControl) do(r *http.Request) error {
 		return err
 	}
 	_, err = c.site.Wait(r.Context(), n, 4*patience, "its return", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
-		led := n == c.site.Source
+		led := n == c.site.Source || n == c.site.Relay
 		for _, member := range st.Cluster {
 			led = led || member.Leader
 			if process, err := c.site.Node(member.Id); err == nil && process.Alive() && !member.Alive {
