@@ -97,6 +97,7 @@ func newFSBed(t *testing.T, k fileSystem, seed uint64) *fsBed {
 func (b *fsBed) rounds(n int) {
 	b.mountIt()
 	for i := range n {
+		judgeBurst := b.burst()
 		b.liveAndDie()
 		b.recover()
 		b.attach()
@@ -104,6 +105,7 @@ func (b *fsBed) rounds(n int) {
 		b.unmount()
 		tool(b.bed, append(b.fs.check, b.dev.Path)...)
 		b.mountIt()
+		judgeBurst()
 		files, bytes, err := b.load.Judge()
 		if err != nil {
 			b.Fatalf("round %d: %v", i+1, err)

@@ -25,7 +25,7 @@ type powerBed struct {
 	paths []string // the sockets on which the check serves the disks
 	load  []*oracle.Client
 	order *writeOrder
-	tally struct{ cuts, damaged, flushed, kept, dropped int }
+	tally struct{ cuts, backlogs, damaged, flushed, kept, dropped int }
 }
 
 // newPowerBed begins a load site. With lax its file system is mounted so that a

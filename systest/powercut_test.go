@@ -53,6 +53,10 @@ func (b *powerBed) cut(path string) (how string, floor, issued int) {
 		issued = b.order.issued()
 		close(done)
 	}
+	backlog := b.rng.IntN(2) == 0 && b.burst()
+	if backlog {
+		b.tally.backlogs++
+	}
 	if b.rng.IntN(3) == 0 {
 		for range 1 + b.rng.IntN(60) {
 			b.step()
@@ -63,6 +67,12 @@ func (b *powerBed) cut(path string) (how string, floor, issued int) {
 		how += ", after the answer of a flush"
 	} else {
 		b.disk.after(1+b.rng.Int64N(200), take)
+		if backlog && b.rng.IntN(2) == 0 { // the load rests, so the cut may meet the destaging
+			select {
+			case <-done:
+			case <-time.After(1200 * time.Millisecond):
+			}
+		}
 		for taken := false; !taken; {
 			select {
 			case <-done:
@@ -197,8 +207,8 @@ func TestPowerCut(t *testing.T) {
 	if b.disk.flushes == 0 {
 		t.Error("no flush has reached the disk: the test does not test")
 	}
-	t.Logf("powercut: %d cuts in %.0f s, %d flushed writes checked, %d lost; of the others %d were there and %d were not; %d damaged index folders (seed %d)",
-		b.tally.cuts, time.Since(began).Seconds(), b.tally.flushed, lost, b.tally.kept, b.tally.dropped, b.tally.damaged, b.seed)
+	t.Logf("powercut: %d cuts (%d after a burst that left a backlog) in %.0f s, %d flushed writes checked, %d lost; of the others %d were there and %d were not; %d damaged index folders (seed %d)",
+		b.tally.cuts, b.tally.backlogs, time.Since(began).Seconds(), b.tally.flushed, lost, b.tally.kept, b.tally.dropped, b.tally.damaged, b.seed)
 }
 
 // The judge judges: on a file system whose syncs do not reach the disk (ext4
