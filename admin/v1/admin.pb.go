@@ -3225,7 +3225,7 @@ func (x *DiskRates) GetFlushP99Seconds() float64 {
 type GroupFigures struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	UnappliedWrites  uint64                 `protobuf:"varint,1,opt,name=unapplied_writes,json=unappliedWrites,proto3" json:"unapplied_writes,omitempty"`     // not yet in the images
-	UnappliedBytes   uint64                 `protobuf:"varint,2,opt,name=unapplied_bytes,json=unappliedBytes,proto3" json:"unapplied_bytes,omitempty"`        // memory that they hold
+	UnappliedBytes   uint64                 `protobuf:"varint,2,opt,name=unapplied_bytes,json=unappliedBytes,proto3" json:"unapplied_bytes,omitempty"`        // in memory, or only in the journal
 	UnappliedSeconds float64                `protobuf:"fixed64,3,opt,name=unapplied_seconds,json=unappliedSeconds,proto3" json:"unapplied_seconds,omitempty"` // age of the oldest; 0 if there is none
 	UnsyncedWrites   uint64                 `protobuf:"varint,4,opt,name=unsynced_writes,json=unsyncedWrites,proto3" json:"unsynced_writes,omitempty"`        // not yet durable in the images
 	UnsyncedBytes    uint64                 `protobuf:"varint,5,opt,name=unsynced_bytes,json=unsyncedBytes,proto3" json:"unsynced_bytes,omitempty"`
