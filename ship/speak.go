@@ -36,6 +36,7 @@ func (in *inbound) speak() error {
 	if n, ok := in.stream.(noticer); ok && in.hello.Notices {
 		notice = n.Notice()
 	}
+	acked := false // since the last tick
 	for {
 		var err error
 		select {
@@ -49,12 +50,16 @@ func (in *inbound) speak() error {
 				if err = in.write(frameAck, encodeNumbers(uint64(p.Epoch), uint64(p.LSN))); err == nil {
 					crashpoint.Here("ship.delta.acked")
 				}
+				acked = true
 			}
 			if err == nil {
 				err = in.tellWhole()
 			}
 		case <-t.C:
-			if err = in.write(frameAlive); err == nil {
+			if !acked || !in.hello.Relayed { // an ack is a sign of life too; this makes up for the bytes of seals
+				err = in.write(frameAlive)
+			}
+			if acked = false; err == nil {
 				err = errors.Join(in.tellWhole(), in.tellTroubles())
 			}
 		case err = <-broken:
