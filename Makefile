@@ -66,6 +66,14 @@ wirebytes: deps ## what a failback puts on the wire, counted by the kernel: MIB=
 linklimit: deps ## limits are met within 5 % over a minute, a seeded disk ships at most 1 %: counted by the kernel (root)
 	$(call JUDGE,-timeout 30m -run '^Test(LimitOfA|SeededDisk)',-link.minute)
 
+.PHONY: relaytest
+relaytest: deps ## 20 hosts without a route; their relay is killed, wiped, cut off for 50 hours, full, replaced; every point is hashed (root)
+	$(call JUDGE,-timeout 60m -run '^TestRelayFaults$$',-relay.full)
+
+.PHONY: relaybytes
+relaybytes: deps ## bytes on the link with and without a relay, by the kernel: 20 clones of Debian, and steady loads (root, 10 GiB)
+	$(call JUDGE,-timeout 60m -run '^TestRelayBytes',-relay.full)
+
 .PHONY: databases
 databases: deps ## PostgreSQL and SQLite on a protected disk, checked at ROUNDS=40 points and after planned and unplanned failover: SEED=n; BROKEN=stale|stop (root)
 	$(call JUDGE,-timeout 60m -run '^TestDatabases$$',-judge.rounds=$(or $(ROUNDS),40))
@@ -135,6 +143,10 @@ console-year: deps build ## time until the console shows a group with a year of 
 .PHONY: rto-failover
 rto-failover: build ## RTO of test, planned and unplanned failover, and the writer's pause, over disk sizes and lags; RTO="-disk-gib 1" (6 minutes)
 	$(GO) run ./bench/failover $(RTO)
+
+.PHONY: bench-relay
+bench-relay: deps ## lag, and write downtime of a planned failover, with and without a relay (root, 4 minutes)
+	$(call JUDGE,-timeout 30m -run '^TestRelayTime',-relay.times)
 
 .PHONY: bench-target
 bench-target: deps build ## ingest of one and eight groups beside nbdcopy, and a point into a file; BENCH="-mib 256 -rounds 1" (5 minutes)

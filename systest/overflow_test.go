@@ -69,7 +69,7 @@ func (b *bed) caughtUp() {
 func (b *bed) pointsOf(n *site.Node) *adminv1.ListPointsResponse {
 	b.Helper()
 	r := &adminv1.ListPointsResponse{}
-	b.must(b.site.Call(b.ctx, n, r, "points", groupName, "--limit", "10000"))
+	b.must(b.site.Call(b.ctx, n, r, "points", b.site.Group, "--limit", "10000"))
 	return r
 }
 

@@ -28,7 +28,7 @@ func TestPlannedPause(t *testing.T) {
 		var pauses, recorded, rtos []time.Duration
 		for range rounds {
 			c.change(backlog)
-			p, r, rto := c.measured()
+			p, r, rto := c.measured(0)
 			pauses, recorded, rtos = append(pauses, p), append(recorded, r), append(rtos, rto)
 		}
 		t.Logf("| %d | %s | %s | %s |", backlog, spread(pauses), spread(recorded), spread(rtos))
@@ -43,7 +43,7 @@ func spread(ds []time.Duration) string {
 
 // measured fails over under load, comes back by a cancel, and returns the pause that a
 // client saw, the one that the job's record says, and the time from the command to the first write.
-func (c *crashBed) measured() (pause, recorded, rto time.Duration) {
+func (c *crashBed) measured(pace time.Duration) (pause, recorded, rto time.Duration) {
 	c.Helper()
 	clients := c.clients()
 	var last time.Time // of an answered write
@@ -56,6 +56,7 @@ func (c *crashBed) measured() (pause, recorded, rto time.Duration) {
 				return
 			}
 			last = time.Now()
+			time.Sleep(pace)
 		}
 	}()
 	time.Sleep(200 * time.Millisecond) // the load runs

@@ -24,7 +24,7 @@ type office struct {
 }
 
 // officeDisk is the one disk of each host.
-var officeDisk = redoubt.Disk{ID: 1, Name: "a", Size: 6 << 20}
+var officeDisk = redoubt.Disk{ID: 1, Name: "a", Size: 3 << 20}
 
 // layOffice prepares hosts that name the first relay and have no route, and starts nothing.
 func layOffice(t *testing.T, o site.Options, hosts int) *office {
@@ -85,6 +85,14 @@ func (f *office) watch(n *site.Node) {
 // open starts the secondary, these relays and the hosts, and waits for the first copies.
 func (f *office) open(relays ...*site.Node) {
 	f.Helper()
+	f.startAll(relays...)
+	for _, h := range f.hosts {
+		h.serve(h.copied())
+	}
+}
+
+func (f *office) startAll(relays ...*site.Node) {
+	f.Helper()
 	f.startTargets()
 	for _, n := range relays {
 		f.must(n.Start())
@@ -92,9 +100,6 @@ func (f *office) open(relays ...*site.Node) {
 	}
 	for _, h := range f.hosts {
 		f.must(h.site.Source.Start())
-	}
-	for _, h := range f.hosts {
-		h.serve(h.copied())
 	}
 }
 
