@@ -46,6 +46,25 @@ func TestUpgrade(t *testing.T) {
 		u.check(kept)
 	})
 
+	// Old nodes take nothing from a relay: it is used when the last of them is new.
+	t.Run("relay first", func(t *testing.T) {
+		u := newUpgrade(t, old)
+		u.install("redoubt")
+		u.install("redoubtd")
+		relay, err := u.site.NewRelay(u.ctx, "relay1")
+		u.must(err)
+		t.Cleanup(func() { relay.Kill() })
+		u.must(errors.Join(relay.Start(), u.site.UseRelays(relay)))
+		first, stop := u.safe(), u.background()
+		for _, n := range append([]*site.Node{u.site.Source}, u.site.Targets...) {
+			u.node(n)
+		}
+		u.must(stop())
+		u.shipsTo(relay)
+		u.change(20)
+		u.unbroken(first.LSN, 3)
+	})
+
 	// The source is lost while two nodes are old, and comes back to a site that is new.
 	t.Run("source first", func(t *testing.T) {
 		u := newUpgrade(t, old)
