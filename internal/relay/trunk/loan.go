@@ -70,10 +70,10 @@ func (s *session) claim(ctx context.Context, name string, question, answer any) 
 }
 
 func (s *session) granted(f *wire.Fields) {
-	name, number := string(f.Bytes(f.Int(maxName))), f.Uvarint()
+	name, number := f.Bytes(f.Int(maxName)), f.Uvarint()
 	s.t.mu.Lock()
 	defer s.t.mu.Unlock()
-	if h := s.hosts[name]; h != nil && h.loan.asked == number && h.loan.answer != nil {
+	if h := s.hosts[string(name)]; h != nil && h.loan.asked == number && h.loan.answer != nil {
 		h.loan.answer <- f.Rest
 		h.loan.answer = nil
 	}
