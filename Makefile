@@ -67,7 +67,7 @@ linklimit: deps ## limits are met within 5 % over a minute, a seeded disk ships 
 	$(call JUDGE,-timeout 30m -run '^Test(LimitOfA|SeededDisk)',-link.minute)
 
 .PHONY: relaytest
-relaytest: deps ## 20 hosts without a route; their relay is killed, wiped, cut off for 50 hours, full, replaced; every point is hashed (root)
+relaytest: deps ## 20 hosts without a route; their relay is killed, wiped, cut off for 50 hours, full, replaced; every point is hashed; BROKEN=spool (root)
 	$(call JUDGE,-timeout 60m -run '^TestRelayFaults$$',-relay.full)
 
 .PHONY: relaybytes

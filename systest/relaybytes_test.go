@@ -89,7 +89,8 @@ func (b *bed) sameAsImage() {
 	r := &adminv1.TestFailoverResponse{}
 	b.must(b.site.Call(b.ctx, b.site.Targets[0], r, "failover", "test", b.site.Group))
 	x := r.Export.Disks[0]
-	tool(b, "qemu-img", "compare", "-U", "-f", "raw", "-F", "raw", b.site.Disks[0].Path, "nbd+unix:///"+x.Export+"?socket="+x.Socket)
+	tool(b, "qemu-img", "compare", "--image-opts", "driver=file,locking=off,filename="+b.site.Disks[0].Path,
+		"driver=nbd,server.type=unix,server.path="+x.Socket+",export="+x.Export)
 	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "failover", "cleanup", b.site.Group, r.Export.Id))
 }
 
