@@ -108,7 +108,7 @@ func (g *Group) submit(s submission) error {
 	if large > 0 {
 		delay = g.arrived(large)
 	}
-	if g.active >= g.o.MemoryLimit/4 {
+	if g.active >= g.o.MemoryLimit/4 || large > 0 && g.active >= burstRound && g.deferring() {
 		g.kickApplier()
 	}
 	return nil

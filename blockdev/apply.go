@@ -11,7 +11,8 @@ import (
 )
 
 // applier moves writes from memory to the backings, in rounds: after every
-// ApplyInterval, when a quarter of the memory is used, or when somebody waits.
+// ApplyInterval, when a quarter of the memory is used (in a burst: burstRound), or
+// when somebody waits.
 func (g *Group) applier() {
 	g.repeat(g.o.ApplyInterval, g.kick, "apply journal to disks", g.turn)
 }

@@ -14,6 +14,9 @@ const (
 	mostBacklog = 4 << 30
 	// fewestSegments is the smallest journal with a backlog: room comes back by the segment.
 	fewestSegments = 16
+	// burstRound is after how many bytes a round begins in a burst. It copies nothing
+	// then, and a few chunks that are used again cost less than many new ones.
+	burstRound = 8 << 20
 )
 
 // room is what a backlog may take, in bytes.
