@@ -46,6 +46,20 @@ func TestUpgrade(t *testing.T) {
 		u.check(kept)
 	})
 
+	// The released source leaves writes that only its journal has.
+	t.Run("after a kill", func(t *testing.T) {
+		u := newUpgrade(t, old)
+		u.killUnderLoad(200)
+		u.install("redoubtd")
+		u.restartSource()
+		u.anchor()
+		u.judgeSource()
+		u.judgePoint(u.site.Targets[0], u.safe())
+		if u.said("journal replayed") == 0 {
+			t.Fatal("the journal had no unapplied write")
+		}
+	})
+
 	// Old nodes take nothing from a relay: it is used when the last of them is new.
 	t.Run("relay first", func(t *testing.T) {
 		u := newUpgrade(t, old)
