@@ -23,7 +23,7 @@ func newTrunk(n *node, targets func() []string, limit throttle.Schedule) *trunk.
 
 // openGateway takes the trunks of relays.
 func (t *targetRole) openGateway(n *node, shares *link.Broker) {
-	t.gateway = trunk.NewGateway(trunk.GatewayOptions{
+	gateway := trunk.NewGateway(trunk.GatewayOptions{
 		Dial: n.dial(netmux.ProtoShip, pki.RoleTarget), Self: n.cfg.Advertise,
 		SharesLink: t.sharesLink, Borrow: shares.Borrow,
 		FS: vfs.OS, Dir: filepath.Join(n.cfg.DataDir, "gateway"), Logger: n.log,
@@ -39,7 +39,7 @@ func (t *targetRole) openGateway(n *node, shares *link.Broker) {
 				Hint: "most nodes of the secondary site must run and reach each other"}
 		},
 	})
-	t.undo.add(t.gateway.Close)
+	t.undo.add(gateway.Close)
 	l := n.mux.Listener(netmux.ProtoTrunk, pki.DaemonRoles()...)
-	go n.report("trunks of relays", func() error { return t.gateway.Serve(l) })
+	go n.report("trunks of relays", func() error { return gateway.Serve(l) })
 }

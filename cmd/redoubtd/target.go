@@ -14,7 +14,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/hook"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
-	"github.com/redoubt-dr/redoubt/internal/relay/trunk"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
@@ -38,7 +37,6 @@ type targetRole struct {
 	undo      cleanup
 
 	dispatcher *dispatch.Dispatcher
-	gateway    *trunk.Gateway
 }
 
 func (t *targetRole) close() error { return t.undo.run() }

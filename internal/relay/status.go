@@ -15,9 +15,8 @@ type Status struct {
 	Growth     float64       // of Used, in bytes a second, over the last minutes
 	FullIn     time.Duration // at that rate; 0: it does not grow
 	Full       bool          // at least one group waits for room
-	// Lost says what was here and is gone, for a day from LostAt on; empty: nothing.
+	// Lost says what was here and is gone, for a day; empty: nothing.
 	Lost   string
-	LostAt time.Time
 	Link   trunk.Status
 	Groups []GroupStatus // by host, group and epoch
 }
@@ -63,7 +62,7 @@ func (r *Relay) Status() Status {
 	s.Room, s.Used, s.Growth = r.room(spare), r.total.used, r.trend.growth()
 	s.FullIn = lasts(r.usable(spare), s.Growth)
 	if r.lostLately() {
-		s.Lost, s.LostAt = r.lost, r.lostAt
+		s.Lost = r.lost
 	}
 	return s
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,15 +33,6 @@ type GatewayOptions struct {
 	Dir    string       // for the rings alone: it is removed at the start
 	Room   func() int64 // bytes that all rings together may have
 	Logger *slog.Logger
-}
-
-// RelayStatus is what a Gateway knows of a relay that is connected. Bytes are of this connection.
-type RelayStatus struct {
-	Relay, Addr string
-	Since       time.Time
-	Lanes       int
-	Received    int64 // bytes of frames
-	Raw         int64 // the same, expanded
 }
 
 // Gateway is a node's end of the trunks of any number of relays. Its methods may be called
@@ -109,22 +99,6 @@ func (g *Gateway) Close() error {
 		b.ring.remove()
 	}
 	return nil
-}
-
-// Status lists the relays that are connected, by name.
-func (g *Gateway) Status() (all []RelayStatus) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, b := range g.berths {
-		if in := b.in; in != nil {
-			in.locked(func() {
-				in.status.Lanes = len(in.exits)
-				all = append(all, in.status)
-			})
-		}
-	}
-	slices.SortFunc(all, func(a, b RelayStatus) int { return cmp.Compare(a.Relay, b.Relay) })
-	return all
 }
 
 // enter ends the relay's earlier connection, and gives this one its ring: a new one unless

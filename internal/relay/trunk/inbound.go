@@ -38,12 +38,10 @@ type inbound struct {
 	unreported int  // of the window, what is free and the relay does not know it
 	warrants   int  // bytes of those that wait for an owner's answer
 	trusted    bool // one was accepted: others get no room on the disk
-	status     RelayStatus
 }
 
 func newInbound(g *Gateway, conn net.Conn, peer pki.Identity) *inbound {
-	in := &inbound{g: g, conn: conn, peer: peer, hurry: make(chan struct{}, 1), exits: map[uint64]*exit{},
-		status: RelayStatus{Relay: peer.Name, Addr: conn.RemoteAddr().String(), Since: time.Now()}}
+	in := &inbound{g: g, conn: conn, peer: peer, hurry: make(chan struct{}, 1), exits: map[uint64]*exit{}}
 	in.ctx, in.cancel = context.WithCancelCause(g.ctx)
 	return in
 }
@@ -111,7 +109,7 @@ func (in *inbound) read() error {
 			return err
 		}
 		var trusted bool
-		in.locked(func() { in.status.Received, trusted = in.status.Received+int64(wire.HeaderLen+len(body)), in.trusted })
+		in.locked(func() { trusted = in.trusted })
 		switch f := (&wire.Fields{Rest: body}); {
 		case typ == frameOpen:
 			err = in.open(f)
@@ -146,7 +144,6 @@ func (in *inbound) piece(z *inflater, room []byte, f frame) error {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.status.Raw += int64(len(data))
 	if x := in.exits[lane]; x != nil {
 		return x.gather(data)
 	}

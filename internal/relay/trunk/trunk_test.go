@@ -34,9 +34,6 @@ func TestClonesGoOnce(t *testing.T) {
 	if s := b.trunk.Status(); s.Shared != 7*mib || s.Sent > mib*11/10 || s.Offered < 8*mib {
 		t.Errorf("at once: %+v", s)
 	}
-	if s := b.nodes[0].Status(); len(s) != 1 || s[0].Lanes != 8 || s[0].Raw != b.trunk.Status().Raw {
-		t.Errorf("the gateway says %+v", s)
-	}
 	clones[0].hangUp()
 	if n := b.group("late", "late").write(image); n > mib/100 {
 		t.Errorf("a clone after a reconnect costs %d bytes", n)
