@@ -43,6 +43,25 @@ func TestWhatIsHeldArrivesAfterAPowerCutWithoutItsHost(t *testing.T) {
 	b.until("the folder to go", func() bool { _, err := b.fs.Stat("/relay/" + g.folder()); return err != nil })
 }
 
+func TestWhatASecondaryLacksAgainOutlastsARestart(t *testing.T) {
+	b := newBed(t)
+	g := b.group("h1", "db")
+	g.deposit(8)
+	g.Tell(ship.Terms{Committed: 8, Whole: 8})
+	b.until("an empty spool", func() bool { return b.relay.Status().Used == 0 })
+	g.set(func() { g.runs = make([]ship.Run, 4) }) // it is put back
+	g.Tell(ship.Terms{Entrusted: 6})
+	b.until("the terms", func() bool { return g.status().Entrusted == 6 })
+	b.must(g.begin(2, 5))
+	g.deposit(6)
+	b.restart(b.fs.Crash(seeded.Rand(t)))
+	if s := g.status(); s.Held != 6 || s.Committed != 4 {
+		t.Fatalf("%+v", s)
+	}
+	b.linked.Store(true)
+	g.arrives(6)
+}
+
 func TestAHostCannotTakeAllRoom(t *testing.T) {
 	b := newBed(t)
 	greedy, sibling, other := b.group("h1", "a"), b.group("h1", "b"), b.group("h2", "c")

@@ -25,6 +25,9 @@ func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	case run.Number < s.run.Number, run.Number == s.run.Number && !bytes.Equal(run.Warrant, s.run.Warrant):
 		return s.fail("begin a run in", fmt.Errorf("run %d behind run %d: %w", run.Number, s.run.Number, redoubt.ErrState))
 	}
+	if err := s.untrim(first - 1); err != nil {
+		return s.fail("begin a run in", err)
+	}
 	s.run, s.next = run, first
 	s.cut(first - 1)
 	keep := len(s.files)
@@ -79,11 +82,14 @@ func (s *Spool) create() error {
 	}
 	at := s.run.start(s.next)
 	f := &file{number: number, size: at.off, run: s.run.Number, start: at, durable: at, end: at, last: at.last}
-	if err := vfs.WriteAtomic(s.opt.FS, s.path(f), s.run.head(s.next)); err != nil {
-		return err
+	var out vfs.File
+	err := vfs.WriteAtomic(s.opt.FS, s.path(f), s.run.head(s.next))
+	if err == nil {
+		out, err = s.opt.FS.OpenFile(s.path(f), os.O_RDWR, 0)
 	}
-	out, err := s.opt.FS.OpenFile(s.path(f), os.O_RDWR, 0)
 	if err != nil {
+		// It may have its name. Numbers are used again, and at the next start it would hide the lower ones.
+		_ = s.opt.FS.Remove(s.path(f))
 		return err
 	}
 	s.files, s.out = append(s.files, f), out

@@ -33,8 +33,8 @@ func ReadInstance(fsys vfs.FS, dir string) (string, error) {
 	return string(name), err
 }
 
-// Trimmed returns an LSN that Trim was given, and behind which it has deleted nothing; 0 if
-// that is not known. It tells what was delivered from what was lost.
+// Trimmed returns up to which LSN Trim has deleted, but no more than lies before a run that has
+// begun since; 0 if that is not known. It tells what was delivered from what was lost.
 func (s *Spool) Trimmed() redoubt.LSN {
 	n, _, err := readNote(s.opt.FS, filepath.Join(s.opt.Dir, trimmedFile), frameTrimmed, 1)
 	if err != nil {
@@ -45,6 +45,18 @@ func (s *Spool) Trimmed() redoubt.LSN {
 
 func (s *Spool) noteTrimmed(upTo redoubt.LSN) error {
 	return writeNote(s.opt.FS, filepath.Join(s.opt.Dir, trimmedFile), frameTrimmed, pack(uint64(upTo)))
+}
+
+// untrim lowers Trimmed to last, for the secondary may have gone back: what follows must not pass
+// for delivered after a restart. Without room it is not known any more.
+func (s *Spool) untrim(last redoubt.LSN) error {
+	if s.Trimmed() <= last || s.noteTrimmed(last) == nil {
+		return nil
+	}
+	if err := s.opt.FS.Remove(filepath.Join(s.opt.Dir, trimmedFile)); err != nil {
+		return err
+	}
+	return s.opt.FS.SyncDir(s.opt.Dir)
 }
 
 // writeNote replaces a file of one small frame.

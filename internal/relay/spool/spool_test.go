@@ -200,6 +200,44 @@ func TestAFullFileSystemTakesTheRecordLater(t *testing.T) {
 	}
 }
 
+func TestAFileThatCouldNotBeBegunHidesNothing(t *testing.T) {
+	for step := int64(1); ; step++ {
+		fs := vfs.NewFault(vfs.NewMem(), 0, syscall.EIO)
+		s := open(t, fs, nil)
+		fill(t, s, 1, 1, 80)
+		fs.FailAt(fs.Count() + step)
+		if s.Append(record(1, 81)) == nil {
+			return
+		}
+		must(t, errors.Join(s.Rest(), s.Trim(80))) // the numbers of files begin again
+		fill(t, s, 2, 81, 100)
+		if got := open(t, fs, nil).Held(); !slices.Equal(got, []Stretch{{2, 81, 100}}) {
+			t.Fatalf("step %d: holds %v", step, got)
+		}
+	}
+}
+
+func TestARunBelowWhatWasTrimmedIsNotTakenForDelivered(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		fs := vfs.NewMem()
+		s := open(t, fs, nil)
+		fill(t, s, 1, 1, 100)
+		must(t, s.Trim(100))
+		if must(t, s.Begin(run(2), 101)); s.Trimmed() != 100 {
+			t.Errorf("trimmed up to %d behind it", s.Trimmed())
+		}
+		want := redoubt.LSN(50)
+		if full {
+			fs.Limit(fs.Used())
+			want = 0
+		}
+		must(t, s.Begin(run(3), 51))
+		if got := open(t, fs.Clone(seeded.Rand(t)), nil).Trimmed(); got != want {
+			t.Errorf("full %v: trimmed up to %d", full, got)
+		}
+	}
+}
+
 func TestDamageIsToldAndCostsOneFileAtMost(t *testing.T) {
 	whole, rng := vfs.NewMem(), seeded.Rand(t)
 	fill(t, open(t, whole, nil), 1, 1, 120)
