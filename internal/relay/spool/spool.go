@@ -5,6 +5,7 @@ package spool
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"sync"
@@ -129,12 +130,21 @@ func (s *Spool) recover(f *file) (err error) {
 	if err == nil && !marked { // the mark alone is damaged
 		damage = nil
 	}
-	if f.end != from { // a process that was killed has not synced it
-		if err := in.Sync(); err != nil {
+	if f.end != from {
+		if err := settle(in, from.off, f.end.off); err != nil {
 			return err
 		}
 	}
 	return damage
+}
+
+// settle makes a tail durable that a killed process has left. It is written again: after a failed
+// write-back Linux calls its pages clean, and a sync alone would succeed without writing them.
+func settle(f vfs.File, from, to int64) error {
+	if _, err := io.Copy(io.NewOffsetWriter(f, from), io.NewSectionReader(f, from, to-from)); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 func cutShort(mark place, size int64) error {

@@ -183,6 +183,17 @@ func TestAFailedSyncIsNotTriedAgain(t *testing.T) {
 	}
 }
 
+func TestATailThatTheSystemGaveUpIsWrittenAgain(t *testing.T) {
+	fs := vfs.NewMem()
+	s := open(t, fs, nil)
+	must(t, errors.Join(s.Begin(run(1), 1), s.Append(record(1, 1))))
+	fs = fs.Kill()
+	fs.Forget(files.Name(dir, 1))
+	if held := open(t, fs, nil).Held(); len(held) != 1 || readAll(t, open(t, fs.Clone(seeded.Rand(t)), nil), 0) != 10 {
+		t.Fatalf("it promised %v, and the disk has less", held)
+	}
+}
+
 func TestAFullFileSystemTakesTheRecordLater(t *testing.T) {
 	fs := vfs.NewMem()
 	s := open(t, fs, nil)
