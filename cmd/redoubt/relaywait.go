@@ -64,7 +64,8 @@ func (r *relayWait) wait(ctx context.Context, groups []string) error {
 			began = now
 		}
 		open := func(b *adminv1.Backlog) bool { return b.Writes > 0 || !b.GetHeard().AsTime().After(began) }
-		uninformed := len(st.Relays) == 0 && now.Sub(st.GetNode().GetStarted().AsTime()) < firstReports
+		uninformed := now.Sub(st.GetNode().GetStarted().AsTime()) < firstReports &&
+			slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Way == nil })
 		if !uninformed && !slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return slices.ContainsFunc(g.GetWay().GetBacklogs(), open) }) {
 			return nil
 		}
