@@ -3,6 +3,7 @@ package ship
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -120,5 +121,21 @@ func TestCustody(t *testing.T) {
 			w.is(40, false)
 			then(w)
 		})
+	}
+}
+
+// A sender that starts while no relay answers builds no delta that would tell the age of entrusted writes.
+func TestEntrustedWritesLag(t *testing.T) {
+	w := newWard(t)
+	w.hears(1, w.holds(11, 60))
+	succeeds(t, w.GiveUp(w.cur, 40))
+	world := newWorld(t)
+	o := world.options(w.j)
+	o.Cursor, o.Now = "target", func() time.Time { return time.Now().Add(time.Hour) }
+	o.Way = &WayOptions{Custody: w.Custody, Life: func() *Life { return w.life }, Policy: func() WayPolicy { return WayPolicy{Copies: 1} }}
+	s, _ := world.run(o)
+	await(t, "the way", func() bool { return s.Status().Way != nil })
+	if st := s.Status(); st.LagWrites != 90 || st.LagTime < time.Hour {
+		t.Errorf("%d writes lag by %s", st.LagWrites, st.LagTime)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
 )
 
 // maxDeposit is the MaxDelta of a deposit: the link behind a relay may be slow, and is shared.
@@ -81,23 +82,24 @@ func (d *depositor) most() int {
 func (s *Sender) freeRun(ctx context.Context, d *depositor, h Hello) *session {
 	x := &session{s: s, cur: d.way.cur, hello: h, to: d, points: true, free: make(chan struct{}, s.o.Window)}
 	x.ctx, x.end = context.WithCancelCause(ctx)
-	x.rewind(d.start)
+	s.rewind(x.cur, d.start)
 	x.goes(func() error { return x.build(d.start) })
 	return x
 }
 
 // rewind makes inflight end before start: it tells the age of writes that the journal has let go.
-func (x *session) rewind(start redoubt.LSN) {
-	s, acked := x.s, x.cur.Acked()
+func (s *Sender) rewind(cur *journal.Cursor, start redoubt.LSN) {
 	gap, _ := s.o.Journal.Gap()
 	oldest := gap.Since
-	if ws, err := x.cur.Read(acked+1, 1); err == nil && len(ws) > 0 {
+	if ws, err := cur.Read(cur.Acked()+1, 1); err == nil && len(ws) > 0 {
 		oldest = ws[0].Time
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inflight = slices.DeleteFunc(s.inflight, func(d shipped) bool { return d.last >= start })
-	if len(s.inflight) == 0 && start-1 > s.st.Acked.LSN {
+	if n := len(s.inflight); n > 0 {
+		s.inflight[n-1].last = start - 1 // no write before start is without an age
+	} else if start-1 > s.st.Acked.LSN {
 		s.inflight = []shipped{{start - 1, oldest, oldest}}
 	}
 }

@@ -72,6 +72,9 @@ type way struct {
 // steer returns the way of one Run. Its goroutines end with ctx.
 func (s *Sender) steer(ctx context.Context, wg *sync.WaitGroup, cur *journal.Cursor) *way {
 	y := &way{s: s, o: s.o.Way, cur: cur}
+	if awaited := y.o.Custody.awaited(cur.Acked()); awaited != 0 { // they lag also while no run begins
+		s.rewind(cur, awaited+1)
+	}
 	if y.o.Relays != nil {
 		h := y.hello()
 		for _, name := range y.o.Relays.Names() {
