@@ -200,6 +200,25 @@ func (c *Custody) learn(all []Holding, copies int, rising bool, acked redoubt.LS
 	if givenUp == 0 || givenUp > min(acked, c.l.Entrusted) {
 		return c.entrust(acked, givenUp) // it may have been on its way when it was given up
 	}
+	return c.release()
+}
+
+// Arrived says that the secondary has everything up to lsn, which no ack will tell: the epoch is
+// over. If that is all that was given up and entrusted, the dirty map is dropped.
+func (c *Custody) Arrived(cur *journal.Cursor, lsn redoubt.LSN) error {
+	defer c.lock()()
+	givenUp := c.j.GivenUp()
+	if givenUp == 0 || givenUp > min(lsn, c.l.Entrusted) {
+		return nil
+	}
+	if err := cur.Ack(givenUp); err != nil {
+		return err
+	}
+	return c.release()
+}
+
+// release drops the dirty map of entrusted writes that have all arrived.
+func (c *Custody) release() error {
 	gap, _ := c.j.Gap()
 	if _, err := c.j.CloseGap(gap.Serial); err != nil {
 		return err

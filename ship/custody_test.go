@@ -71,6 +71,14 @@ func TestCustody(t *testing.T) {
 				w.t.Error("the dirty map stays")
 			}
 		},
+		"delivered without an ack": func(w *ward) {
+			succeeds(w.t, w.Arrived(w.cur, 39))
+			w.is(40, false)
+			succeeds(w.t, w.Arrived(w.cur, 50))
+			if w.is(0, false); w.j.GivenUp() != 0 || w.cur.Acked() != 40 {
+				w.t.Errorf("given up to %d, acknowledged %d", w.j.GivenUp(), w.cur.Acked())
+			}
+		},
 		"lost": func(w *ward) {
 			succeeds(w.t, w.forfeit())
 			w.hears(1, w.holds(11, 60)) // too late: the gap may have been told

@@ -102,7 +102,11 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 	if err != nil {
 		return r, err
 	}
-	r.Extents, err = rs.journal.Owed(from - 1)
+	if r.GivenUp == 0 { // the dirty map would add blocks of writes that were not lost
+		r.Extents, err = rs.journal.Dirty(from - 1)
+	} else {
+		r.Extents, err = rs.journal.Owed(from - 1)
+	}
 	return r, err
 }
 
@@ -132,6 +136,11 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 	}
 	fork, _ := l.PartsFrom(role.Epoch)
 	head := rs.journal.Head()
+	if cur := rs.secondary(); cur != nil { // relays may have delivered while this host heard no acks
+		if err := rs.custody.Arrived(cur, fork); err != nil {
+			rs.log.Warn("the journal goes on counting entrusted writes that have arrived", "err", err)
+		}
+	}
 	if old := rs.last.Load(); old != nil && old.Head == head && old.Fork == (redoubt.Position{Epoch: role.Epoch, LSN: min(fork, head.LSN)}) {
 		return
 	}
