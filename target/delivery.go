@@ -41,7 +41,7 @@ func (c *caller) deliver(ctx, conn context.Context) (w ship.Welcome, _ ship.Stre
 	if _, err := s.noteRun(ctx, &c.g, h.Run, nil); err != nil {
 		return w, nil, err
 	}
-	if st == nil || st.unattended && ship.Run(st.inlets.lowest.Load()) != h.Run { // another run may have other disks
+	if st == nil || st.ctx.Err() != nil || st.unattended && ship.Run(st.inlets.lowest.Load()) != h.Run { // another run may have other disks
 		if st, err = c.openUnattended(ctx); err != nil {
 			return w, nil, err
 		}
@@ -94,11 +94,39 @@ func (c *caller) vouched(ctx context.Context, r *runs, st *stream) (until redoub
 	if !s.awaited(h) {
 		return 0, c.later("this start of the host is not known yet")
 	}
+	if err := s.endDeliveries(ctx, &c.g); err != nil {
+		return 0, err
+	}
+	if k, _ := kinOf(&l, &c.g, h, false); k != kinNext {
+		return 0, c.later("another start of the host is known as the source")
+	}
 	if _, err := s.noteRun(ctx, &c.g, h.Run, h.Life); err != nil {
 		return 0, err
 	}
 	h.From = l.Addr
 	return math.MaxUint64, s.noteSender(ctx, &c.g, h)
+}
+
+// endDeliveries brings g to rest before a life takes the place of the known one. Relays go on delivering
+// for that, and may pass the write that its successor goes on from. The caller has the group's lock.
+func (s *Store) endDeliveries(ctx context.Context, g *catalog.Group) error {
+	s.mu.Lock()
+	st := s.streams[g.ID]
+	s.mu.Unlock()
+	if st != nil && st.relayed {
+		st.stop(&redoubt.Error{Op: "store delta", Object: string(g.ID), Err: redoubt.ErrClosed, Hint: "the source has started again"})
+	}
+	if err := s.node.Barrier(ctx); err != nil {
+		return err
+	}
+	now, err := s.group(g.ID)
+	if err == nil && (now.UUID != g.UUID || now.Epoch != g.Epoch || now.OwnerTerm != g.OwnerTerm) {
+		err = &redoubt.Error{Op: "accept stream of group", Object: string(g.ID), Err: fmt.Errorf("the group changed meanwhile: %w", redoubt.ErrUnavailable)}
+	}
+	if err == nil {
+		*g = now
+	}
+	return err
 }
 
 // awaited reports whether the known life has had its time to answer since h's was first delivered for.

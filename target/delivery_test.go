@@ -190,3 +190,25 @@ func TestDeliveriesOfSeveralLives(t *testing.T) {
 	noErr(t, third.brings(third.open(), at+31, at+40))
 	src.checkAll(1)
 }
+
+// A host was put back, and a relay delivers what it has forgotten while its Hello is being answered.
+func TestDeliveriesOvertakeAHostThatWasPutBack(t *testing.T) {
+	src, at := absentSource(t)
+	store := src.site.owner(src.group).store
+	old := src.begin(src.cred, 2, at+1)
+	v := old.open()
+	noErr(t, old.brings(v, at+1, at+10))
+	g, err := store.group(src.group)
+	noErr(t, err)
+	noErr(t, old.brings(v, at+11, at+30))
+
+	src.live("b", ship.PastLife{ID: "a", Until: at + 20})
+	h := src.hello()
+	h.Epoch, h.From = 1, store.catalog.Lives(src.group).Addr
+	if why, ok, err := store.meet(t.Context(), &g, &h, &ship.Welcome{}); !ok || err != nil || !strings.Contains(why, "put back") {
+		t.Errorf("ok %v, %q, %v", ok, why, err)
+	}
+	if store.liveStream(src.group) != nil {
+		t.Error("deliveries go on")
+	}
+}

@@ -163,6 +163,12 @@ func (s *Store) meet(ctx context.Context, g *catalog.Group, h *ship.Hello, w *sh
 		return "", false, undecided(h)
 	}
 	there, decided := s.weigh(&l, h)
+	if _, relayed := runsOf(s.catalog, g); relayed && decided && !there && k == kinNext {
+		if err := s.endDeliveries(ctx, g); err != nil {
+			return "", false, err
+		}
+		k, why = kinOf(&l, g, h, compares)
+	}
 	switch {
 	case !decided:
 		return "", false, undecided(h)
