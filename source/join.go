@@ -149,6 +149,11 @@ func (lv *leaves) told() (toldLeaves, error) {
 	return l, err
 }
 
+// leaveRecord says that d has left.
+func leaveRecord(d redoubt.Disk) []redoubt.Write {
+	return []redoubt.Write{{Disk: d.ID, Kind: redoubt.KindLeave, Extent: redoubt.Extent{Off: d.Size}}}
+}
+
 // tell has the journal say which disks have left, if it has not in this epoch.
 func (lv *leaves) tell() error {
 	lv.mu.Lock()
@@ -162,7 +167,7 @@ func (lv *leaves) tell() error {
 		if !slices.Contains(id.Leaving, d.ID) || l.Told[d.ID] != 0 {
 			continue
 		}
-		ws := []redoubt.Write{{Disk: d.ID, Kind: redoubt.KindLeave, Extent: redoubt.Extent{Off: d.Size}}}
+		ws := leaveRecord(d)
 		if err := lv.disks.AppendControl(ws); err != nil {
 			return err
 		}

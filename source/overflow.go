@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -272,8 +273,18 @@ func (c *overflow) announce() error {
 	return nil
 }
 
-// mark appends the record that ends the gap.
+// mark appends the record that ends the gap. Before it, disks that leave say so once more: that may
+// have been given up with their last writes, which announce has dropped.
 func (c *overflow) mark(gap journal.Gap) error {
+	id := c.authority.identity()
+	for _, d := range id.Gone {
+		if !slices.Contains(id.Leaving, d.ID) {
+			continue
+		}
+		if err := c.disks.AppendControl(leaveRecord(d)); err != nil {
+			return err
+		}
+	}
 	w := []redoubt.Write{{Kind: redoubt.KindBaseline}}
 	if err := c.disks.AppendControl(w); err != nil {
 		return err
