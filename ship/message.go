@@ -41,6 +41,9 @@ type Hello struct {
 	// GivenUp, if not 0, is the last LSN whose payload the journal gave up: what
 	// comes instead of everything up to it leaves a gap without points. Set by the Sender.
 	GivenUp redoubt.LSN `json:"given_up,omitempty"`
+	// Acked is, with GivenUp, the last LSN that the sender was told is stored. What records up to it
+	// have changed would not come again in the gap. Set by the Sender.
+	Acked redoubt.LSN `json:"acked,omitempty"`
 	// Life is that of a source's journal; nil: an earlier version.
 	Life *Life `json:"life,omitempty"`
 	// Run, if not 0, says that lower runs count no more. Set by the Sender.

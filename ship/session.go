@@ -78,7 +78,9 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	h.Epoch, h.Head, h.HeadTime, h.Tail = head.Epoch, head.LSN, j.HeadTime(), j.Tail()
 	h.Whole, h.Notices = s.o.Keep != "", s.o.OnNotice != nil
 	gap, gave := j.Gap() // before the answer: what is given up later, the next Hello tells
-	h.GivenUp = gap.UpTo
+	if gave {
+		h.GivenUp, h.Acked = gap.UpTo, cur.Acked()
+	}
 	h.Run, h.Watch, h.Relayed = p.run, p.watch, p.watch || p.to != nil
 	w, err := exchange(conn, h)
 	s.update(func(st *SenderStatus) { st.Troubles = w.Troubles })

@@ -149,6 +149,8 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return fmt.Sprintf("the source's journal ends at LSN %d, before %d, which is stored: it is an old copy", h.Head, g.Committed.LSN)
 	case h.Tail > g.Committed.LSN+1 && h.GivenUp+1 < h.Tail:
 		return fmt.Sprintf("the source's journal begins at LSN %d, and what is stored ends at %d", h.Tail, g.Committed.LSN)
+	case h.Acked > g.Committed.LSN:
+		return fmt.Sprintf("what is stored ends at LSN %d; it had reached %d, and the source's journal has given up records since", g.Committed.LSN, h.Acked)
 	}
 	return behind
 }

@@ -126,6 +126,8 @@ func TestMismatch(t *testing.T) {
 		{"the stream has overtaken a question of its own source", func(a *all) { a.h.Head, a.h.Probe = 49, true }, ""},
 		{"the journal lacks writes that are not stored", func(a *all) { a.h.Tail = 52 }, "begins at LSN 52"},
 		{"the journal was full, and has given them up", func(a *all) { a.h.Tail, a.h.GivenUp = 52, 51 }, ""},
+		{"what it has given up follows what is stored", func(a *all) { a.h.Tail, a.h.GivenUp, a.h.Acked = 56, 55, 50 }, ""},
+		{"this site has lost writes that the gap would not bring", func(a *all) { a.h.Tail, a.h.GivenUp, a.h.Acked = 56, 55, 51 }, "had reached 51"},
 		{"the machine was put back to a snapshot", func(a *all) { a.behind = "an earlier state" }, "an earlier state"},
 		{"an operator has not begun the resynchronisation", func(a *all) { a.known.Lost, a.g.State = "since May", catalog.StateResyncRequired }, "since May"},
 		{"an operator has not, and has paused the group", func(a *all) { a.known.Lost, a.g.Prior = "since May", catalog.StateResyncRequired }, "since May"},
