@@ -24,6 +24,7 @@ type Contact struct {
 	Delays ship.Delays `json:"delays,omitzero"`
 
 	heard time.Time // when this node learned it
+	moved time.Time // when it learned of this Head
 }
 
 // Head returns how far the group's writer was last known to be, and when it
@@ -67,8 +68,20 @@ func (s *Store) learnContact(id redoubt.GroupID, c Contact) {
 	if c.Epoch == old.Epoch && c.Head < old.Head {
 		c.Head, c.HeadTime = old.Head, old.HeadTime
 	}
-	c.heard = time.Now()
+	c.heard, c.moved = time.Now(), old.moved
+	if c.moved.IsZero() || c.Epoch != old.Epoch || c.Head != old.Head {
+		c.moved = c.heard
+	}
 	s.contacts[id] = c
+}
+
+// Idle returns for how long the group's writer had written nothing when it was last
+// heard of, at least. It is by this node's clock alone.
+func (s *Store) Idle(id redoubt.GroupID) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.contacts[id]
+	return c.heard.Sub(c.moved)
 }
 
 // exchangeContacts tells the other nodes about the writers of this node's

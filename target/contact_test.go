@@ -31,6 +31,22 @@ func TestContactsAfterAClockWasSetBack(t *testing.T) {
 	})
 }
 
+// Unreplicated writes grow older while their writer only sends heartbeats.
+func TestAWriterIsIdleUntilItsHeadMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{contacts: map[redoubt.GroupID]Contact{}}
+		for _, c := range []struct {
+			head redoubt.LSN
+			idle time.Duration
+		}{{10, 0}, {10, time.Minute}, {10, 2 * time.Minute}, {11, 0}} {
+			s.learnContact("shop", Contact{UUID: "u", Epoch: 1, Head: c.head, Last: time.Now().UnixNano()})
+			if time.Sleep(time.Minute); s.Idle("shop") != c.idle {
+				t.Errorf("at %d: idle for %s, not %s", c.head, s.Idle("shop"), c.idle)
+			}
+		}
+	})
+}
+
 // A writer that does not know when it wrote last is not said to have done so in 1970,
 // less what its clock is ahead.
 func TestContactWithoutATime(t *testing.T) {

@@ -60,8 +60,10 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 		out.Head, out.HeadTime = &adminv1.Position{Epoch: uint64(g.Epoch), Lsn: uint64(head)}, stamp(seen)
 		out.Link = &adminv1.Link{Connected: time.Since(contact) < contactFresh, Peer: g.Writer, LastContact: stamp(contact)}
 		if g.State != catalog.StateUnprotected { // else nothing is on its way
-			out.LagSeconds = targetLag(head > g.Committed.LSN || behind != nil, seen, at, contact, s.target.Store.Waits(g.ID))
+			out.LagSeconds = targetLag(head > g.Committed.LSN || behind != nil, seen.Add(s.target.Store.Idle(g.ID)), at, contact, s.target.Store.Waits(g.ID))
 		}
+	} else if contact.IsZero() && g.State == catalog.StateProtected && time.Since(s.node.Started) > firstContact {
+		out.Link = &adminv1.Link{Peer: g.Writer}
 	}
 	s.noteDelays(out, &g)
 	if g.PromotedAt != 0 {
@@ -91,9 +93,12 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 // contactFresh is how old the last heartbeat of a connected writer may be.
 const contactFresh = 5 * time.Second
 
+// firstContact is how long after its start a node has heard of a writer that lives.
+const firstContact = 30 * time.Second
+
 // targetLag is the RPO as the secondary knows it: how much older the newest
-// safe write is than what the writer was last known to have, plus the silence
-// since. Nothing is lost while both are equal and heartbeats come. In a gap the
+// safe write is than head, the last moment at which the writer was known to be ahead,
+// plus the silence since. Nothing is lost while it is not and heartbeats come. In a gap the
 // newest safe write is the last point before it.
 // What has waited here for its commit is no younger, whatever the clocks say. It is
 // nil, unknown, while writes come and none is safe yet: safe is 0.
