@@ -64,9 +64,10 @@ func (r *relayWait) wait(ctx context.Context, groups []string) error {
 			began = now
 		}
 		open := func(b *adminv1.Backlog) bool { return b.Writes > 0 || !b.GetHeard().AsTime().After(began) }
-		uninformed := now.Sub(st.GetNode().GetStarted().AsTime()) < firstReports &&
-			slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Way == nil })
+		unknown := withoutRelay(st)
+		uninformed := len(unknown) > 0 && now.Sub(st.GetNode().GetStarted().AsTime()) < firstReports
 		if !uninformed && !slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return slices.ContainsFunc(g.GetWay().GetBacklogs(), open) }) {
+			r.warn(unknown)
 			return nil
 		}
 		why := "the relay has not reported"
@@ -94,6 +95,16 @@ func (r *relayWait) look(ctx context.Context, groups []string) (*adminv1.GetStat
 		st.Groups = slices.DeleteFunc(st.Groups, func(g *adminv1.Group) bool { return g.Role != "target" || !slices.Contains(groups, g.Id) })
 	}
 	return st, err
+}
+
+// withoutRelay says for which groups there is nothing to wait for, as far as the node knows.
+func withoutRelay(st *adminv1.GetStatusResponse) (out []string) {
+	for _, g := range st.GetGroups() {
+		if g.Way == nil {
+			out = append(out, fmt.Sprintf("since its start %s has heard of no relay of %s, and waits for none", st.GetNode().GetName(), g.Id))
+		}
+	}
+	return out
 }
 
 func leftAtRelays(st *adminv1.GetStatusResponse) (out []string) {

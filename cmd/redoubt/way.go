@@ -101,7 +101,7 @@ func wayNotes(way *adminv1.Way) (out []string) {
 		}
 		out = append(out, fmt.Sprintf("would be lost with %s: the recovery points of %d writes%s, up to LSN %d; the host's disks have their result",
 			relay, e.Writes, since, e.UpToLsn))
-	} else if way.SafeAt == "relay" {
+	} else if way.SafeAt == "relay" && !slices.ContainsFunc(way.Backlogs, (*adminv1.Backlog).GetSilent) {
 		out = append(out, "nothing would be lost with "+relay+" at present")
 	}
 	return out

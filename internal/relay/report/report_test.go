@@ -126,6 +126,19 @@ func TestReportsAge(t *testing.T) {
 	}
 }
 
+func TestARelayThatOnlyItsHostTellsOfIsWaitedFor(t *testing.T) {
+	s := newSite()
+	way := &adminv1.Way{Relays: []*adminv1.RelayUse{{Name: "r1"}}, Entrusted: &adminv1.Entrusted{UpToLsn: 90, AwaitedUntil: timestamppb.New(s.clock)}}
+	s.post(pki.Identity{Role: pki.RoleSource, Name: "h1"}, &adminv1.RelayReport{Ways: map[string]*adminv1.Way{"db": way}})
+	if left := s.AtSite(s.db).Backlogs; len(left) != 1 || !left[0].Silent {
+		t.Errorf("while it has writes: %v", left)
+	}
+	s.db.Committed.Lsn = 90
+	if left := s.AtSite(s.db).Backlogs; len(left) != 0 {
+		t.Errorf("after they have arrived: %v", left)
+	}
+}
+
 func TestWhoseReportsCount(t *testing.T) {
 	s := newSite()
 	for _, step := range []struct {

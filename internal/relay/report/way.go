@@ -92,6 +92,7 @@ func (b *Board) legs(g *adminv1.Group, relay string) (deposit, delivery *adminv1
 }
 
 func (b *Board) backlogs(g *adminv1.Group, w *adminv1.Way) (out []*adminv1.Backlog) {
+	awaited := beyond(w.Entrusted, g.GetCommitted().GetLsn()).GetAwaitedUntil() != nil // the host does not say of which
 	for _, u := range w.Relays {
 		p, heard := b.relays[u.Name]
 		s := p.spool(g)
@@ -102,7 +103,7 @@ func (b *Board) backlogs(g *adminv1.Group, w *adminv1.Way) (out []*adminv1.Backl
 		if l.Writes > 0 {
 			l.Bytes = s.Bytes
 		}
-		if l.Writes > 0 || u.InUse || !l.Silent { // the host may have turned to it since it reported
+		if l.Writes > 0 || awaited || u.InUse || !l.Silent { // the host may have turned to it since it reported
 			out = append(out, l)
 		}
 	}
