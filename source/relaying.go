@@ -23,6 +23,16 @@ type Relaying struct {
 	HeldAt         time.Time // time of the oldest write after Held; zero if there is none
 }
 
+// takers counts the relays that take the deltas, and have room for them.
+func (r *Relaying) takers() (n int) {
+	for _, x := range r.Relays {
+		if x.InUse && x.Connected && !x.Full {
+			n++
+		}
+	}
+	return n
+}
+
 // relayed reports whether relays have a part in the group, or had one.
 func (c *core) relayed() bool { return c.host.Relays != nil || c.custody.Used() }
 
@@ -53,6 +63,9 @@ func (g *Group) addRelaying(s *Status) {
 		for _, name := range g.host.Relays.Names() {
 			r.Relays = append(r.Relays, ship.RelayStatus{Name: name})
 		}
+	}
+	if r.Safe && r.takers() >= r.Copies { // the journal does not fill; the relay has its own forecast
+		s.Lasts = 0
 	}
 	if r.Entrusted.UpTo != 0 { // the journal cannot tell the time of the oldest
 		if s.Sender != nil && s.Sender.InFlight > 0 {
