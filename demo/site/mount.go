@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // CanMount says whether this host lets a kernel file system sit on an NBD
@@ -56,6 +57,10 @@ func MountNBD(ctx context.Context, dir, socket, export string) (*Mount, error) {
 // export is gone: what the kernel could not write is dropped.
 func (m *Mount) Close() error {
 	_, err := command(context.Background(), "umount", m.Path)
+	for tries := 0; err != nil && strings.Contains(err.Error(), "busy") && tries < 30; tries++ { // whoever looks into it holds it for a moment
+		time.Sleep(100 * time.Millisecond)
+		_, err = command(context.Background(), "umount", m.Path)
+	}
 	if err != nil {
 		_, lazy := command(context.Background(), "umount", "-l", m.Path)
 		err = errors.Join(err, lazy)
