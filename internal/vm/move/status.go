@@ -84,7 +84,7 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 		return err
 	}
 	group := h.describe(ctx, d).Group
-	var head *adminv1.Position
+	var defined *adminv1.SetMachineResponse
 	underWay := time.Now()
 	return until(ctx, func() (bool, error) {
 		g, err := h.production(ctx, group)
@@ -97,11 +97,15 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 				done, total, joining = j.DoneBytes, j.TotalBytes, true
 			}
 		}
-		if head == nil || joining {
-			head = g.Head
-		}
-		if g.State == "Protected" && !joining && g.Committed.GetLsn() >= head.GetLsn() {
-			return true, nil
+		if g.State == "Protected" && !joining {
+			if defined == nil {
+				if defined, err = h.define(ctx, group, name); err != nil {
+					return false, err
+				}
+			}
+			if g.Committed.GetLsn() >= defined.Lsn {
+				return true, nil
+			}
 		}
 		h.report.Progress("first copy", done, total)
 		if why := holdUp(g); why == "" {
@@ -112,6 +116,16 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 		}
 		return false, nil
 	})
+}
+
+// define has the daemon write the machine's definition now: an added disk enters it only when
+// it is copied.
+func (h *Host) define(ctx context.Context, group, name string) (at *adminv1.SetMachineResponse, _ error) {
+	err := h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) (err error) {
+		at, err = ask(ctx, h.daemon.SetMachine, &adminv1.SetMachineRequest{Group: group, Name: name, Excluded: m.Excluded})
+		return err
+	})
+	return at, err
 }
 
 // holdUp says why a group ships nothing, "" if it does.
