@@ -145,13 +145,14 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 		if left := next.Sub(cred.Now().Round(0)); t.Serial == 0 && t.Lost == nil || t.Serial == done && left > early && left <= time.Hour {
 			continue
 		}
-		before := cred.Certificate().Leaf
+		// The hour counts from here: refresh may have judged by a clock that has jumped since.
+		before, began := cred.Certificate().Leaf, cred.Now()
 		err := a.refresh(ctx)
 		if now := cred.Certificate().Leaf; !now.Equal(before) {
 			a.Logger.Info("certificate renewed", "expires", now.NotAfter)
 		}
 		if err == nil {
-			done, next, pause, said = t.Serial, cred.Now().Add(time.Hour), pace, ""
+			done, next, pause, said = t.Serial, began.Add(time.Hour), pace, ""
 			continue
 		}
 		// Not at once: at a start the cluster is not there yet.

@@ -1,8 +1,11 @@
 package enrol
 
 import (
+	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,6 +37,30 @@ func TestRenewalUnderLoad(t *testing.T) {
 	if !flows() || unrenewed() {
 		t.Fatalf("behind the end of the first certificates: renewed flows %v, the other %v", flows(), unrenewed())
 	}
+}
+
+// slowRoute is a Route on which a day passes whenever it is asked for the way.
+type slowRoute struct {
+	Route
+	world *world
+	asked atomic.Int32
+}
+
+func (r *slowRoute) Registrars() []string {
+	r.world.pass(day)
+	r.asked.Add(1)
+	return r.Route.Registrars()
+}
+
+func TestClockJumpsDuringALook(t *testing.T) {
+	w := newWorld(t, 1, nil)
+	a := &Agent{Credentials: w.load(w.join(pki.RoleSource, "host")), Logger: slog.New(slog.DiscardHandler)}
+	route := &slowRoute{Route: direct{a}, world: w}
+	a.Route = route
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() { a.keepRenewed(t.Context()) })
+	w.until("another look, as more than an hour has passed", func() bool { return route.asked.Load() > 3 })
 }
 
 func TestAllHaveExpired(t *testing.T) {
