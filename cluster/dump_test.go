@@ -151,7 +151,7 @@ func (l *lockedBuffer) String() string {
 func TestVerifyFindsDamageOfTheMetaFiles(t *testing.T) {
 	rng := seeded.Rand(t)
 	s := newSite(t, 3)
-	h := s.nodes[0]
+	h := s.leader() // it has voted, which a follower need not have
 	s.propose(h, createG("g"))
 	noErr(t, h.node.Snapshot())
 	h.stop()
