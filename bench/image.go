@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // diskSize returns the size of a kind of image in bytes.
@@ -64,5 +66,28 @@ func workplace(o options, d disk) (dir, img string, err error) {
 		err = os.Link(o.master(d), img)
 	}
 	syscall.Sync()
+	if err == nil && d != diskSparse {
+		err = setCache(img, o.cold)
+	}
 	return dir, img, err
+}
+
+// setCache has the page cache hold all of an image, or none of it: else a rival
+// that writes past the cache would decide what the next one finds there.
+func setCache(img string, cold bool) error {
+	f, err := os.Open(img)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if cold {
+		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+	}
+	for buf := make([]byte, 1<<20); err == nil; {
+		_, err = f.Read(buf)
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }

@@ -17,6 +17,7 @@ type options struct {
 	size, long, vast                    int64 // bytes of the disks
 	rivals, match                       *regexp.Regexp
 	replicate                           bool
+	cold                                bool   // images begin outside of the page cache
 	base                                string // revision to compare with; empty: bench
 	with                                string // revision that is a further rival
 }
@@ -40,6 +41,7 @@ func parse(args []string) (options, error) {
 	fs.Int64Var(&o.long, "long-mib", 4096, "size in MiB of the disk that the sequential rows write once from end to end")
 	fs.Int64Var(&o.vast, "vast-mib", 0, "size in MiB of the disk that the sustained rows write once (default: twice the long one)")
 	fs.StringVar(&o.with, "with", "", "redoubt of this revision of git as a further rival")
+	fs.BoolVar(&o.cold, "cold", false, "each measurement begins with none of its image in the page cache, instead of all")
 	fs.BoolVar(&quick, "quick", false, "3 rounds of 2 s, long disk of 1 GiB")
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")
 	fs.StringVar(&match, "match", "", "only jobs whose name matches this expression")

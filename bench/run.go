@@ -63,7 +63,7 @@ func prepare(o *options) (jobs []job, done func(), err error) {
 
 func newResults(ctx context.Context, o options, jobs []job) *results {
 	return &results{Machine: machine(ctx, o.dir, o.journalDir), Subject: o.subject(), TwoDisks: o.twoDisks(), jobs: jobs,
-		Options: map[string]any{"rounds": o.rounds, "seconds": o.seconds, "disk_bytes": o.size, "long_disk_bytes": o.long, "vast_disk_bytes": o.vast, "journal_dir": o.journalDir}}
+		Options: map[string]any{"rounds": o.rounds, "seconds": o.seconds, "disk_bytes": o.size, "long_disk_bytes": o.long, "vast_disk_bytes": o.vast, "journal_dir": o.journalDir, "cold": o.cold}}
 }
 
 func (r *results) rounds(ctx context.Context, o options, rivals []rival) error {

@@ -37,6 +37,9 @@ func (r *results) markdown(chart string) string {
 	if r.TwoDisks {
 		where = "on another disk than the image"
 	}
+	if cold, _ := r.Options["cold"].(bool); cold {
+		where += "; images not in the page cache at the start"
+	}
 	fmt.Fprintf(&b, "\nMedians of %v rounds of %v s each, rivals interleaved; disk of %v bytes, long disk of %v bytes; journal %s. "+
 		"Spread is (max - min) / median of IOPS. Loops are driven by libaio with O_DIRECT, "+
 		"NBD servers by fio's nbd engine over a unix socket: see bench/DESIGN.md before comparing them.\n",
