@@ -49,6 +49,14 @@ type eagerWriter interface {
 	StartWriteBack()
 }
 
+// directWriter is a Backing that can write past its cache. Sync covers those writes, too.
+type directWriter interface {
+	canWriteDirect() bool
+	// writeDirect takes whole pages, of memory and of the disk, once canWriteDirect has
+	// agreed. After errors.ErrUnsupported the range is to be written with WriteAt.
+	writeDirect(p []byte, off uint64) error
+}
+
 // zeroer is a Backing that knows whether it makes zeros without writing them.
 type zeroer interface {
 	ZeroesFast() bool

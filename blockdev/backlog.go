@@ -93,27 +93,20 @@ const writeBehind = 8 << 20
 
 // destage copies the oldest stride of the backlog from the journal to the
 // backings, but for what was overwritten since. It does not run beside a round.
-func (g *Group) destage() error {
+func (g *Group) destage() (err error) {
 	g.mu.Lock()
 	rs, weight := g.backlog.oldest(g.room.stride)
+	sustained := g.deferring()
 	g.mu.Unlock()
-	buf := slab.Get(redoubt.MaxWriteData)
-	defer slab.Put(buf)
 	var done []piece
-	dirty := 0
-	for _, r := range rs {
-		n := len(done)
-		done = r.disk.remains(done, r)
-		if err := r.disk.destage(done[n:], buf); err != nil {
+	rest := rs
+	if sustained {
+		if done, rest, err = g.destageDirect(rs); err != nil {
 			return err
 		}
-		// Small writes are better merged by the page cache.
-		if e, ok := r.disk.backing.(eagerWriter); ok && len(done) > n && r.place.Len() >= g.o.LargeWrite {
-			if dirty += r.place.Len(); dirty >= writeBehind {
-				e.StartWriteBack()
-				dirty = 0
-			}
-		}
+	}
+	if done, err = g.destageCached(done, rest); err != nil {
+		return err
 	}
 	g.passGates() // who has asked a backing for its holes too early still finds the pieces
 	for _, p := range done {
@@ -132,6 +125,28 @@ func (g *Group) destage() error {
 	g.account()
 	g.wake()
 	return nil
+}
+
+// destageCached writes what is left of rs through the cache, and appends those pieces to done.
+func (g *Group) destageCached(done []piece, rs []*record) ([]piece, error) {
+	buf := slab.Get(redoubt.MaxWriteData)
+	defer slab.Put(buf)
+	dirty := 0
+	for _, r := range rs {
+		n := len(done)
+		done = r.disk.remains(done, r)
+		if err := r.disk.destage(done[n:], buf); err != nil {
+			return nil, err
+		}
+		// Small writes are better merged by the page cache.
+		if e, ok := r.disk.backing.(eagerWriter); ok && len(done) > n && r.place.Len() >= g.o.LargeWrite {
+			if dirty += r.place.Len(); dirty >= writeBehind {
+				e.StartWriteBack()
+				dirty = 0
+			}
+		}
+	}
+	return done, nil
 }
 
 func (g *Group) passGates() {

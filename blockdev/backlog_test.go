@@ -25,6 +25,14 @@ func noError(t *testing.T, errs ...error) {
 	}
 }
 
+// openByHand opens the group without its loops: the test is applier and syncer.
+func (r *rig) openByHand(t *testing.T) {
+	t.Helper()
+	r.open(t)
+	r.g.abandon()
+	r.g.closed, r.g.stop = false, make(chan struct{})
+}
+
 // burst fills the first disk with b, and lets a round defer that.
 func (r *rig) burst(t *testing.T, b byte) []byte {
 	t.Helper()
@@ -73,17 +81,16 @@ func TestBacklogModel(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeded.Seed(t), 0))
 	o := byHand
 	o.BacklogBytes, o.LargeWrite = 256<<10, 1024
-	r := &rig{fs: vfs.NewMem(), o: o, disks: []*memBacking{newMemBacking(size, nil)}}
-	open := func() { // without its loops: the test is applier and syncer
-		r.open(t)
-		r.g.abandon()
-		r.g.closed, r.g.stop = false, make(chan struct{})
-	}
-	open()
+	tally := new(directTally)
+	r := &rig{fs: vfs.NewMem(), o: o, disks: []*memBacking{newMemBacking(size, nil)}, wrap: tally.wrap}
+	r.openByHand(t)
 	want, deferred := make([]byte, size), 0
 	for i := range 3000 {
 		v, n := r.g.Volumes()[0], 512*(1+rng.Uint64N(1<<rng.IntN(7)))
 		e := redoubt.Extent{Off: rng.Uint64N(size - n), Len: n}
+		if page := uint64(os.Getpagesize()); i%3 == 0 { // whole pages may go past the cache
+			e = redoubt.Extent{Off: e.Off / page * page, Len: (n + page - 1) / page * page}
+		}
 		part := want[e.Off:e.End()]
 		switch k := rng.IntN(400); {
 		case k < 300:
@@ -109,7 +116,7 @@ func TestBacklogModel(t *testing.T) {
 			if k == 399 {
 				r.fs, r.disks[0] = r.fs.Crash(rng), r.disks[0].after(rng)
 			}
-			open()
+			r.openByHand(t)
 		}
 		if i%16 == 0 {
 			deferred += len(r.g.backlog.records)
@@ -121,8 +128,8 @@ func TestBacklogModel(t *testing.T) {
 	r.kill()
 	r.open(t)
 	r.close(t)
-	if d := differ(r.disks[0].stable, want); d != "" || deferred == 0 {
-		t.Errorf("after a clean stop: %s; %d records were seen deferred", d, deferred)
+	if d := differ(r.disks[0].stable, want); d != "" || deferred == 0 || tally.written.Load() == 0 {
+		t.Errorf("after a clean stop: %s; %d records were seen deferred, %d direct writes", d, deferred, tally.written.Load())
 	}
 }
 

@@ -20,6 +20,7 @@ type disk struct {
 	journal *journal.Journal
 	quick   quickReader  // backing, or nil
 	vector  vectorWriter // backing, or nil
+	direct  directWriter // backing, or nil
 	holes   dataMap      // backing, or nil
 	gate    gate
 	gone    atomic.Bool // removed from the group; its backing is closed or about to be
@@ -40,6 +41,7 @@ func newDisk(m Member, j *journal.Journal) *disk {
 	d.size.Store(m.Disk.Size)
 	d.quick, _ = m.Backing.(quickReader)
 	d.vector, _ = m.Backing.(vectorWriter)
+	d.direct, _ = m.Backing.(directWriter)
 	d.holes, _ = m.Backing.(dataMap)
 	return d
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// Image is a Backing on a regular file or a block device of this host. It goes
-// through the page cache, so that reads can be answered without waiting.
+// Image is a Backing on a regular file or a block device of this host. Its
+// methods go through the page cache, so that reads can be answered without waiting.
 type Image struct {
 	f      *os.File
 	fd     int
@@ -23,6 +23,7 @@ type Image struct {
 	device bool
 	life   sync.RWMutex // held shared by every use of fd, so that a closed number is never used
 	closed bool
+	direct directFile
 	// What the file system turned out not to do, so that it is not asked again.
 	noQuick, noPunch, noZero, noSeek atomic.Bool
 }
@@ -205,12 +206,12 @@ func (im *Image) WriteAt(p []byte, off uint64) error {
 		return err
 	}
 	defer im.life.RUnlock()
-	return im.writeAt(p, off)
+	return im.writeAt(im.fd, p, off)
 }
 
-func (im *Image) writeAt(p []byte, off uint64) error {
+func (im *Image) writeAt(fd int, p []byte, off uint64) error {
 	for len(p) > 0 {
-		n, err := unix.Pwrite(im.fd, p, int64(off))
+		n, err := unix.Pwrite(fd, p, int64(off))
 		if err == unix.EINTR {
 			continue
 		}
@@ -296,5 +297,5 @@ func (im *Image) Close() error {
 		return nil
 	}
 	im.closed = true
-	return im.f.Close()
+	return errors.Join(im.direct.close(), im.f.Close())
 }

@@ -54,7 +54,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 	}
 	for !e.Empty() {
 		n := min(e.Len, uint64(len(zeroPage)))
-		if err := im.writeAt(zeroPage[:n], e.Off); err != nil {
+		if err := im.writeAt(im.fd, zeroPage[:n], e.Off); err != nil {
 			return err
 		}
 		e.Off, e.Len = e.Off+n, e.Len-n

@@ -47,7 +47,12 @@ func receive(r io.Reader) (report, error) {
 // killOp returns what life number life does as the write with that LSN. The
 // judge knows it without being told.
 func killOp(seed, life uint64, l redoubt.LSN) op {
-	return randomOp(rand.New(rand.NewPCG(seed^life*0x9e3779b97f4a7c15, uint64(l))), killSizes())
+	const page = 4096
+	o := randomOp(rand.New(rand.NewPCG(seed^life*0x9e3779b97f4a7c15, uint64(l))), killSizes())
+	if l%3 == 0 { // whole pages may be destaged past the cache
+		o.e = redoubt.Extent{Off: o.e.Off / page * page, Len: (o.e.Len + page - 1) / page * page}
+	}
+	return o
 }
 
 // Worker says what a worker process does.

@@ -25,7 +25,8 @@ type powerBed struct {
 	paths []string // the sockets on which the check serves the disks
 	load  []*oracle.Client
 	order *writeOrder
-	tally struct{ cuts, backlogs, damaged, flushed, kept, dropped int }
+	bulk  *rand.Rand // of a load of large writes only; else nil
+	tally struct{ cuts, backlogs, bulks, damaged, flushed, kept, dropped int }
 }
 
 // newPowerBed begins a load site. With lax its file system is mounted so that a

@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
@@ -24,6 +25,9 @@ var (
 func (b *powerBed) step() {
 	b.Helper()
 	op := b.work.Next()
+	if b.bulk != nil {
+		op = b.block(op.Flush)
+	}
 	if room := redoubt.MaxWriteData - op.Extent.Off%redoubt.MaxWriteData; op.Extent.Len > room { // cut there, it would be two writes
 		op.Extent.Len = room
 		op.Data = op.Data[:min(uint64(len(op.Data)), room)]
@@ -41,6 +45,19 @@ func (b *powerBed) step() {
 	}
 }
 
+// bulkBlock is the length of the writes of a sustained load, in bytes.
+const bulkBlock = 64 << 10
+
+// block returns a write of whole pages, which may be destaged past the page cache.
+func (b *powerBed) block(flush bool) oracle.Op {
+	d, data := b.disks[b.bulk.IntN(len(b.disks))], make([]byte, bulkBlock)
+	for i := 0; i < len(data); i += 8 {
+		binary.LittleEndian.PutUint64(data[i:], b.bulk.Uint64())
+	}
+	return oracle.Op{Disk: d, Kind: redoubt.KindWrite, Data: data, Flush: flush,
+		Extent: redoubt.Extent{Off: b.bulk.Uint64N(d.Size/bulkBlock) * bulkBlock, Len: bulkBlock}}
+}
+
 // cut lets the load run into a power cut and returns what it may leave: at a
 // random write of the disk, or just when a flush was answered.
 func (b *powerBed) cut(path string) (how string, floor, issued int) {
@@ -52,6 +69,15 @@ func (b *powerBed) cut(path string) (how string, floor, issued int) {
 		how, err = b.disk.picture(path, b.rng)
 		issued = b.order.issued()
 		close(done)
+	}
+	b.bulk = nil
+	if b.rng.IntN(4) == 0 {
+		b.bulk = rand.New(rand.NewPCG(b.rng.Uint64(), 0)) // the cut takes b.rng beside the load
+		b.tally.bulks++
+		for range 200 { // more than the backlog takes, and slowly enough for the journal not to fill
+			b.step()
+			time.Sleep(5 * time.Millisecond)
+		}
 	}
 	backlog := b.rng.IntN(2) == 0 && b.burst()
 	if backlog {
@@ -207,8 +233,8 @@ func TestPowerCut(t *testing.T) {
 	if b.disk.flushes == 0 {
 		t.Error("no flush has reached the disk: the test does not test")
 	}
-	t.Logf("powercut: %d cuts (%d after a burst that left a backlog) in %.0f s, %d flushed writes checked, %d lost; of the others %d were there and %d were not; %d damaged index folders (seed %d)",
-		b.tally.cuts, b.tally.backlogs, time.Since(began).Seconds(), b.tally.flushed, lost, b.tally.kept, b.tally.dropped, b.tally.damaged, b.seed)
+	t.Logf("powercut: %d cuts (%d after a burst that left a backlog, %d under a sustained load) in %.0f s, %d flushed writes checked, %d lost; of the others %d were there and %d were not; %d damaged index folders (seed %d)",
+		b.tally.cuts, b.tally.backlogs, b.tally.bulks, time.Since(began).Seconds(), b.tally.flushed, lost, b.tally.kept, b.tally.dropped, b.tally.damaged, b.seed)
 }
 
 // The judge judges: on a file system whose syncs do not reach the disk (ext4

@@ -1,0 +1,98 @@
+package blockdev
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/redoubt-dr/redoubt/internal/slab"
+)
+
+// This file destages past the page cache. Beside a load that goes on, a page for
+// each block costs more processor time than the write, and pushes out what is read.
+
+const (
+	directBatch = 512 << 10 // bytes that one goroutine writes
+	directDepth = 16        // most batches on their way
+)
+
+// destageDirect writes those of rs that lend themselves to it past the cache. It
+// returns their pieces and the other records, and only when no write is on its way:
+// one through the cache must not run beside them.
+func (g *Group) destageDirect(rs []*record) (done []piece, rest []*record, err error) {
+	for _, r := range rs {
+		n := len(done)
+		if done = r.disk.remains(done, r); len(done) != n+1 || !g.goesDirect(done[n]) {
+			done, rest = done[:n], append(rest, r)
+		}
+	}
+	err = writeBatches(done, int(min(directDepth, max(1, g.o.MemoryLimit/32/directBatch))))
+	if errors.Is(err, errors.ErrUnsupported) {
+		return nil, rs, nil
+	}
+	return done, rest, err
+}
+
+// goesDirect reports whether p is the whole of a large write, in whole pages.
+func (g *Group) goesDirect(p piece) bool {
+	n, d := p.rec.place.Len(), p.rec.disk
+	return n >= g.o.LargeWrite && p.end-p.off == uint64(n) && (p.off|p.end)%uint64(os.Getpagesize()) == 0 &&
+		d.direct != nil && d.direct.canWriteDirect()
+}
+
+// writeBatches reads ps from the journal, and has up to depth goroutines write them.
+func writeBatches(ps []piece, depth int) error {
+	writers, ctx := errgroup.WithContext(context.Background())
+	writers.SetLimit(depth)
+	for len(ps) > 0 && ctx.Err() == nil {
+		buf := slab.Get(directBatch)
+		n, err := readBatch(ps, buf)
+		if err != nil {
+			slab.Put(buf)
+			_ = writers.Wait() // the first failure is enough
+			return err
+		}
+		batch := ps[:n]
+		writers.Go(func() error {
+			defer slab.Put(buf)
+			return writeBatch(batch, buf)
+		})
+		ps = ps[n:]
+	}
+	return writers.Wait()
+}
+
+// readBatch lays the data of as many of ps as fit into buf, and returns their number.
+func readBatch(ps []piece, buf []byte) (int, error) {
+	for i, p := range ps {
+		n := p.rec.place.Len()
+		if n > len(buf) {
+			return i, nil
+		}
+		if err := p.rec.disk.journal.ReadPlace(p.rec.place, buf[:n]); err != nil {
+			return 0, err
+		}
+		buf = buf[n:]
+	}
+	return len(ps), nil
+}
+
+// writeBatch writes what readBatch has read, neighbours together.
+func writeBatch(ps []piece, buf []byte) error {
+	for len(ps) > 0 {
+		d, off, end := ps[0].rec.disk, ps[0].off, ps[0].off
+		for len(ps) > 0 && ps[0].rec.disk == d && ps[0].off == end {
+			end, ps = ps[0].end, ps[1:]
+		}
+		if err := d.direct.writeDirect(buf[:end-off], off); err != nil {
+			return err
+		}
+		d.count.applied.Add(end - off)
+		d.count.appliedCalls.Add(1)
+		d.touched.Store(true)
+		buf = buf[end-off:]
+	}
+	return nil
+}

@@ -1,0 +1,156 @@
+package blockdev
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+)
+
+// directMem is a memBacking that takes direct writes, and holds its caller to their rules.
+type directMem struct {
+	*memBacking
+	*directTally
+}
+
+type directTally struct {
+	flying, written atomic.Int64
+	answer          func() error // to a direct write, if not nil
+}
+
+func (d directMem) canWriteDirect() bool { return true }
+
+func (d directMem) writeDirect(p []byte, off uint64) error {
+	d.flying.Add(1)
+	defer d.flying.Add(-1)
+	if (uint64(len(p))|off)%uint64(os.Getpagesize()) != 0 {
+		return errors.New("a direct write of a part of a page")
+	}
+	if d.answer != nil {
+		if err := d.answer(); err != nil {
+			return err
+		}
+	}
+	d.written.Add(1)
+	return d.memBacking.WriteAt(p, off)
+}
+
+func (d directMem) WriteAt(p []byte, off uint64) error {
+	if d.flying.Load() > 0 {
+		return errors.New("a write through the cache beside a direct one")
+	}
+	return d.memBacking.WriteAt(p, off)
+}
+
+func (y *directTally) wrap(b *memBacking) Backing { return directMem{b, y} }
+
+func TestDirectWritesThatFail(t *testing.T) {
+	for _, c := range []struct{ answer, want error }{{errors.ErrUnsupported, nil}, {unix.EIO, unix.EIO}} {
+		var calls atomic.Int64
+		tally := &directTally{answer: func() error {
+			if calls.Add(1) == 2 {
+				return c.answer
+			}
+			return nil
+		}}
+		r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(1<<20, nil)}, wrap: tally.wrap}
+		r.openByHand(t)
+		want := r.burst(t, 1)
+		if err := r.g.destage(); !errors.Is(err, c.want) || r.g.backlog.empty() != (err == nil) || calls.Load() != 2 {
+			t.Errorf("after %v: %v, %d records left, %d calls", c.answer, err, len(r.g.backlog.records), calls.Load())
+		}
+		if d := differ(content(t, r.g.Volumes()[0]), want); d != "" {
+			t.Errorf("after %v: %s", c.answer, d)
+		}
+		r.kill()
+	}
+}
+
+func TestDamageInTheBacklogIsNotWrittenDirectly(t *testing.T) {
+	fs, tally := new(tapFS), new(directTally)
+	r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(1<<20, nil)}, wrap: tally.wrap, over: func(m vfs.FS) vfs.FS { fs.FS = m; return fs }}
+	r.openByHand(t)
+	defer r.kill()
+	r.burst(t, 1)
+	fs.tap.Store(new(func(p []byte) { p[100] ^= 1 }))
+	if err := r.g.destage(); !errors.Is(err, redoubt.ErrCorrupt) || tally.written.Load() != 0 {
+		t.Errorf("%v, %d writes", err, tally.written.Load())
+	}
+}
+
+// The kernel's cache must not keep what read-ahead has fetched beside a direct write.
+func TestDirectWritesBesideReadAhead(t *testing.T) {
+	const size = 4 << 20
+	for name, path := range map[string]func(*testing.T) string{
+		"file":   func(t *testing.T) string { t.Helper(); return newImage(t, size) },
+		"device": func(t *testing.T) string { t.Helper(); return attachLoop(t, newImage(t, size)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			im, err := OpenImage(path(t), size)
+			noError(t, err)
+			defer im.Close()
+			if !im.canWriteDirect() {
+				t.Skip("no direct writes on this file system")
+			}
+			r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(size, nil)}, wrap: func(*memBacking) Backing { return im }}
+			r.openByHand(t)
+			defer r.kill()
+			defer readAhead(im)()
+			rng := rand.New(rand.NewPCG(seeded.Seed(t), 0))
+			want := make([]byte, size)
+			write := func(b byte, off, n int) {
+				copy(want[off:], bytes.Repeat([]byte{b}, n))
+				noError(t, r.g.Volumes()[0].Write(want[off:][:n], uint64(off), false))
+			}
+			for round := range byte(10) {
+				for _, block := range rng.Perm(size >> 16) {
+					write(1+round, block<<16, 1<<16)
+					write(100+round, 512*rng.IntN(size/512), 512) // dirties a page, and may split a record
+				}
+				noError(t, r.g.round())
+				for !r.g.backlog.empty() {
+					noError(t, r.g.destage())
+				}
+				if d := differ(content(t, r.g.Volumes()[0]), want); d != "" {
+					t.Fatalf("round %d: %s", round, d)
+				}
+			}
+			if err := im.Sync(); err != nil || !im.canWriteDirect() {
+				t.Errorf("sync: %v; direct writes were given up: %v", err, !im.canWriteDirect())
+			}
+		})
+	}
+}
+
+// readAhead keeps fetching all of im into the cache until stop is called.
+func readAhead(im *Image) (stop func()) {
+	var wg sync.WaitGroup
+	var over atomic.Bool
+	wg.Go(func() {
+		for off := uint64(0); !over.Load(); off = (off + 128<<10) % im.Size() {
+			im.Prefetch(redoubt.Extent{Off: off, Len: 128 << 10})
+		}
+	})
+	return func() { over.Store(true); wg.Wait() }
+}
+
+func TestAnImageGivesUpDirectWritesThatAreRefused(t *testing.T) {
+	im, err := OpenImage(attachLoop(t, newImage(t, 1<<20), "--sector-size", "4096"), 0)
+	noError(t, err)
+	defer im.Close()
+	if !im.canWriteDirect() {
+		t.Fatal("no direct writes on a device")
+	}
+	if err := im.writeDirect(make([]byte, 512), 512); !errors.Is(err, errors.ErrUnsupported) || im.canWriteDirect() {
+		t.Errorf("%v; it goes on: %v", err, im.canWriteDirect())
+	}
+}

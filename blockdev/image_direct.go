@@ -1,0 +1,68 @@
+package blockdev
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// directFile is an image's second descriptor, with O_DIRECT. It is opened when it is first needed.
+type directFile struct {
+	once   sync.Once
+	fd     int
+	opened bool        // set inside once
+	usable atomic.Bool // opened, and it has refused no write
+}
+
+// canWriteDirect implements directWriter.
+func (im *Image) canWriteDirect() bool {
+	if im.use("open disk") != nil {
+		return false
+	}
+	defer im.life.RUnlock()
+	d := &im.direct
+	d.once.Do(func() {
+		if !im.coherent() {
+			return
+		}
+		// Not by its path, which may name another file by now.
+		fd, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", im.fd), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+		d.fd, d.opened = fd, err == nil
+		d.usable.Store(d.opened)
+	})
+	return d.usable.Load()
+}
+
+// coherent reports whether the kernel is known to drop the cached pages of a range
+// after a direct write, too: read-ahead may have fetched old content meanwhile.
+func (im *Image) coherent() bool {
+	var st unix.Statfs_t
+	return im.device || unix.Fstatfs(im.fd, &st) == nil && (st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC)
+}
+
+// writeDirect implements directWriter.
+func (im *Image) writeDirect(p []byte, off uint64) error {
+	if err := im.use("write disk"); err != nil {
+		return err
+	}
+	defer im.life.RUnlock()
+	err := im.writeAt(im.direct.fd, p, off)
+	if errors.Is(err, unix.EINVAL) { // it wants another alignment
+		im.direct.usable.Store(false)
+		return &redoubt.Error{Op: "write disk directly", Object: im.path, Err: errors.ErrUnsupported}
+	}
+	return err
+}
+
+// close releases the descriptor. Nobody uses the image any more.
+func (d *directFile) close() error {
+	if !d.opened {
+		return nil
+	}
+	return unix.Close(d.fd)
+}
