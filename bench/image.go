@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"golang.org/x/sys/unix"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // diskSize returns the size of a kind of image in bytes.
@@ -75,14 +75,14 @@ func workplace(o options, d disk) (dir, img string, err error) {
 // setCache has the page cache hold all of an image, or none of it: else a rival
 // that writes past the cache would decide what the next one finds there.
 func setCache(img string, cold bool) error {
+	if cold {
+		return vfs.Evict(img)
+	}
 	f, err := os.Open(img)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if cold {
-		return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
-	}
 	for buf := make([]byte, 1<<20); err == nil; {
 		_, err = f.Read(buf)
 	}

@@ -51,8 +51,8 @@ type eagerWriter interface {
 
 // directWriter is a Backing that can write past its cache. Sync covers those writes, too.
 type directWriter interface {
-	canWriteDirect() bool
-	// writeDirect takes whole pages, of memory and of the disk, once canWriteDirect has
+	prefersDirect(e redoubt.Extent) bool
+	// writeDirect takes whole pages, of memory and of the disk, once prefersDirect has
 	// agreed. After errors.ErrUnsupported the range is to be written with WriteAt.
 	writeDirect(p []byte, off uint64) error
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/slab"
 )
 
-// This file destages past the page cache. Beside a load that goes on, a page for
+// This file destages past the page cache. Beside a load that goes on, a new page for
 // each block costs more processor time than the write, and pushes out what is read.
 
 const (
@@ -35,11 +35,12 @@ func (g *Group) destageDirect(rs []*record) (done []piece, rest []*record, err e
 	return done, rest, err
 }
 
-// goesDirect reports whether p is the whole of a large write, in whole pages.
+// goesDirect reports whether p is the whole of a large write, in whole pages that
+// its backing would rather take directly.
 func (g *Group) goesDirect(p piece) bool {
 	n, d := p.rec.place.Len(), p.rec.disk
 	return n >= g.o.LargeWrite && p.end-p.off == uint64(n) && (p.off|p.end)%uint64(os.Getpagesize()) == 0 &&
-		d.direct != nil && d.direct.canWriteDirect()
+		d.direct != nil && d.direct.prefersDirect(p.rec.extent)
 }
 
 // writeBatches reads ps from the journal, and has up to depth goroutines write them.

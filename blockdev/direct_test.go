@@ -27,7 +27,7 @@ type directTally struct {
 	answer          func() error // to a direct write, if not nil
 }
 
-func (d directMem) canWriteDirect() bool { return true }
+func (d directMem) prefersDirect(redoubt.Extent) bool { return true }
 
 func (d directMem) writeDirect(p []byte, off uint64) error {
 	d.flying.Add(1)
@@ -87,6 +87,11 @@ func TestDamageInTheBacklogIsNotWrittenDirectly(t *testing.T) {
 	}
 }
 
+// everDirect is an Image whose cache is always filled just after it was looked at.
+type everDirect struct{ *Image }
+
+func (e everDirect) prefersDirect(redoubt.Extent) bool { return e.openDirect() }
+
 // The kernel's cache must not keep what read-ahead has fetched beside a direct write.
 func TestDirectWritesBesideReadAhead(t *testing.T) {
 	const size = 4 << 20
@@ -98,10 +103,10 @@ func TestDirectWritesBesideReadAhead(t *testing.T) {
 			im, err := OpenImage(path(t), size)
 			noError(t, err)
 			defer im.Close()
-			if !im.canWriteDirect() {
+			if !im.openDirect() {
 				t.Skip("no direct writes on this file system")
 			}
-			r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(size, nil)}, wrap: func(*memBacking) Backing { return im }}
+			r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(size, nil)}, wrap: func(*memBacking) Backing { return everDirect{im} }}
 			r.openByHand(t)
 			defer r.kill()
 			defer readAhead(im)()
@@ -124,8 +129,8 @@ func TestDirectWritesBesideReadAhead(t *testing.T) {
 					t.Fatalf("round %d: %s", round, d)
 				}
 			}
-			if err := im.Sync(); err != nil || !im.canWriteDirect() {
-				t.Errorf("sync: %v; direct writes were given up: %v", err, !im.canWriteDirect())
+			if err := im.Sync(); err != nil || !im.openDirect() {
+				t.Errorf("sync: %v; direct writes were given up: %v", err, !im.openDirect())
 			}
 		})
 	}
@@ -147,10 +152,25 @@ func TestAnImageGivesUpDirectWritesThatAreRefused(t *testing.T) {
 	im, err := OpenImage(attachLoop(t, newImage(t, 1<<20), "--sector-size", "4096"), 0)
 	noError(t, err)
 	defer im.Close()
-	if !im.canWriteDirect() {
+	if !im.openDirect() {
 		t.Fatal("no direct writes on a device")
 	}
-	if err := im.writeDirect(make([]byte, 512), 512); !errors.Is(err, errors.ErrUnsupported) || im.canWriteDirect() {
-		t.Errorf("%v; it goes on: %v", err, im.canWriteDirect())
+	if err := im.writeDirect(make([]byte, 512), 512); !errors.Is(err, errors.ErrUnsupported) || im.openDirect() {
+		t.Errorf("%v; it goes on: %v", err, im.openDirect())
+	}
+}
+
+func TestWhatTheCacheHasIsWrittenThere(t *testing.T) {
+	im, err := OpenImage(attachLoop(t, newImage(t, 8<<20)), 0)
+	noError(t, err)
+	defer im.Close()
+	if err := unix.Cachestat(uint(im.fd), &unix.CachestatRange{}, new(unix.Cachestat_t), 0); err != nil {
+		t.Skipf("cachestat: %v", err)
+	}
+	e := redoubt.Extent{Off: 4 << 20, Len: 64 << 10}
+	before := im.prefersDirect(e)
+	noError(t, im.WriteAt(make([]byte, 512), e.End()-512))
+	if after := im.prefersDirect(e); !before || after {
+		t.Errorf("directly: %v without a page in the cache, %v with one", before, after)
 	}
 }

@@ -19,12 +19,19 @@ type directFile struct {
 	usable atomic.Bool // opened, and it has refused no write
 }
 
-// canWriteDirect implements directWriter.
-func (im *Image) canWriteDirect() bool {
-	if im.use("open disk") != nil {
+// prefersDirect implements directWriter. Pages that the cache has cost nothing but
+// the copy, and somebody may read them again. Linux tells which these are since 6.5.
+func (im *Image) prefersDirect(e redoubt.Extent) bool {
+	if im.use("look at disk") != nil {
 		return false
 	}
 	defer im.life.RUnlock()
+	var pages unix.Cachestat_t
+	return unix.Cachestat(uint(im.fd), &unix.CachestatRange{Off: e.Off, Len: e.Len}, &pages, 0) == nil && pages.Cache == 0 && im.openDirect()
+}
+
+// openDirect reports whether the image takes direct writes. The caller holds im.life.
+func (im *Image) openDirect() bool {
 	d := &im.direct
 	d.once.Do(func() {
 		if !im.coherent() {

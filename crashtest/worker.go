@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -67,6 +68,11 @@ type Worker struct {
 // Work writes until it is killed, or the judge is gone.
 func (w Worker) Work() error {
 	dice := rand.New(rand.NewPCG(w.Seed, w.Life))
+	for i := range killSizes() {
+		if err := vfs.Evict(imagePath(w.Dir, i)); err != nil { // so that destaging may go past the cache
+			return err
+		}
+	}
 	s, err := openSite(w.Dir, withBacklog(blockdev.GroupOptions{
 		ApplyInterval: time.Duration(1+dice.IntN(100)) * time.Millisecond, SyncInterval: time.Duration(1+dice.IntN(300)) * time.Millisecond, FullWait: time.Minute}, dice, 32<<20))
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 var (
@@ -74,6 +75,9 @@ func (b *powerBed) cut(path string) (how string, floor, issued int) {
 	if b.rng.IntN(4) == 0 {
 		b.bulk = rand.New(rand.NewPCG(b.rng.Uint64(), 0)) // the cut takes b.rng beside the load
 		b.tally.bulks++
+		for _, d := range b.disks {
+			b.must(vfs.Evict(filepath.Join(b.mount.Path, d.Name)))
+		}
 		for range 200 { // more than the backlog takes, and slowly enough for the journal not to fill
 			b.step()
 			time.Sleep(5 * time.Millisecond)

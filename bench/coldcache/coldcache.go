@@ -4,10 +4,11 @@ package coldcache
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // Drop has the system forget what it has in memory of the files below dir, so
@@ -18,13 +19,9 @@ func Drop(dir string) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
-		f, err := os.Open(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // a daemon removed it meanwhile
-		}
-		if err != nil {
+		if err := vfs.Evict(name); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
+		return nil // a daemon removed it meanwhile
 	})
 }

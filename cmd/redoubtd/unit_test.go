@@ -35,6 +35,7 @@ func TestPackagedUnit(t *testing.T) {
 		{"CapabilityBoundingSet", "CAP_SYS_RESOURCE", "the kernel must know that its own disks wait for the daemon"},
 		{"CapabilityBoundingSet", "CAP_NET_ADMIN", "the kernel's NBD client is attached through netlink"},
 		{"SystemCallFilter", "@mount", "checks of recovery points mount them"},
+		{"SystemCallFilter", "cachestat", "without it a sustained load is destaged through the page cache"},
 	} {
 		if !slices.Contains(unit[c.key], c.word) {
 			t.Errorf("%s=%s has no %s: %s", c.key, strings.Join(unit[c.key], " "), c.word, c.why)
