@@ -15,7 +15,7 @@ import (
 // whoever ships does not change until it is given back.
 func TestRecent(t *testing.T) {
 	rng := seeded.Rand(t)
-	r := fileRig(t, GroupOptions{ApplyInterval: 5 * time.Millisecond, MemoryLimit: 8 << 20}, 1<<20, 1<<20)
+	r := fileRig(t, GroupOptions{ApplyInterval: 5 * time.Millisecond, MemoryLimit: 8 << 20, FullWait: time.Minute}, 1<<20, 1<<20)
 	sv := serve(t, ServerOptions{}, r)
 	cur, err := r.j.Cursor("ship", 0)
 	if err != nil {
@@ -24,12 +24,15 @@ func TestRecent(t *testing.T) {
 	var writers sync.WaitGroup
 	enough := make(chan struct{})
 	defer writers.Wait()
-	defer close(enough)
+	defer func() { // nobody stays behind a full journal
+		close(enough)
+		noError(t, cur.Ack(r.j.Head().LSN))
+	}()
 	for i, export := range []string{"d1", "d2", "d1"} {
 		c, rng := sv.client(t, export), rand.New(rand.NewPCG(rng.Uint64(), uint64(i)))
 		writers.Go(func() {
 			p := make([]byte, 64<<10)
-			for n := range 2400 { // what the journal has room for
+			for n := 0; ; n++ {
 				select {
 				case <-enough:
 					return
@@ -40,6 +43,7 @@ func TestRecent(t *testing.T) {
 				off := uint64(rng.IntN((1<<20-l)/redoubt.SectorSize)) * redoubt.SectorSize
 				if errno, _ := c.do(0, cmdWrite, off, uint32(l), p[:l]); errno != 0 {
 					t.Errorf("write %d: errno %d", n, errno)
+					return
 				}
 			}
 		})
@@ -54,7 +58,9 @@ func TestRecent(t *testing.T) {
 			return
 		}
 		head := r.j.Head().LSN
-		if next > head {
+		tail := head - min(head, 1000) // older records make room for the writers
+		noError(t, cur.Ack(tail))
+		if next = max(next, tail+1); next > head {
 			time.Sleep(time.Millisecond)
 			continue
 		}
@@ -62,7 +68,7 @@ func TestRecent(t *testing.T) {
 		case 0, 1:
 			next = head - redoubt.LSN(rng.Uint64N(min(8, uint64(head)))) // where memory is
 		case 2:
-			next = 1 + redoubt.LSN(rng.Uint64N(uint64(head))) // where it hardly is
+			next = tail + 1 + redoubt.LSN(rng.Uint64N(uint64(head-tail))) // where it hardly is
 		}
 		ws, done := r.g.Recent(room, next, rng.IntN(1<<20))
 		if done != nil {
