@@ -132,7 +132,7 @@ func (g *Group) admit(s *submission, need int64) error {
 			return &redoubt.Error{Op: "write", Err: redoubt.ErrNotFound, Hint: "the disk was removed from its group"}
 		case g.stopped > 0:
 		case g.holds > 0 && !s.replica && !s.control:
-		case g.used == 0 || g.used+g.backlog.memory+need <= g.o.MemoryLimit:
+		case g.used == 0 || g.memory()+need <= g.o.MemoryLimit:
 			return nil
 		default:
 			g.kickApplier()
@@ -153,6 +153,9 @@ func (g *Group) admit(s *submission, need int64) error {
 		}
 	}
 }
+
+// memory returns the bytes that count against MemoryLimit. The caller holds g.mu.
+func (g *Group) memory() int64 { return g.used + g.backlog.memory + g.batches }
 
 // waitFull waits until the journal may have room, or reports false at giveUp.
 // The caller holds g.mu, which is let go in between.

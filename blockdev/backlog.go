@@ -98,18 +98,21 @@ func (g *Group) destage() (err error) {
 	rs, weight := g.backlog.oldest(g.room.stride)
 	sustained := g.deferring()
 	g.mu.Unlock()
-	var done []piece
-	rest := rs
+	var ps []piece
+	for _, r := range rs {
+		ps = r.disk.remains(ps, r)
+	}
+	rest := ps
 	if sustained {
-		if done, rest, err = g.destageDirect(rs); err != nil {
+		if rest, err = g.destageDirect(ps); err != nil {
 			return err
 		}
 	}
-	if done, err = g.destageCached(done, rest); err != nil {
+	if err := g.destageCached(rest); err != nil {
 		return err
 	}
 	g.passGates() // who has asked a backing for its holes too early still finds the pieces
-	for _, p := range done {
+	for _, p := range ps {
 		d := p.rec.disk
 		d.mu.Lock()
 		d.deferred.remove(p.off, p.end)
@@ -127,26 +130,29 @@ func (g *Group) destage() (err error) {
 	return nil
 }
 
-// destageCached writes what is left of rs through the cache, and appends those pieces to done.
-func (g *Group) destageCached(done []piece, rs []*record) ([]piece, error) {
+// destageCached writes deferred pieces through the cache. Those of a record are neighbours in ps.
+func (g *Group) destageCached(ps []piece) error {
 	buf := slab.Get(redoubt.MaxWriteData)
 	defer slab.Put(buf)
 	dirty := 0
-	for _, r := range rs {
-		n := len(done)
-		done = r.disk.remains(done, r)
-		if err := r.disk.destage(done[n:], buf); err != nil {
-			return nil, err
+	for len(ps) > 0 {
+		r, n := ps[0].rec, 1
+		for n < len(ps) && ps[n].rec == r {
+			n++
+		}
+		if err := r.disk.destage(ps[:n], buf); err != nil {
+			return err
 		}
 		// Small writes are better merged by the page cache.
-		if e, ok := r.disk.backing.(eagerWriter); ok && len(done) > n && r.place.Len() >= g.o.LargeWrite {
+		if e, ok := r.disk.backing.(eagerWriter); ok && r.place.Len() >= g.o.LargeWrite {
 			if dirty += r.place.Len(); dirty >= writeBehind {
 				e.StartWriteBack()
 				dirty = 0
 			}
 		}
+		ps = ps[n:]
 	}
-	return done, nil
+	return nil
 }
 
 func (g *Group) passGates() {
@@ -168,9 +174,6 @@ func (d *disk) remains(dst []piece, r *record) []piece {
 
 // destage writes deferred pieces of one record to the backing, through buf.
 func (d *disk) destage(ps []piece, buf []byte) (err error) {
-	if len(ps) == 0 {
-		return nil
-	}
 	r := ps[0].rec
 	if n := r.place.Len(); n > 0 {
 		if err := d.journal.ReadPlace(r.place, buf[:n]); err != nil {

@@ -18,21 +18,46 @@ const (
 	directDepth = 16        // most batches on their way
 )
 
-// destageDirect writes those of rs that lend themselves to it past the cache. It
-// returns their pieces and the other records, and only when no write is on its way:
-// one through the cache must not run beside them.
-func (g *Group) destageDirect(rs []*record) (done []piece, rest []*record, err error) {
-	for _, r := range rs {
-		n := len(done)
-		if done = r.disk.remains(done, r); len(done) != n+1 || !g.goesDirect(done[n]) {
-			done, rest = done[:n], append(rest, r)
+// destageDirect writes those of ps that lend themselves to it past the cache. It
+// returns the others, and only when no write is on its way: one through the cache
+// must not run beside them.
+func (g *Group) destageDirect(ps []piece) (rest []piece, err error) {
+	depth, release := g.reserveBatches()
+	defer release()
+	if depth == 0 {
+		return ps, nil
+	}
+	var direct []piece
+	for _, p := range ps {
+		if g.goesDirect(p) {
+			direct = append(direct, p)
+		} else {
+			rest = append(rest, p)
 		}
 	}
-	err = writeBatches(done, int(min(directDepth, max(1, g.o.MemoryLimit/32/directBatch))))
-	if errors.Is(err, errors.ErrUnsupported) {
-		return nil, rs, nil
+	if err = writeBatches(direct, depth); errors.Is(err, errors.ErrUnsupported) {
+		return ps, nil
 	}
-	return done, rest, err
+	return rest, err
+}
+
+// reserveBatches takes free memory, about a 32nd of the limit, for depth batches on
+// their way and the one that is being read.
+func (g *Group) reserveBatches() (depth int, release func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	limit := g.o.MemoryLimit
+	n := min(directDepth, max(1, limit/32/directBatch), (limit-g.memory())/directBatch-1)
+	if n < 1 {
+		return 0, func() {}
+	}
+	g.batches = (n + 1) * directBatch
+	return int(n), func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.batches = 0
+		g.wake()
+	}
 }
 
 // goesDirect reports whether p is the whole of a large write, in whole pages that

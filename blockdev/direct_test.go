@@ -75,6 +75,38 @@ func TestDirectWritesThatFail(t *testing.T) {
 	}
 }
 
+// Their buffers are part of the group's memory, whose limit may change meanwhile.
+func TestDirectWritesStayWithinMemory(t *testing.T) {
+	tally := new(directTally)
+	r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(1<<20, nil)}, wrap: tally.wrap}
+	r.openByHand(t)
+	defer r.kill()
+	tally.answer = func() error {
+		if s := r.g.Stats(); s.MemoryBytes < directBatch || s.MemoryBytes > s.MemoryLimit {
+			t.Errorf("%d bytes of %d are counted during a direct write", s.MemoryBytes, s.MemoryLimit)
+		}
+		return nil
+	}
+	want := r.burst(t, 1)
+	var limits sync.WaitGroup
+	limits.Go(func() { r.g.SetLimits(64<<20, 0) })
+	noError(t, r.g.destage())
+	limits.Wait()
+	if n := r.g.Stats().MemoryBytes; n != 0 || tally.written.Load() == 0 {
+		t.Errorf("%d bytes are held after %d direct writes", n, tally.written.Load())
+	}
+
+	r.burst(t, 2)
+	for range 3 {
+		noError(t, r.g.Volumes()[0].Write(want, 0, false))
+	}
+	r.g.SetLimits(4<<20, 0)
+	tally.written.Store(0)
+	if err := r.g.destage(); err != nil || tally.written.Load() != 0 || r.disks[0].now[0] != 2 {
+		t.Errorf("without free memory: %v, %d direct writes, the backing has %d", err, tally.written.Load(), r.disks[0].now[0])
+	}
+}
+
 func TestDamageInTheBacklogIsNotWrittenDirectly(t *testing.T) {
 	fs, tally := new(tapFS), new(directTally)
 	r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(1<<20, nil)}, wrap: tally.wrap, over: func(m vfs.FS) vfs.FS { fs.FS = m; return fs }}

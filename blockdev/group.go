@@ -111,6 +111,7 @@ type Group struct {
 	applied  redoubt.LSN     // last record that is in the backings, synced
 	active   int64           // bytes held by writes after the last freeze
 	used     int64           // bytes held by all writes in memory
+	batches  int64           // bytes held for direct writes
 	unsynced int64           // bytes that went to the backings since the last sync began
 	syncing  int64           // bytes that the sync under way makes durable
 	since    stages          // when the oldest write of each stage came

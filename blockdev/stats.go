@@ -71,7 +71,7 @@ type Stats struct {
 func (g *Group) Stats() Stats {
 	g.mu.Lock()
 	s := Stats{
-		Head: g.head, Applied: g.applied, Lag: g.lag(), MemoryBytes: g.used + g.backlog.memory, BacklogBytes: g.backlog.bytes, MemoryLimit: g.o.MemoryLimit,
+		Head: g.head, Applied: g.applied, Lag: g.lag(), MemoryBytes: g.memory(), BacklogBytes: g.backlog.bytes, MemoryLimit: g.o.MemoryLimit,
 		Rounds: g.rounds, Waiting: g.waiting, ReadOnly: g.readOnly, Err: g.failed,
 	}
 	g.mu.Unlock()
