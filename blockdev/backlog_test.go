@@ -273,3 +273,17 @@ func TestStartWithManySmallWrites(t *testing.T) {
 	}
 	r.close(t)
 }
+
+func TestNoBacklogGrowsAfterStopDeferring(t *testing.T) {
+	r := &rig{fs: vfs.NewMem(), o: byHand, disks: []*memBacking{newMemBacking(1<<20, nil)}}
+	r.openByHand(t)
+	defer r.kill()
+	p := r.burst(t, 1)
+	r.g.StopDeferring()
+	noError(t, r.g.turn())
+	clear(p)
+	noError(t, r.g.Volumes()[0].Write(p, 0, false), r.g.round())
+	if n := r.g.Stats().BacklogBytes; n != 0 || !bytes.Equal(r.disks[0].now, p) {
+		t.Errorf("a backlog of %d bytes, or the backing lacks the last write", n)
+	}
+}

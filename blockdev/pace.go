@@ -43,6 +43,7 @@ type pace struct {
 	until        int64   // the burst lasts
 	perByte      float64 // nanoseconds that a byte must take
 	next         int64   // when the bytes so far have taken theirs
+	stopped      bool    // nothing is deferred any more
 }
 
 // arrived counts n bytes of large writes, and returns how long their writer
@@ -94,9 +95,16 @@ func (r room) throttle(held int64) float64 {
 // hurry has everything up to the head go to the backings at once. The caller holds g.mu.
 func (g *Group) hurry() { g.wanted = g.head }
 
+// StopDeferring lets no backlog grow from now on, so that after a Drain little is left for Close.
+func (g *Group) StopDeferring() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pace.stopped = true
+}
+
 // deferring reports whether large writes stay in the journal for now. The caller holds g.mu.
 func (g *Group) deferring() bool {
-	return g.clock() < g.pace.until && g.applied >= g.wanted && g.backlog.memory < g.o.MemoryLimit/4
+	return !g.pace.stopped && g.clock() < g.pace.until && g.applied >= g.wanted && g.backlog.memory < g.o.MemoryLimit/4
 }
 
 // regulate sets the throttle, and reports whether a stride is to be destaged now.

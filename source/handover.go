@@ -11,12 +11,29 @@ import (
 )
 
 const (
-	// applyAhead bounds the time in which memory is written to the disks while
+	// applyWait bounds the time in which unapplied writes go to the disks while
 	// clients are still served, so that little is left when they are not.
-	applyAhead = 30 * time.Second
+	applyWait = 30 * time.Second
 	// boundaryWait is what a client gets to come to a request boundary.
 	boundaryWait = 10 * time.Second
 )
+
+// ApplyAhead prepares HandOver, and is called before Run ends: a backlog takes seconds
+// to reach the disks, and the journal would fill if nothing were shipped meanwhile.
+func (h *Host) ApplyAhead() {
+	var wg sync.WaitGroup
+	for _, g := range h.Groups() {
+		wg.Go(g.applyAhead)
+	}
+	wg.Wait()
+}
+
+func (g *Group) applyAhead() {
+	ctx, cancel := context.WithTimeout(context.Background(), applyWait)
+	defer cancel()
+	g.disks.StopDeferring()
+	_ = g.disks.Drain(ctx) // close does it again, and says what is wrong
+}
 
 // HandOver is Close for a planned restart: it returns the NBD connections that
 // can go on in the next life, between two requests each. The connections of a
@@ -40,14 +57,14 @@ func (h *Host) HandOver() ([]handover.Conn, error) {
 }
 
 func (g *Group) handOver() ([]handover.Conn, error) {
+	stopTracking := g.trackToTheEnd()
 	if err := g.bookmarks.freezer.Close(); err != nil { // said again by the next life, which tries again
 		g.log.Error("not everything is thawed", "err", err, "hint", redoubt.Hint(err))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), applyAhead)
-	_ = g.disks.Drain(ctx) // close does it again, and says what is wrong
-	cancel()
+	g.applyAhead()
 	began := time.Now()
 	conns := g.exports.server.Retire(boundaryWait)
+	stopTracking()
 	err := errors.Join(g.journal.Err(), g.close())
 	if err != nil {
 		for i := range conns {
@@ -60,6 +77,17 @@ func (g *Group) handOver() ([]handover.Conn, error) {
 	}
 	g.log.Info("group closed for a restart", "handed_over", len(conns), "took", time.Since(began).Round(time.Millisecond))
 	return conns, nil
+}
+
+// trackToTheEnd keeps room in a writer's journal after its mode has ended: a client whose
+// write waits for room comes to no request boundary.
+func (g *Group) trackToTheEnd() (stop func()) {
+	var wg sync.WaitGroup
+	ctx, cancel := context.WithCancel(context.Background())
+	if g.authority.Role().Mode == ModeWriter {
+		wg.Go(func() { g.overflow.track(ctx) })
+	}
+	return func() { cancel(); wg.Wait() }
 }
 
 // Adopt goes on with connections that HandOver returned in an earlier life. What

@@ -112,6 +112,9 @@ func (n *node) wait(l *life) error {
 }
 
 func (n *node) handOver() {
+	if n.groups != nil {
+		n.groups.Host().ApplyAhead()
+	}
 	n.next = &handover.State{}
 	n.sockets.Keep()
 }
