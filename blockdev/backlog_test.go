@@ -166,6 +166,28 @@ func TestResetAppliesTheBacklog(t *testing.T) {
 	r.burst(t, 2)
 }
 
+func TestWritersDoNotWaitForTheBacklogOfAReset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, fs := tappedRig(t)
+		defer r.close(t)
+		want, resume, done := r.burst(t, 1), make(chan struct{}), make(chan error, 2)
+		fs.tap.Store(new(func([]byte) { fs.tap.Store(nil); <-resume }))
+		go func() { done <- r.g.Reset(background, redoubt.Position{Epoch: 2, LSN: 1}) }()
+		synctest.Wait()
+		clear(want[:512])
+		go func() { done <- r.g.Volumes()[0].Write(want[:512], 0, false) }()
+		synctest.Wait()
+		if len(done) != 1 {
+			t.Error("a write waits while the backlog is destaged")
+		}
+		close(resume)
+		noError(t, <-done, <-done)
+		if d := differ(r.disks[0].stable, want); d != "" {
+			t.Error(d)
+		}
+	})
+}
+
 func TestDamageInTheBacklogIsNeverServedOrApplied(t *testing.T) {
 	r, fs := tappedRig(t)
 	defer r.close(t)
