@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
 // Failback to new empty disks: of the old host, whose journal is still there
@@ -21,9 +22,9 @@ func TestWayBackToANewDisk(t *testing.T) {
 	t.Run("host", func(t *testing.T) {
 		newDisk(t, func(b *bed) {
 			b.must(os.RemoveAll(filepath.Join(b.site.Source.Dir, "data")))
-			was := "127.0.0.1:" + port(b)
-			b.reconfigure(was, "127.0.0.2:"+port(b)) // listen
-			b.reconfigure(was, "127.0.0.2:"+port(b)) // advertise
+			was, now := b.site.Source.Addr, site.NewLoopback()+":"+port(b)
+			b.reconfigure(was, now) // listen
+			b.reconfigure(was, now) // advertise
 		}, func(b *bed) { b.must(os.RemoveAll(b.groupDir())) })
 	})
 }

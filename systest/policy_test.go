@@ -102,8 +102,7 @@ nbd: {clients: [vm1]}
 // policyBed is a running secondary site, to which a test adds hosts.
 type policyBed struct {
 	*bed
-	node  *site.Node // that operators ask
-	hosts int
+	node *site.Node // that operators ask
 }
 
 func newPolicyBed(t *testing.T, checks string) *policyBed {
@@ -126,10 +125,9 @@ func newPolicyBed(t *testing.T, checks string) *policyBed {
 // host starts a host with so many groups in its configuration.
 func (b *policyBed) host(name string, groups int) *site.Node {
 	b.Helper()
-	b.hosts++
-	model, ip := b.site.Source, fmt.Sprint("127.0.0.", 1+b.hosts)
+	model, ip := b.site.Source, site.NewLoopback()
 	h := *model
-	h.Name, h.Dir, h.Addr = name, filepath.Join(b.dir, name), strings.Replace(model.Addr, "127.0.0.1", ip, 1)
+	h.Name, h.Dir, h.Addr = name, filepath.Join(b.dir, name), strings.Replace(model.Addr, b.site.Loopback, ip, 1)
 	b.must(os.Mkdir(h.Dir, 0o700))
 	_, err := b.site.Run(b.ctx, "ca", "issue", "--ca", filepath.Join(b.dir, "ca"), "--out", filepath.Join(h.Dir, "id"), "--role", "source", "--name", name, "--host", ip)
 	b.must(err)

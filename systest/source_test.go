@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -37,10 +36,8 @@ func newSource(t *testing.T, size uint64) (b *bed, tcp string) {
 	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: groupName, Disks: sd, JournalMax: "6GiB", Targets: 2, Data: 1, Parity: 1})
 	b.must(err)
 	t.Cleanup(b.end)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	tcp, err = b.site.NewAddr()
 	b.must(err)
-	tcp = l.Addr().String()
-	b.must(l.Close())
 	b.reconfigure("      disks:\n", fmt.Sprintf("      nbd: {listen: %q}\n      disks:\n", tcp))
 	return b, tcp
 }

@@ -30,9 +30,8 @@ func newHypervisorBed(t *testing.T) *hypervisorBed {
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)
 	t.Cleanup(func() { os.RemoveAll(b.dir) })
-	const here = "127.0.0.1"
 	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName,
-		Hosts: []site.Host{{Addr: here, In: b.home.In()}, {Addr: here, In: b.away.In()}, {Addr: here}, {Addr: here}}})
+		Hosts: []site.Host{{In: b.home.In()}, {In: b.away.In()}, {}, {}}})
 	b.must(err)
 	t.Cleanup(b.end)
 	b.must(os.Chmod(b.dir, 0o755)) // as /run and /var/lib are

@@ -26,10 +26,9 @@ func enrolledWithRunner(t *testing.T) (b runnerBed, kvm *virt.Host) {
 	kvm = virt.NewHost(t)
 	b.dir = filepath.Join(kvm.Dir, "st")
 	b.must(os.Mkdir(b.dir, 0o755))
-	const here = "127.0.0.1"
 	var err error
 	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName, Targets: 4,
-		Hosts: []site.Host{{Addr: here, In: b.home.In()}, {Addr: here, In: b.away.In()}, {Addr: here}, {Addr: here}, {Addr: here, In: kvm.In()}}})
+		Hosts: []site.Host{{In: b.home.In()}, {In: b.away.In()}, {}, {}, {In: kvm.In()}}})
 	b.must(err)
 	t.Cleanup(b.end)
 	for _, n := range b.site.Nodes() {

@@ -264,7 +264,7 @@ func (y *year) clone() {
 	defer os.RemoveAll(copied)
 	text, err := os.ReadFile(s.Config())
 	y.must(err)
-	moved := []string{s.Addr, strings.Replace(s.Addr, "127.0.0.1", "127.0.0.2", 1), s.Dir, filepath.Join(copied, "s1"), y.site.JournalDir, filepath.Join(copied, "journal")}
+	moved := []string{s.Addr, strings.Replace(s.Addr, y.site.Loopback, site.NewLoopback(), 1), s.Dir, filepath.Join(copied, "s1"), y.site.JournalDir, filepath.Join(copied, "journal")}
 	for _, dir := range []string{s.Dir, y.site.JournalDir} {
 		out, err := exec.Command("cp", "-a", "--sparse=always", dir, copied).CombinedOutput()
 		if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,6 +17,7 @@ import (
 type kept struct {
 	Segments, Size uint64
 	Start          int64
+	Loopback       string
 	Ports          []int
 	Span           time.Duration
 }
@@ -34,7 +36,7 @@ func prepare(ctx context.Context, o options, dir string, segments, size uint64) 
 		if o.page {
 			h.start, h.span = time.Now().Add(-year).UnixNano(), year
 		}
-		if b, err = json.Marshal(kept{segments, size, h.start, s.Ports, h.span}); err != nil {
+		if b, err = json.Marshal(kept{segments, size, h.start, s.Loopback, s.Ports, h.span}); err != nil {
 			return nil, nil, err
 		}
 		return s, h, os.WriteFile(name, b, 0o600)
@@ -49,6 +51,7 @@ func prepare(ctx context.Context, o options, dir string, segments, size uint64) 
 	if k.Segments != segments || k.Size != size {
 		return nil, nil, fmt.Errorf("%s holds a history of %d segments of a disk of %d GiB", dir, k.Segments, k.Size>>30)
 	}
+	so.Loopback = cmp.Or(k.Loopback, "127.0.0.1") // older folders name none
 	s, err := site.Again(so, k.Ports)
 	return s, &history{segments: segments, size: size, start: k.Start, span: k.Span}, err
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -66,10 +67,21 @@ func (s *Site) Call(ctx context.Context, n *Node, out proto.Message, args ...str
 	return nil
 }
 
-// Status returns what a node knows of the group.
+// statusTimeout bounds the wait for a daemon that hangs.
+const statusTimeout = 30 * time.Second
+
+// Status returns what a node knows of the group. It uses the admin RPC, because it
+// is polled, and starting redoubt costs more than the answer.
 func (s *Site) Status(ctx context.Context, n *Node) (*adminv1.GetStatusResponse, *adminv1.Group, error) {
-	st := &adminv1.GetStatusResponse{}
-	if err := s.Call(ctx, n, st, "status"); err != nil {
+	c, err := admin.Dial("unix:"+n.AdminSocket(), nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	st, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{})
+	if err != nil {
 		return nil, nil, err
 	}
 	for _, g := range st.Groups {

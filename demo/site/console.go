@@ -1,19 +1,18 @@
 package site
 
-import (
-	"fmt"
-	"slices"
-)
+import "net"
 
 // ServeConsole has a target on loopback serve the console from its next start, at n.Console.
+// The console is on 127.0.0.1, where browsers and forwarded ports expect it.
 func (s *Site) ServeConsole(n *Node) error {
-	for n.Console == "" {
-		ports, err := freePorts(1)
+	if n.Console == "" {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return err
 		}
-		if !slices.Contains(s.Ports, ports[0]) { // those are free, too, until the nodes run
-			n.Console = fmt.Sprintf("%s:%d", loopback, ports[0])
+		n.Console = l.Addr().String()
+		if err := l.Close(); err != nil {
+			return err
 		}
 	}
 	return s.config(n)

@@ -84,12 +84,6 @@ func MakeRaw(path string, size int64, seed uint64) error {
 	return f.Close()
 }
 
-// CopyFile copies an image; holes stay holes.
-func CopyFile(ctx context.Context, from, to string) error {
-	_, err := command(ctx, "cp", "--sparse=always", from, to)
-	return err
-}
-
 // CheckExt4 replays the journal of an ext4 image, as the first mount after a
 // power cut would, and then has e2fsck look at all of it without changing it.
 // It changes the image: give it a copy.

@@ -12,7 +12,7 @@ import (
 // NewRelay prepares a relay of the primary site; keys are further ones of its section, such as
 // "room: 1GiB". It starts nothing, and the relay is none of Nodes.
 func (s *Site) NewRelay(ctx context.Context, name string, keys ...string) (*Node, error) {
-	ports, err := freePorts(1)
+	ports, err := s.newPorts(1)
 	if err != nil {
 		return nil, err
 	}

@@ -48,11 +48,13 @@ type Options struct {
 	// Hosts are where the nodes live, the source first; empty: all on loopback.
 	// NewTarget takes those behind the first targets.
 	Hosts []Host
+	// Loopback is the address of the nodes that have no Host; empty: NewLoopback.
+	Loopback string
 }
 
 // Host is a place with a network of its own.
 type Host struct {
-	Addr string   // under which the others reach it
+	Addr string   // under which the others reach it; empty: the site's Loopback
 	In   []string // beginning of a command line that runs a program there
 }
 
@@ -66,6 +68,8 @@ type Site struct {
 	nbdPort int    // of the source, for Clients
 	hosts   []Host // where nobody lives yet
 	named   int    // targets so far, those that are gone included
+
+	lastPort *int // highest port handed out; copies of the Site share it
 }
 
 // Node is one host: a configuration and, while it runs, a process.
@@ -86,7 +90,7 @@ type Node struct {
 // New makes folders, certificates and configurations. It starts nothing.
 func New(ctx context.Context, o Options) (*Site, error) {
 	o.defaults()
-	ports, err := freePorts(o.Targets + 2)
+	ports, err := freePorts(o.Loopback, firstPort, o.Targets+2)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +104,7 @@ func New(ctx context.Context, o Options) (*Site, error) {
 	return s, s.configs()
 }
 
-// Again returns the site that New made in o.Dir before, with the same options.
+// Again returns the site that New made in o.Dir before, with the same options, Loopback included.
 func Again(o Options, ports []int) (*Site, error) {
 	o.defaults()
 	if len(ports) != o.Targets+2 {
@@ -116,11 +120,14 @@ func (o *Options) defaults() {
 	if o.Data == 0 {
 		o.Data, o.Parity = 2, 1
 	}
+	if o.Loopback == "" {
+		o.Loopback = NewLoopback()
+	}
 }
 
 // lay names the nodes of a site.
 func lay(o Options, ports []int) (*Site, error) {
-	s := &Site{Options: o, Ports: ports, hosts: o.Hosts}
+	s := &Site{Options: o, Ports: ports, hosts: o.Hosts, lastPort: new(slices.Max(ports))}
 	for _, p := range []string{"redoubt", "redoubtd"} {
 		if _, err := os.Stat(filepath.Join(o.BinDir, p)); err != nil {
 			return nil, fmt.Errorf("program missing (make build): %w", err)
@@ -137,15 +144,13 @@ func lay(o Options, ports []int) (*Site, error) {
 	return s, nil
 }
 
-const loopback = "127.0.0.1"
-
 // node prepares a node at the next host.
 func (s *Site) node(name string, port int) *Node {
-	h := Host{Addr: loopback}
+	var h Host
 	if len(s.hosts) > 0 {
 		h, s.hosts = s.hosts[0], s.hosts[1:]
 	}
-	return &Node{Name: name, Dir: filepath.Join(s.Dir, name), Addr: net.JoinHostPort(h.Addr, strconv.Itoa(port)),
+	return &Node{Name: name, Dir: filepath.Join(s.Dir, name), Addr: net.JoinHostPort(cmp.Or(h.Addr, s.Loopback), strconv.Itoa(port)),
 		bin: filepath.Join(s.BinDir, "redoubtd"), in: h.In}
 }
 
@@ -183,7 +188,7 @@ func (s *Site) certificate(ctx context.Context, n *Node) error {
 // NewTarget prepares a further node of the secondary site, which shall join at
 // the member at. It starts nothing and invites nobody.
 func (s *Site) NewTarget(ctx context.Context, at *Node) (*Node, error) {
-	ports, err := freePorts(1)
+	ports, err := s.newPorts(1)
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +220,7 @@ func (s *Site) Replace(ctx context.Context, gone, at *Node) (*Node, error) {
 
 // Move gives targets that do not run other ports, and tells every configuration.
 func (s *Site) Move(targets ...*Node) error {
-	ports, err := freePorts(len(targets))
+	ports, err := s.newPorts(len(targets))
 	if err != nil {
 		return err
 	}
@@ -252,7 +257,7 @@ func (s *Site) SetDisks(disks ...Disk) error {
 
 // Issue makes a certificate of the site's authority for a role and a name.
 func (s *Site) Issue(ctx context.Context, role, name, dir string) error {
-	return s.issue(ctx, role, name, loopback, dir)
+	return s.issue(ctx, role, name, s.Loopback, dir)
 }
 
 func (s *Site) issue(ctx context.Context, role, name, host, dir string) error {
@@ -295,7 +300,7 @@ func (s *Site) config(n *Node) error {
 		case s.Listen != "":
 			fmt.Fprintf(&b, "      nbd: {listen: %q}\n", s.Listen)
 		case len(s.Clients) > 0:
-			fmt.Fprintf(&b, "      nbd: {listen: \"127.0.0.1:%d\", clients: [%s]}\n", s.nbdPort, strings.Join(s.Clients, ", "))
+			fmt.Fprintf(&b, "      nbd: {listen: \"%s:%d\", clients: [%s]}\n", s.Loopback, s.nbdPort, strings.Join(s.Clients, ", "))
 		}
 		b.WriteString("      disks:\n")
 		for _, d := range s.Disks {
@@ -359,18 +364,4 @@ func (s *Site) Close() {
 	for _, n := range s.Nodes() {
 		n.Kill()
 	}
-}
-
-// freePorts finds n loopback ports that nobody listens on at the moment.
-func freePorts(n int) ([]int, error) {
-	var ports []int
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // after the loop: so that they differ
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
-	}
-	return ports, nil
 }

@@ -5,7 +5,7 @@ import "context"
 // NewSource prepares a further protected host, whose group has its name. It starts nothing,
 // and the host is none of Nodes.
 func (s *Site) NewSource(ctx context.Context, name string, disks ...Disk) (*Node, error) {
-	ports, err := freePorts(1)
+	ports, err := s.newPorts(1)
 	if err != nil {
 		return nil, err
 	}
