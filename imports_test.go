@@ -90,15 +90,17 @@ var importTable = []importRule{
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
 	{"cmd/redoubtd/metrics", []string{"admin"}},
-	{"demo", []string{".", "internal/oracle", "admin/v1"}},
+	{"demo", []string{".", "internal/oracle", "admin"}},
 	{"bench", []string{".", "internal/oracle", "internal/vfs", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site"}},
+	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan"}},
 	{"bench/coldcache", []string{"internal/vfs"}},
 	{"bench/stats", nil},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
 	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
 	{"systest", []string{".", "internal/oracle", "admin/v1", "demo"}},
 	{"scripts/apicheck", nil},
+	{"scripts/testrun", nil},
 }
 
 // testOnly is what no program may hold: the tests' source of chance.

@@ -6,6 +6,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/../console/web"
 
+# Tests that run at once take turns: they share node_modules, generated code and test-results.
+exec 9<.
+flock 9
+
 command -v npm >/dev/null || bash ../../scripts/deps.sh
 PATH=$PWD/.node/bin:$PWD/.node/node_modules/.bin:$PATH
 if ! node -e 'process.exit(process.features.require_module ? 0 : 1)'; then # before 20.19, as in Debian 12

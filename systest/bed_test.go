@@ -4,11 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,47 +17,6 @@ import (
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
-
-var binDir string // set once by TestMain, read-only afterwards
-
-func TestMain(m *testing.M) {
-	os.Exit(func() int {
-		dir, err := os.MkdirTemp("", "redoubt-bin")
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		defer os.RemoveAll(dir)
-		flag.Parse()
-		if err := build(dir); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-		binDir = dir
-		return end(m.Run())
-	}())
-}
-
-// build makes the programs, or the broken ones that the flag names.
-func build(dir string) error {
-	args := []string{"build", "-o", dir}
-	if *broken != "" {
-		b, ok := breakages[*broken]
-		if !ok {
-			return fmt.Errorf("no breakage %q", *broken)
-		}
-		overlay, err := b.overlay(dir)
-		if err != nil {
-			return err
-		}
-		args = append(args, "-overlay", overlay)
-	}
-	out, err := exec.Command("go", append(args, "../cmd/redoubt", "../cmd/redoubtd")...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("build: %w\n%s", err, out)
-	}
-	return nil
-}
 
 const (
 	groupName = "g"
@@ -197,6 +154,10 @@ func (b *bed) fell() (lines []string) {
 	for _, p := range logs {
 		text, err := os.ReadFile(p)
 		b.must(err)
+		if _, report, ok := strings.Cut(string(text), "WARNING: DATA RACE"); ok {
+			report, _, _ = strings.Cut(report, "==================")
+			b.Errorf("%s: data race:%s", filepath.Base(filepath.Dir(p)), report)
+		}
 		for line := range strings.Lines(string(text)) {
 			fatal := strings.Contains(line, `msg="the node must end"`) && !strings.Contains(line, "was removed") && (b.ends == "" || !strings.Contains(line, b.ends))
 			if fatal || strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") {

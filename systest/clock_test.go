@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -65,8 +64,8 @@ func newClock(t *testing.T) (*clock, error) {
 	if err = errors.Join(err, os.WriteFile(overlay, list, 0o600)); err != nil {
 		return nil, err
 	}
-	if out, err := exec.Command("go", "build", "-o", dir, "-overlay", overlay, "../cmd/redoubt", "../cmd/redoubtd").CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build: %w\n%s", err, out)
+	if err := buildPrograms(dir, nil, "-overlay", overlay); err != nil {
+		return nil, err
 	}
 	c := &clock{binDir: dir}
 	if c.file, err = os.Create(filepath.Join(dir, "ahead")); err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/systest/guest"
+	"github.com/redoubt-dr/redoubt/systest/once"
 )
 
 // A Linux host whose kernel has an NBD client: it is attached with nbd-client
@@ -111,13 +111,9 @@ func bootGuest(t *testing.T) *guestBed {
 // static builds one of the commands for the guest, which has no libc for it.
 func (b *guestBed) static(name string) string {
 	b.Helper()
-	path := filepath.Join(b.dir, name)
-	build := exec.CommandContext(b.ctx, "go", "build", "-trimpath", "-o", path, "../cmd/"+name)
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		b.Fatalf("%v: %s", err, out)
-	}
-	return path
+	dir := filepath.Join(binDir, "static")
+	b.must(once.Fill(dir, func(dir string) error { return buildPrograms(dir, []string{"CGO_ENABLED=0"}) }))
+	return filepath.Join(dir, name)
 }
 
 // patient bounds one command; emulation is slow.

@@ -3,7 +3,6 @@ package systest
 import (
 	"flag"
 	"fmt"
-	"os"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/seeded"
@@ -48,19 +47,8 @@ func verdict(t *testing.T, format string, args ...any) {
 	verdicts = append(verdicts, fmt.Sprintf("%s %s: %s", t.Name(), word, fmt.Sprintf(format, args...)))
 }
 
-// end prints the verdicts and turns the result of the tests of a broken build
-// round: there a judge that sees nothing is the failure.
-func end(code int) int {
+func printVerdicts() {
 	for _, v := range verdicts {
 		fmt.Println("verdict:", v)
 	}
-	if *broken == "" {
-		return code
-	}
-	if code == 0 {
-		fmt.Fprintf(os.Stderr, "verdict: the judge does not see that %s is broken\n", *broken)
-		return 1
-	}
-	fmt.Printf("verdict: the judge sees that %s is broken\n", *broken)
-	return 0
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/systest/once"
 )
 
 // What make package builds, from installation to purge in a clean Debian: first on a
@@ -91,11 +92,12 @@ type packaged struct{ *system }
 func (s packaged) build(version, dir string) string {
 	s.t.Helper()
 	built := filepath.Join(binDir, "packages", version, dir)
-	if _, err := os.Stat(built); err != nil {
-		if out, err := exec.CommandContext(s.ctx, "make", "-C", "..", "package", "ARCH="+runtime.GOARCH, "VERSION="+version, "OUT="+built).CombinedOutput(); err != nil {
-			s.t.Fatalf("make package: %v\n%s", err, out)
+	s.must(once.Fill(built, func(dir string) error {
+		if out, err := exec.CommandContext(s.ctx, "make", "-C", "..", "package", "ARCH="+runtime.GOARCH, "VERSION="+version, "OUT="+dir).CombinedOutput(); err != nil {
+			return fmt.Errorf("make package: %w\n%s", err, out)
 		}
-	}
+		return nil
+	}))
 	s.must(os.CopyFS(filepath.Join(s.Root, "srv", dir), os.DirFS(built)))
 	sums, err := os.ReadFile(filepath.Join(built, "SHA256SUMS"))
 	s.must(err)

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/systest/once"
 )
 
 // ErrNoSystem means that this host cannot boot one.
@@ -25,29 +27,13 @@ func Root(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(cache, "redoubt", "boot")
-	root := filepath.Join(dir, fmt.Sprintf("root-%08x", crc32.ChecksumIEEE([]byte(packages))))
-	if _, err := os.Stat(root); err == nil {
-		return root, nil
-	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", err
-	}
-	fresh, err := os.MkdirTemp(dir, "install")
-	if err != nil {
-		return "", err
-	}
-	defer os.RemoveAll(fresh)
-	if err := os.Chmod(fresh, 0o755); err != nil {
-		return "", err
-	}
-	if err := run(ctx, "mmdebstrap", "--variant=minbase", "--include="+packages, `--aptopt=APT::Install-Recommends "false"`, "bookworm", fresh); err != nil {
-		return "", fmt.Errorf("%w: %w", ErrNoSystem, err)
-	}
-	if err := os.Rename(fresh, root); err != nil && !errors.Is(err, os.ErrExist) { // another test run was quicker
-		return "", err
-	}
-	return root, nil
+	root := filepath.Join(cache, "redoubt", "boot", fmt.Sprintf("root-%08x", crc32.ChecksumIEEE([]byte(packages))))
+	return root, once.Fill(root, func(dir string) error {
+		if err := run(ctx, "mmdebstrap", "--variant=minbase", "--include="+packages, `--aptopt=APT::Install-Recommends "false"`, "bookworm", dir); err != nil {
+			return fmt.Errorf("%w: %w", ErrNoSystem, err)
+		}
+		return nil
+	})
 }
 
 func run(ctx context.Context, argv ...string) error {

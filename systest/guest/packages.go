@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/systest/once"
 )
 
 // Cache returns the folder that keeps the packages between runs.
@@ -31,29 +33,31 @@ func fetch(ctx context.Context) (root string, err error) {
 		return "", err
 	}
 	root = filepath.Join(cache, strings.Join(packages, "+"))
-	if _, err := os.Stat(root); err == nil {
-		return root, nil
-	}
+	return root, once.Fill(root, func(dir string) error { return install(ctx, dir) })
+}
+
+// install downloads the packages and unpacks them into root.
+func install(ctx context.Context, root string) error {
 	for _, p := range []string{"apt-get", "apt-cache", "dpkg-deb"} {
 		if _, err := exec.LookPath(p); err != nil {
-			return "", fmt.Errorf("%w: %w", ErrNoPackages, err)
+			return fmt.Errorf("%w: %w", ErrNoPackages, err)
 		}
 	}
-	debs := filepath.Join(cache, fmt.Sprint("debs-", os.Getpid())) // tests of other packages fetch at the same time
+	debs := root + "-debs"
 	defer os.RemoveAll(debs)
 	if err := os.MkdirAll(filepath.Join(debs, "partial"), 0o755); err != nil {
-		return "", err
+		return err
 	}
 	if err := download(ctx, debs); err != nil {
 		if os.Geteuid() != 0 {
-			return "", fmt.Errorf("%w: %w", ErrNoPackages, err)
+			return fmt.Errorf("%w: %w", ErrNoPackages, err)
 		}
 		_, uerr := run(ctx, debs, "apt-get", "update") // the lists may be older than the archive
 		if uerr = errors.Join(uerr, download(ctx, debs)); uerr != nil {
-			return "", fmt.Errorf("%w: %w", ErrNoPackages, uerr)
+			return fmt.Errorf("%w: %w", ErrNoPackages, uerr)
 		}
 	}
-	return root, unpack(ctx, debs, root)
+	return unpack(ctx, debs, root)
 }
 
 // download gets the programs with all that they depend on, as for an empty host
@@ -80,24 +84,15 @@ func download(ctx context.Context, debs string) error {
 	return err
 }
 
-// unpack makes root, whole or not at all.
 func unpack(ctx context.Context, debs, root string) error {
 	all, err := filepath.Glob(filepath.Join(debs, "*.deb"))
 	if err != nil {
 		return err
 	}
-	fresh, err := os.MkdirTemp(filepath.Dir(root), "unpack")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(fresh)
 	for _, deb := range all {
-		if _, err := run(ctx, debs, "dpkg-deb", "-x", deb, fresh); err != nil {
+		if _, err := run(ctx, debs, "dpkg-deb", "-x", deb, root); err != nil {
 			return err
 		}
-	}
-	if err := os.Rename(fresh, root); err != nil && !errors.Is(err, os.ErrExist) { // another test run was quicker
-		return err
 	}
 	return nil
 }

@@ -1,0 +1,114 @@
+// Command testrun runs the tests of one tier, and is what "make test" and its
+// siblings call.
+//
+//	go run ./scripts/testrun [flags] unit|system|platform|share|race|all
+//
+// It compiles each test binary and the two programs once, and then runs every
+// top-level test in a process of its own, as many at a time as keep the cores
+// busy. Separate processes give each test its own CPU time, environment, heap
+// and mounts, so no test has to be written for parallel use.
+//
+// tiers.go says which test belongs to which tier. docs/TESTING.md is the manual.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// workDir holds the test binaries and the log of each test.
+const workDir = "bin/test"
+
+type options struct {
+	match   *regexp.Regexp
+	maxJobs int
+	list    bool
+	strict  bool // a test that skips because something is missing fails
+}
+
+func main() {
+	log.SetFlags(0)
+	log.SetPrefix("testrun: ")
+	o := options{match: regexp.MustCompile("")}
+	flag.Func("run", "run only tests whose \"PACKAGE TEST\" matches this regular expression", func(s string) (err error) {
+		o.match, err = regexp.Compile(s)
+		return err
+	})
+	flag.IntVar(&o.maxJobs, "jobs", 4*runtime.GOMAXPROCS(0), "the most tests that run at a time")
+	flag.BoolVar(&o.list, "list", false, "list the tests and do not run them")
+	flag.Parse()
+	if flag.NArg() != 1 || o.maxJobs < 1 {
+		log.Print("usage: testrun [-run REGEXP] [-jobs N] [-list] unit|system|platform|share|race|all")
+		os.Exit(2)
+	}
+	ci := os.Getenv("CI")
+	o.strict = ci != "" && ci != "false" && ci != "0"
+	if err := run(o, flag.Arg(0)); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(o options, target string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	start := time.Now()
+	tests, err := findTests(".")
+	if err != nil {
+		return err
+	}
+	if err := assignTiers(tests, tiers); err != nil {
+		return err
+	}
+	jobs, err := selectJobs(tests, target)
+	if err != nil {
+		return err
+	}
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !o.match.MatchString(j.String()) })
+	if len(jobs) == 0 {
+		return fmt.Errorf("no test of %s matches %q", target, o.match)
+	}
+	if o.list {
+		for _, j := range jobs {
+			fmt.Println(j.group.tier, j)
+		}
+		return nil
+	}
+
+	// One seed for the run, so that one line repeats it.
+	seed := cmp.Or(os.Getenv("REDOUBT_SEED"), strconv.FormatInt(start.UnixNano(), 10))
+	fmt.Printf("%s: %d tests, REDOUBT_SEED=%s\n", target, len(jobs), seed)
+	r, err := newRunner(ctx, seed, o.strict)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(r.tempDir)
+	if err := r.build(ctx, jobs); err != nil {
+		return err
+	}
+	fmt.Printf("built in %.0f s\n", time.Since(start).Seconds())
+
+	times := loadTimes()
+	times.longestFirst(jobs)
+	report := newReport(os.Stdout, jobs)
+	schedule(ctx, jobs, o.maxJobs, func(j job) result { return r.run(ctx, j) }, report.add)
+	if ctx.Err() != nil {
+		return errors.New("interrupted")
+	}
+	times.save(report.results)
+	if !report.finish(time.Since(start)) {
+		return fmt.Errorf("tests failed; repeat one with: REDOUBT_SEED=%s go run ./scripts/testrun -run 'TEST$' %s", seed, target)
+	}
+	return nil
+}

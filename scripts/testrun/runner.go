@@ -1,0 +1,92 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// testTimeout ends a test that hangs, with the stacks of its goroutines.
+const testTimeout = 10 * time.Minute
+
+// runner starts test processes. Its run method may be called concurrently.
+type runner struct {
+	dir       string // absolute; test binaries and logs, kept between runs
+	tempDir   string // the programs, and what tests build for each other in this run
+	module    string
+	binaries  map[binary]string
+	seed      string
+	strict    bool
+	ownMounts bool
+}
+
+type binary struct {
+	pkg  string
+	race bool
+}
+
+// newRunner prepares a run in the current folder. The caller removes tempDir afterwards.
+func newRunner(ctx context.Context, seed string, strict bool) (*runner, error) {
+	dir, err := filepath.Abs(workDir)
+	if err != nil {
+		return nil, err
+	}
+	module, err := exec.CommandContext(ctx, "go", "list", "-m").Output()
+	if err != nil {
+		return nil, fmt.Errorf("go list -m: %w", err)
+	}
+	r := &runner{dir: dir, module: strings.TrimSpace(string(module)), binaries: map[binary]string{}, seed: seed, strict: strict}
+	probe := exec.CommandContext(ctx, "go", "version")
+	probe.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	r.ownMounts = probe.Run() == nil
+	r.tempDir, err = os.MkdirTemp("", "redoubt-bin")
+	return r, err
+}
+
+// run runs one test, and leaves its output in a file below r.dir.
+func (r *runner) run(ctx context.Context, j job) result {
+	res := result{job: j, logFile: filepath.Join(r.dir, variant(j.race), "logs", j.pkg, j.name+".log")}
+	err := r.execute(ctx, &res)
+	output, readErr := os.ReadFile(res.logFile)
+	res.judge(string(output), errors.Join(err, readErr), r.strict)
+	return res
+}
+
+func (r *runner) execute(ctx context.Context, res *result) error {
+	if err := os.MkdirAll(filepath.Dir(res.logFile), 0o755); err != nil {
+		return err
+	}
+	// A file, because a pipe would keep us waiting for a process that the test leaked.
+	logFile, err := os.Create(res.logFile)
+	if err != nil {
+		return err
+	}
+	defer logFile.Close()
+	args := []string{
+		"-test.run=^" + res.name + "$", "-test.v", "-test.paniconexit0",
+		"-test.timeout=" + cmp.Or(res.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", res.short),
+	}
+	cmd := exec.CommandContext(ctx, r.binaries[binary{res.pkg, res.race}], append(args, res.group.args...)...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
+	cmd.Env = append(cmd.Environ(), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
+		"GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
+	if r.ownMounts {
+		// A test that makes a mount namespace copies all mounts that it sees, and would keep
+		// those of other tests busy.
+		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	}
+	start := time.Now()
+	err = cmd.Run()
+	res.wall = time.Since(start)
+	if s := cmd.ProcessState; s != nil {
+		res.cpu = s.UserTime() + s.SystemTime()
+	}
+	return err
+}

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// job is one run of a test.
+type job struct {
+	*test
+	race  bool
+	short bool
+}
+
+func (j job) String() string { return j.label() + " " + j.name }
+
+// label names the job's package and how it is built.
+func (j job) label() string {
+	if j.race {
+		return j.pkg + " (race)"
+	}
+	return j.pkg
+}
+
+// assignTiers gives each test its group. A package test that the table does not name
+// is in the unit tier; a system test must be named. Names that match no test, or
+// that stand in two groups, are errors too.
+func assignTiers(tests []*test, table []*group) error {
+	var errs []error
+	named := map[string]*group{}
+	for _, g := range table {
+		for pkg, names := range g.tests {
+			for name := range strings.FieldsSeq(names) {
+				if named[pkg+" "+name] != nil {
+					errs = append(errs, fmt.Errorf("%s %s is listed twice in %s", pkg, name, tableFile))
+				}
+				named[pkg+" "+name] = g
+			}
+		}
+	}
+	packageTests := &group{tier: unit}
+	for _, t := range tests {
+		key := t.pkg + " " + t.name
+		t.group = named[key]
+		delete(named, key)
+		switch {
+		case t.group != nil:
+		case t.pkg == systemTests:
+			errs = append(errs, fmt.Errorf("%s belongs to no tier: add it to %s", key, tableFile))
+		default:
+			t.group = packageTests
+		}
+	}
+	for key := range named {
+		errs = append(errs, fmt.Errorf("%s lists %s, which does not exist", tableFile, key))
+	}
+	return errors.Join(errs...)
+}
+
+// selectJobs returns what a target runs.
+func selectJobs(tests []*test, target string) ([]job, error) {
+	var jobs []job
+	add := func(template job, wanted func(*test) bool) {
+		for _, t := range tests {
+			if template.test = t; wanted(t) {
+				jobs = append(jobs, template)
+			}
+		}
+	}
+	switch target {
+	case "unit", "system":
+		add(job{short: true}, func(t *test) bool { return t.group.tier == tier(target) })
+	case "platform":
+		add(job{}, func(t *test) bool { return t.group.tier == platform })
+	case "race":
+		add(job{race: true, short: true}, runsUnderRace)
+	case "all":
+		add(job{}, func(*test) bool { return true })
+		add(job{race: true, short: true}, runsUnderRace)
+	case "share":
+		c, err := currentChange(".")
+		if err != nil {
+			return nil, err
+		}
+		share := c.share(tests)
+		add(job{}, func(t *test) bool { return slices.Contains(share, t) })
+	default:
+		return nil, fmt.Errorf("unknown target %q", target)
+	}
+	return jobs, nil
+}
+
+func runsUnderRace(t *test) bool {
+	if t.pkg == systemTests {
+		return slices.Contains(raceScenarios, t.name)
+	}
+	inRacePackage := slices.ContainsFunc(racePackages, func(p string) bool { return t.pkg == p || strings.HasPrefix(t.pkg, p+"/") })
+	return inRacePackage && (t.group.tier == unit || t.group.tier == system)
+}
