@@ -18,14 +18,14 @@ import (
 // stopped, and returns how many shards it has hit.
 type damage struct {
 	name string
-	do   func(*testing.T, *rand.Rand, string, []segment.Info) int
+	do   func(testing.TB, *rand.Rand, string, []segment.Info) int
 }
 
 func damages() []damage {
 	return []damage{{"flipped", flipped}, {"zeroed", zeroed}, {"truncated", truncated}, {"swapped", swapped}}
 }
 
-func edit(t *testing.T, dir string, file uint64, fn func(f *os.File)) {
+func edit(t testing.TB, dir string, file uint64, fn func(f *os.File)) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(dir, "shards", fileOf(file)), os.O_RDWR, 0)
 	noErr(t, err)
@@ -34,7 +34,7 @@ func edit(t *testing.T, dir string, file uint64, fn func(f *os.File)) {
 }
 
 // flipped flips a bit of each record, anywhere in it.
-func flipped(t *testing.T, rng *rand.Rand, dir string, is []segment.Info) int {
+func flipped(t testing.TB, rng *rand.Rand, dir string, is []segment.Info) int {
 	for _, i := range is {
 		edit(t, dir, i.File, func(f *os.File) {
 			at := i.Offset + rng.Int64N(headerOf(i)+int64(i.HeadLen)+int64(i.ShardLen))
@@ -50,7 +50,7 @@ func flipped(t *testing.T, rng *rand.Rand, dir string, is []segment.Info) int {
 }
 
 // zeroed zeroes the shard of each record and leaves its header.
-func zeroed(t *testing.T, _ *rand.Rand, dir string, is []segment.Info) int {
+func zeroed(t testing.TB, _ *rand.Rand, dir string, is []segment.Info) int {
 	for _, i := range is {
 		edit(t, dir, i.File, func(f *os.File) {
 			_, err := f.WriteAt(make([]byte, int64(i.HeadLen)+int64(i.ShardLen)), i.Offset+headerOf(i))
@@ -61,7 +61,7 @@ func zeroed(t *testing.T, _ *rand.Rand, dir string, is []segment.Info) int {
 }
 
 // truncated cuts every file in its first record.
-func truncated(t *testing.T, _ *rand.Rand, dir string, is []segment.Info) int {
+func truncated(t testing.TB, _ *rand.Rand, dir string, is []segment.Info) int {
 	for _, i := range is {
 		edit(t, dir, i.File, func(f *os.File) { noErr(t, f.Truncate(512+100)) })
 	}
@@ -70,7 +70,7 @@ func truncated(t *testing.T, _ *rand.Rand, dir string, is []segment.Info) int {
 
 // swapped gives each two shards of equal length one another's bytes, with
 // their checksums, under headers that hold.
-func swapped(t *testing.T, _ *rand.Rand, dir string, is []segment.Info) (n int) {
+func swapped(t testing.TB, _ *rand.Rand, dir string, is []segment.Info) (n int) {
 	type size struct{ head, shard uint32 }
 	first := map[size]segment.Info{}
 	for _, b := range is {
@@ -89,7 +89,7 @@ func swapped(t *testing.T, _ *rand.Rand, dir string, is []segment.Info) (n int) 
 	return n
 }
 
-func record(t *testing.T, dir string, i segment.Info) []byte {
+func record(t testing.TB, dir string, i segment.Info) []byte {
 	b := make([]byte, headerOf(i)+int64(i.HeadLen)+int64(i.ShardLen))
 	edit(t, dir, i.File, func(f *os.File) {
 		_, err := f.ReadAt(b, i.Offset)
@@ -100,7 +100,7 @@ func record(t *testing.T, dir string, i segment.Info) []byte {
 
 // forge writes at i the record mine with the content of other: the checksum of
 // the head, those of the chunks, head and shard. The header's checksum is made to hold.
-func forge(t *testing.T, dir string, i segment.Info, mine, other []byte) {
+func forge(t testing.TB, dir string, i segment.Info, mine, other []byte) {
 	b := append([]byte(nil), mine...)
 	n := headerOf(i)
 	copy(b[76:80], other[76:80])
@@ -130,7 +130,7 @@ func (s *site) hit(rng *rand.Rand, d damage, set []int) {
 }
 
 // recorded returns the shards in the log of a node that is stopped.
-func (h *host) recorded(t *testing.T) (is []segment.Info) {
+func (h *host) recorded(t testing.TB) (is []segment.Info) {
 	t.Helper()
 	log, err := segment.Open(filepath.Join(h.dir, "shards"), segment.Options{FS: vfs.OS, ReadOnly: true})
 	noErr(t, err)

@@ -39,7 +39,7 @@ type written struct {
 // feed is a writer at its simplest: it makes deltas with times of its choice
 // and hands them to the owner of its group, without a journal and a network.
 type feed struct {
-	t     *testing.T
+	t     testing.TB
 	s     *site
 	group redoubt.GroupID
 	rng   *rand.Rand
@@ -57,7 +57,7 @@ type feed struct {
 }
 
 // newFeed begins a group of one disk that the feed writes to, and more disks.
-func newFeed(t *testing.T, s *site, c *clock, rng *rand.Rand, more ...redoubt.Disk) *feed {
+func newFeed(t testing.TB, s *site, c *clock, rng *rand.Rand, more ...redoubt.Disk) *feed {
 	f := &feed{t: t, s: s, group: "shop", rng: rng, c: c, epoch: 1, disk: redoubt.Disk{ID: 1, Name: "root", Size: feedBlock * feedBlocks}}
 	f.more.Disks = more
 	f.connect()

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 // site is a secondary site of nodes on 127.0.0.1 that talk over TLS, as in
 // production, all in this process.
 type site struct {
-	t       *testing.T
+	t       testing.TB
 	now     func() time.Time // nil: the real clock, and history is thinned as in production
 	logFile int64
 	cache   int64
@@ -70,16 +70,16 @@ type host struct {
 	recv  *ship.Receiver
 }
 
-func logger(t *testing.T) *slog.Logger {
+func logger(t testing.TB) *slog.Logger {
 	if os.Getenv("REDOUBT_LOG") == "" {
 		return slog.New(slog.DiscardHandler)
 	}
 	return slog.New(slog.NewTextHandler(os.Stderr, nil))
 }
 
-func newSite(t *testing.T, n int) *site { return newSiteWith(t, n, nil) }
+func newSite(t testing.TB, n int) *site { return newSiteWith(t, n, nil) }
 
-func newSiteWith(t *testing.T, n int, set func(*Options)) *site {
+func newSiteWith(t testing.TB, n int, set func(*Options)) *site {
 	t.Helper()
 	return openSite(&site{t: t, set: set, logFile: 4 << 20, silent: time.Second, cache: 4 << 20}, n)
 }
@@ -244,7 +244,7 @@ func (s *site) whole(id redoubt.GroupID) {
 // source is a protected host without NBD: a journal, the disks as they should
 // be, and a Sender.
 type source struct {
-	t     *testing.T
+	t     testing.TB
 	site  *site
 	name  string
 	group redoubt.GroupID
@@ -272,7 +272,7 @@ type source struct {
 	err   error
 }
 
-func newSource(t *testing.T, s *site, rng *rand.Rand) *source {
+func newSource(t testing.TB, s *site, rng *rand.Rand) *source {
 	t.Helper()
 	src := &source{t: t, site: s, name: "web1", group: "shop", lin: redoubt.Lineage{{Epoch: 1}}, maxDelta: 128 << 10, cred: s.issue(pki.Identity{Role: pki.RoleSource, Name: "web1"}), rng: rng,
 		disks: []redoubt.Disk{{ID: 1, Name: "root", Size: 1 << 20}, {ID: 2, Name: "data", Size: 1 << 19}},

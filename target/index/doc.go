@@ -12,8 +12,9 @@
 //   - Badger with the LSN as version looks up a hundred times faster (0.002 ms against 0.2
 //     ms), but takes ten times as long to build, on every node, for every write; and
 //     fetching and inflating a block takes a millisecond anyway. Real writes are extents
-//     that overlap, too: each would have to split its neighbours. TestExperiment compares
-//     them. A fan-in of 2 takes five times as long to build as one of 4.
+//     that overlap, too: each would have to split its neighbours. The comparison used
+//     aligned 4 KiB writes, which suit Badger best. A fan-in of 2 takes five times as long
+//     to build as one of 4.
 //   - Big runs are written by a lane of their own, so that small merges never wait.
 //   - In memory a run takes twelve bytes, which is four for each segment of the history.
 //   - Merged runs hold no LSNs: a prefix ends inside one segment only, which is read from
