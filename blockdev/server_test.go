@@ -80,7 +80,9 @@ func TestHandshake(t *testing.T) {
 }
 
 func TestHandshakeBadClients(t *testing.T) {
-	sv := serve(t, ServerOptions{HandshakeTimeout: 300 * time.Millisecond, MaxConns: 4}, newRig(t, GroupOptions{}, nil, 64<<10))
+	sv := serve(t, ServerOptions{HandshakeTimeout: time.Minute}, newRig(t, GroupOptions{}, nil, 64<<10))
+	// Only the cases that wait for the timeout get a short one: on a busy machine it would hide the other errors.
+	impatient := serve(t, ServerOptions{HandshakeTimeout: 2 * time.Second, MaxConns: 4}, newRig(t, GroupOptions{}, nil, 64<<10))
 	for name, tc := range map[string]struct {
 		flags uint32
 		send  []byte
@@ -97,6 +99,10 @@ func TestHandshakeBadClients(t *testing.T) {
 			if strings.HasPrefix(name, "huge") {
 				tc.send = append(tc.send, 0xff, 0xff, 0xff, 0xff)
 			}
+			sv := sv
+			if name == "silence" {
+				sv = impatient
+			}
 			c := sv.dial(t)
 			c.hello(tc.flags)
 			c.nc.Write(tc.send)
@@ -108,9 +114,9 @@ func TestHandshakeBadClients(t *testing.T) {
 	}
 	var cs []*client
 	for range 4 {
-		cs = append(cs, sv.client(t, ""))
+		cs = append(cs, impatient.client(t, ""))
 	}
-	sv.dial(t).gone() // one too many
+	impatient.dial(t).gone() // one too many
 	if errno, _ := cs[0].do(0, cmdWrite, 0, 512, make([]byte, 512)); errno != 0 {
 		t.Errorf("a client that was there first: %d", errno)
 	}

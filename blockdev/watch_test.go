@@ -2,6 +2,7 @@ package blockdev
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
 	"time"
 
@@ -53,22 +54,42 @@ func TestClientThatStopsReading(t *testing.T) {
 
 // A client that reads slowly, but reads, stays.
 func TestSlowReaderStays(t *testing.T) {
+	// If a busy machine stalls the client itself, the server is right to drop it. Then the
+	// test is repeated with all times doubled.
+	for pause := 20 * time.Millisecond; ; pause *= 2 {
+		stallTimeout := 20 * pause
+		longestGap, err := readSlowly(t, pause, stallTimeout)
+		if err == nil {
+			return
+		}
+		if longestGap < stallTimeout/4 || stallTimeout > 3*time.Second {
+			t.Fatalf("%v; the client paused for at most %v", err, longestGap)
+		}
+	}
+}
+
+// readSlowly reads one large answer with a pause after each piece. It returns the longest
+// time between two reads, and an error if the server dropped the connection.
+func readSlowly(t *testing.T, pause, stallTimeout time.Duration) (longestGap time.Duration, err error) {
 	const n = 8 << 20
-	sv := serve(t, ServerOptions{StallTimeout: 400 * time.Millisecond}, newRig(t, GroupOptions{}, nil, n))
+	sv := serve(t, ServerOptions{StallTimeout: stallTimeout}, newRig(t, GroupOptions{}, nil, n))
 	c := sv.client(t, "d1")
+	noError(t, c.nc.SetDeadline(time.Now().Add(time.Minute)))
 	began := time.Now()
 	c.send(header(0, cmdRead, 1, 0, n))
-	got, b := 0, make([]byte, 128<<10)
+	got, b, lastRead := 0, make([]byte, 128<<10), began
 	for got < n+simpleLen {
 		k, err := c.nc.Read(b)
+		longestGap, lastRead = max(longestGap, time.Since(lastRead)), time.Now()
 		if got += k; err != nil {
-			t.Fatalf("after %d bytes and %v: %v", got, time.Since(began), err)
+			return longestGap, fmt.Errorf("after %d bytes and %v: %w", got, time.Since(began), err)
 		}
-		time.Sleep(20 * time.Millisecond) // a slow link
+		time.Sleep(pause) // a slow link
 	}
-	if took := time.Since(began); took < time.Second {
+	if took := time.Since(began); took < stallTimeout*5/2 {
 		t.Errorf("the answer took %v: the test shows nothing", took)
 	}
+	return longestGap, nil
 }
 
 func TestHalfRequest(t *testing.T) {

@@ -234,6 +234,8 @@ type world struct {
 	creds    map[string]*pki.Credentials
 	troubles func() []Trouble // of the receivers that are started later
 	log      *slog.Logger     // of receivers; nil: nothing is kept
+
+	receiverTimeout time.Duration // PeerTimeout of new receivers; 0 means two seconds
 }
 
 func newWorld(t *testing.T) *world {
@@ -272,7 +274,7 @@ func (w *world) receive(sink Sink, node string) string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	r := NewReceiver(ReceiverOptions{Sink: sink, Logger: cmp.Or(w.log, quiet()), Troubles: w.troubles, Heartbeat: 50 * time.Millisecond, PeerTimeout: 2 * time.Second})
+	r := NewReceiver(ReceiverOptions{Sink: sink, Logger: cmp.Or(w.log, quiet()), Troubles: w.troubles, Heartbeat: 50 * time.Millisecond, PeerTimeout: cmp.Or(w.receiverTimeout, 2*time.Second)})
 	l := m.Listener(netmux.ProtoShip, pki.RoleSource, pki.RoleTarget)
 	served := make(chan error, 1)
 	go func() { served <- r.Serve(l) }()

@@ -1,10 +1,13 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -93,10 +96,40 @@ func TestCutConnections(t *testing.T) {
 	}
 }
 
+// heldDeadlineConn records read deadlines and applies them only after release, so
+// that a busy machine cannot make the peer look silent.
+type heldDeadlineConn struct {
+	net.Conn
+
+	mu       sync.Mutex
+	released bool
+	deadline time.Time     // the latest that was set
+	timeout  time.Duration // how far in the future it was then
+}
+
+func (c *heldDeadlineConn) SetReadDeadline(at time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.deadline, c.timeout = at, time.Until(at)
+	if !c.released {
+		return nil
+	}
+	return c.Conn.SetReadDeadline(at)
+}
+
+// release applies the latest deadline and returns the timeout that it stood for.
+func (c *heldDeadlineConn) release() (time.Duration, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.released = true
+	return c.timeout, c.Conn.SetReadDeadline(c.deadline)
+}
+
 // A peer that falls silent is given up after PeerTimeout and the next address is
 // tried; the receiver lets the new stream take the old one's place at once.
 func TestSilentPeerIsLeft(t *testing.T) {
 	w := newWorld(t)
+	w.receiverTimeout = time.Hour // only the new stream can end the old one
 	rng := seed(t)
 	j := w.journal(redoubt.Position{Epoch: 1})
 	rec := newRecorder(t)
@@ -104,19 +137,40 @@ func TestSilentPeerIsLeft(t *testing.T) {
 	p := newProxy(t, addr, nil)
 	o := w.options(j, p.addr(), addr)
 	o.PeerTimeout = 300 * time.Millisecond
+	var dialed []string // guarded by rec.mu, as is first
+	var first *heldDeadlineConn
+	dial := o.Dial
+	o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		rec.change(func() { dialed = append(dialed, addr) })
+		conn, err := dial(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		held := &heldDeadlineConn{Conn: conn}
+		rec.change(func() { first = cmp.Or(first, held) })
+		return held, nil
+	}
 	s, _ := w.run(o)
 	fill(t, rng, j, 10, 4096)
 	rec.awaitLSN(10)
+	await(t, "the ack", func() bool { return s.Status().Acked.LSN == 10 })
+
 	p.freeze(true)
-	begin := time.Now()
+	var silent *heldDeadlineConn
+	rec.change(func() { silent = first })
+	if timeout, err := silent.release(); err != nil || timeout > o.PeerTimeout {
+		t.Fatalf("the sender waits %v for its peer, want at most %v: %v", timeout, o.PeerTimeout, err)
+	}
 	fill(t, rng, j, 10, 4096)
 	rec.awaitLSN(20)
 	if st := s.Status(); st.Peer != addr {
 		t.Errorf("peer %s, want %s", st.Peer, addr)
 	}
-	if took := time.Since(begin); took > 2*time.Second {
-		t.Errorf("took over after %v", took)
-	}
+	rec.change(func() {
+		if want := []string{p.addr(), addr}; !slices.Equal(dialed, want) {
+			t.Errorf("dialed %v, want %v", dialed, want)
+		}
+	})
 }
 
 func TestRedirect(t *testing.T) {

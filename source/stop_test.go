@@ -144,7 +144,11 @@ func TestStopNeedsTheHook(t *testing.T) {
 	for name, script := range map[string]string{"fails": "[ $1 = thaw ] || { echo no room >&2; exit 3; }", "hangs": "[ $1 = thaw ] || sleep 60"} {
 		t.Run(name, func(t *testing.T) {
 			cfg, log := stopHost(t, script)
-			cfg.Groups[0].Hooks.Time = 300 * time.Millisecond
+			// The limit also applies to the thaw, so a busy machine must be able to run a shell within it.
+			cfg.Groups[0].Hooks.Time = time.Minute
+			if name == "hangs" {
+				cfg.Groups[0].Hooks.Time = 3 * time.Second
+			}
 			h, g := openOne(t, cfg)
 			defer h.Close()
 			_, err := g.stopper.stop(t.Context(), &ship.JobOrder{ID: 1})

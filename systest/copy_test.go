@@ -24,9 +24,13 @@ func TestInitialCopySurvivesKills(t *testing.T) {
 	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: dir, Group: groupName, Disks: []site.Disk{{Name: "a", Path: img}}})
 	b.must(err)
 	t.Cleanup(b.end)
-	for _, n := range b.site.Nodes() {
-		b.must(n.Start())
-	}
+	// The limit holds the copy back until the last kill. A source ships nothing without its
+	// share of the link, so the limit also holds across restarts. It must not be much lower: a
+	// restarted source reports progress only after it has shipped up to 64 MiB of earlier records.
+	b.startTargets()
+	b.link("set", "wan", "8MiB")
+	b.must(b.site.Source.Start())
+	const wantKills = 4
 	kills := 0
 	for last := uint64(0); ; {
 		var c *adminv1.CopyProgress
@@ -44,9 +48,10 @@ func TestInitialCopySurvivesKills(t *testing.T) {
 		if b.openWhole(base) == nil {
 			t.Logf("the point came before the source knew")
 		}
-		if kills++; kills > 4 {
+		if kills == wantKills {
 			continue
 		}
+		kills++
 		last = c.DoneBytes
 		victim := b.site.Source
 		if kills%2 == 0 {
@@ -60,11 +65,13 @@ func TestInitialCopySurvivesKills(t *testing.T) {
 		if victim == b.site.Source {
 			last = 0 // what is not saved yet is announced again
 		}
+		if kills == wantKills {
+			b.link("delete", "wan")
+		}
 	}
-	if kills == 0 {
-		t.Skip("the copy was over before the first kill")
+	if kills < wantKills {
+		t.Fatalf("the copy finished after %d of %d kills, despite the link limit", kills, wantKills)
 	}
-	t.Logf("killed %d times", min(kills, 4))
 	b.must(b.openWhole(base))
 }
 

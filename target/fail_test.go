@@ -115,7 +115,8 @@ func TestFailedLog(t *testing.T) {
 func TestFailedOwner(t *testing.T) {
 	rng := seeded.Rand(t)
 	s, faults := newFaultySite(t, 3, func(o *Options) {
-		o.PutTimeout = 3 * time.Second // what a delta costs that waits for a node
+		// A delta that waits for a node takes this long, far longer than a busy machine delays one.
+		o.PutTimeout = 30 * time.Second
 	})
 	src := newSource(t, s, rng)
 	stop := src.run()

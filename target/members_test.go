@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
@@ -180,11 +182,47 @@ func TestNodesComeAndGo(t *testing.T) {
 	noErr(t, stopped(stop()))
 }
 
+// gatedFS is a file system whose writes wait while gate is locked.
+type gatedFS struct {
+	vfs.FS
+	gate *sync.RWMutex
+}
+
+func (fs gatedFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := fs.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return gatedFile{File: f, gate: fs.gate}, nil
+}
+
+type gatedFile struct {
+	vfs.File
+	gate *sync.RWMutex
+}
+
+func (f gatedFile) WriteAt(p []byte, off int64) (int, error) {
+	f.gate.RLock()
+	defer f.gate.RUnlock()
+	return f.File.WriteAt(p, off)
+}
+
+func (f gatedFile) WritevAt(bufs [][]byte, off int64) (int, error) {
+	f.gate.RLock()
+	defer f.gate.RUnlock()
+	return f.File.WritevAt(bufs, off)
+}
+
 // A drain is called off half-way: what has moved is deleted here, what has not
 // stays, and everything is as safe as before.
 func TestDrainCalledOff(t *testing.T) {
 	rng := seeded.Rand(t)
-	s := newSite(t, 4)
+	var gate sync.RWMutex
+	s := newSiteWith(t, 4, func(o *Options) {
+		if o.Node.ID() == "n4" {
+			o.FS = gatedFS{FS: o.FS, gate: &gate}
+		}
+	})
 	src := newSource(t, s, rng)
 	src.maxDelta = 4 << 10 // many segments
 	stop := src.run()
@@ -200,14 +238,19 @@ func TestDrainCalledOff(t *testing.T) {
 	defer cancel()
 	h := s.nodes[0]
 	had := s.member(h.id).Held.Shards
+	// n4 cannot store its part of the shards, so the drain cannot finish before it is called off.
+	gate.Lock()
+	release := sync.OnceFunc(gate.Unlock)
+	defer release()
 	noErr(t, h.node.Drain(ctx, h.id, false))
 	s.eventually("a first move", func() bool { return s.member(h.id).Held.Shards < had })
 	noErr(t, h.node.Drain(ctx, h.id, true))
 	s.eventually("an end of the moves", func() bool { m := s.member(h.id); return m.Going == 0 && m.State == catalog.NodeActive })
+	release()
 	left := s.member(h.id).Held.Shards
 	t.Logf("%d of %d shards have stayed", left, had)
 	if left == 0 {
-		t.Skip("the machine drained it before it could be called off")
+		t.Fatal("the node was drained although n4 could not store any shard")
 	}
 	s.eventually("its log tidy", func() bool { return h.strays() == 0 })
 	s.whole(src.group)

@@ -110,29 +110,48 @@ func TestErrorsSurvive(t *testing.T) {
 
 func TestDeadlineAndCancelTravel(t *testing.T) {
 	s := newSite(t)
-	entered := make(chan time.Duration, 1)
-	left := make(chan error, 1)
-	s.srv.Handle("hang", func(ctx context.Context, _ pki.Identity, _ []byte) ([]byte, error) {
-		var d time.Duration
-		if at, ok := ctx.Deadline(); ok {
-			d = time.Until(at)
+	// hang registers a method that reports the time it has left, and then why its context ended.
+	hang := func(method string) (entered chan time.Duration, left chan error) {
+		entered, left = make(chan time.Duration, 1), make(chan error, 1)
+		s.srv.Handle(method, func(ctx context.Context, _ pki.Identity, _ []byte) ([]byte, error) {
+			var d time.Duration
+			if at, ok := ctx.Deadline(); ok {
+				d = time.Until(at)
+			}
+			entered <- d
+			<-ctx.Done()
+			left <- ctx.Err()
+			return nil, ctx.Err()
+		})
+		return entered, left
+	}
+	// On a busy machine the deadline may pass before the handler runs. Then the call is
+	// repeated with a longer one.
+	for timeout := 300 * time.Millisecond; ; timeout *= 2 {
+		method := "hang" + timeout.String()
+		entered, left := hang(method)
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		_, err := s.pool.Call(ctx, s.addr(), method)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("deadline: %v", err)
 		}
-		entered <- d
-		<-ctx.Done()
-		left <- ctx.Err()
-		return nil, ctx.Err()
-	})
-	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
+		var d time.Duration
+		select {
+		case d = <-entered:
+		default:
+		}
+		if d > timeout || d <= 0 && timeout > 5*time.Second {
+			t.Fatalf("handler saw %v of %v left", d, timeout)
+		}
+		if d > 0 {
+			<-left
+			break
+		}
+	}
+	entered, left := hang("hang")
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	_, err := s.pool.Call(ctx, s.addr(), "hang")
-	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("deadline: %v", err)
-	}
-	if d := <-entered; d <= 0 || d > 300*time.Millisecond {
-		t.Fatalf("handler saw %v left", d)
-	}
-	<-left
-	ctx, cancel = context.WithCancel(context.Background())
 	go func() { <-entered; cancel() }()
 	if _, err := s.pool.Call(ctx, s.addr(), "hang"); !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancel: %v", err)
