@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
-# Holds the exported Go API of the packages that others may import against the
-# released commit. apidiff names what changed; a type that moved and left an alias
-# is a change to it, so programs that use every released identifier are compiled
-# too. scripts/apicheck.sh [APIDIFF-MODULE@VERSION].
+# Checks that the exported Go API of the importable packages is compatible with the
+# released commit. apidiff lists the incompatible changes. It also reports a type
+# that moved and left an alias behind, which breaks nobody, so changes of type are
+# left to the compiler: it builds generated programs that use every released
+# identifier and apply == to every type that was comparable.
+#
+# Usage: scripts/apicheck.sh [APIDIFF-MODULE@VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 apidiff=${1:-golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5}
-released=8d06217f
+released=8deea311
 programs=cmd,demo,bench,crashtest,systest,scripts
 
 if ! git cat-file -e "$released^{commit}" 2>/dev/null; then
@@ -14,6 +17,10 @@ if ! git cat-file -e "$released^{commit}" 2>/dev/null; then
 	[ -z "${RELEASE:-}" ]
 	exit
 fi
+# The released tree is unpacked into a new folder each time. Without -trimpath the
+# folder's name is part of the build cache's keys, and every run would compile it again.
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+export GOFLAGS
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 module=$(go list -m)
@@ -24,12 +31,13 @@ GOBIN=$tmp go install ./scripts/apicheck
 apidiff() { "$tmp/apidiff" -m "$@" 2>"$tmp/err" || { cat "$tmp/err" >&2; exit 1; }; }
 (cd "$tmp/old" && apidiff -w "$tmp/old.api" "$module" && "$tmp/apicheck" -skip "$programs" "$tmp/use")
 apidiff -w "$tmp/new.api" "$module"
+apidiff -incompatible "$tmp/old.api" "$tmp/new.api" >"$tmp/changes"
 
-# No breaks: the generated interfaces grow with the RPC, and a status with a list in
-# it is not compared by ==. Whether another type will do, the compiler says below.
-breaks=$(apidiff -incompatible "$tmp/old.api" "$tmp/new.api" | grep -E '^- ' |
-	grep -vE "^- \./(${programs//,/|})[/.]|/adminv1connect\.AdminService(Client|Handler)\.[A-Za-z]+: added\$|: old is comparable, new is not\$|: changed from " || true)
-[ -z "$breaks" ] || { printf 'apicheck: exported since %s, and gone or changed:\n%s\n' "$released" "$breaks" >&2; exit 1; }
+# The generated service interfaces may gain methods, since they grow with the schema.
+# The compiler decides below whether a "changed from" is a break.
+breaks=$(grep -E '^- ' "$tmp/changes" |
+	grep -vE "^- \./(${programs//,/|})[/.]|/adminv1connect\.AdminService(Client|Handler)\.[A-Za-z]+: added\$|: changed from " || true)
+[ -z "$breaks" ] || { printf 'apicheck: incompatible changes since %s:\n%s\n' "$released" "$breaks" >&2; exit 1; }
 
 for f in "$tmp"/use/*/use.go; do
 	printf '%s"%s": "%s"' "${sep:-}" "$PWD/apiuse/${f#"$tmp/use/"}" "$f"

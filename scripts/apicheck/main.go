@@ -2,7 +2,7 @@
 // module, with the types that it has there. What compiles against a later version
 // of the module was not broken by it, wherever its types live by then.
 //
-//	apicheck OUT [-skip FOLDER,...]    in the folder of the earlier version
+//	apicheck [-skip FOLDER,...] OUT    in the folder of the earlier version
 package main
 
 import (
@@ -117,7 +117,12 @@ func (w *writer) name(p *types.Package) string {
 	return w.imports[p.Path()]
 }
 
-func (w *writer) typ(t types.Type) string { return types.TypeString(t, w.name) }
+// typ returns a type as source text. In a function that returns from a loop over an
+// iterator, the compiler names the unnamed results #rv1, #rv2 and so on. These names
+// reach the export data but are not valid identifiers.
+func (w *writer) typ(t types.Type) string {
+	return strings.ReplaceAll(types.TypeString(t, w.name), "#rv", "rv")
+}
 
 // object uses one identifier of the package's scope.
 func (w *writer) object(o types.Object) {
@@ -149,11 +154,16 @@ func (w *writer) object(o types.Object) {
 	}
 }
 
-// named uses a type: its fields, its methods and what it is made of.
+// named uses a type: its fields, its methods, its underlying type and the == operator.
 func (w *writer) named(name string, o *types.TypeName) {
 	t := o.Type()
 	w.line("func _(x %s, y *%s) {", name, name)
 	defer w.line("}")
+	// apidiff does not follow a type that moved behind an alias, so the compiler
+	// has to check that it can still be compared and used as a map key.
+	if types.Comparable(t) {
+		w.line("\t_ = *new(%s) == x", name)
+	}
 	switch u := t.Underlying().(type) {
 	case *types.Struct:
 		for f := range u.Fields() {
