@@ -2,8 +2,8 @@ package systest
 
 import (
 	"errors"
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -15,170 +15,224 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
 
-// released is the commit whose sites are upgraded without a stop.
-const released = "8d06217f"
+// These are the released commits from which a site can be upgraded while it runs.
+// Every scenario is a top-level test for each of them, so that the scenarios can
+// run in separate processes.
+const (
+	firstRelease  = "8d06217f"
+	secondRelease = "8deea311"
+)
 
-// A site of the released version is upgraded node by node while its disks are written
-// to, in either order: no write fails, and what was there before is there afterwards.
-func TestUpgrade(t *testing.T) {
-	old := buildReleased(t)
-
-	t.Run("targets first", func(t *testing.T) {
-		u := newUpgrade(t, old)
-		kept := u.past()
-		stop := u.background()
-		u.install("redoubtd")
-		for _, n := range append(u.site.Targets[:3:3], u.site.Source) {
-			u.node(n)
-		}
-		u.must(stop())
-		u.check(kept) // with the released command
-		u.install("redoubt")
-		u.check(kept)
-
-		prod := u.site.Targets[1]
-		point := u.planned(prod, u.background())
-		u.judge(u.exported(prod), point)
-		u.must(u.site.Call(u.ctx, prod, nil, "failover", "commit", groupName))
-		u.must(u.site.Call(u.ctx, prod, nil, "failback", groupName))
-		u.writable(3)
-		u.judge(u.exported(u.site.Source), point)
-		u.check(kept)
-	})
-
-	// The released source leaves writes that only its journal has.
-	t.Run("after a kill", func(t *testing.T) {
-		u := newUpgrade(t, old)
-		u.killUnderLoad(200)
-		u.install("redoubtd")
-		u.restartSource()
-		u.anchor()
-		u.judgeSource()
-		u.judgePoint(u.site.Targets[0], u.safe())
-		if u.said("journal replayed") == 0 {
-			t.Fatal("the journal had no unapplied write")
-		}
-	})
-
-	// Old nodes take nothing from a relay: it is used when the last of them is new.
-	t.Run("relay first", func(t *testing.T) {
-		u := newUpgrade(t, old)
-		u.install("redoubt")
-		u.install("redoubtd")
-		relay, err := u.site.NewRelay(u.ctx, "relay1")
-		u.must(err)
-		t.Cleanup(func() { relay.Kill() })
-		u.must(errors.Join(relay.Start(), u.site.UseRelays(relay)))
-		first, stop := u.safe(), u.background()
-		for _, n := range append([]*site.Node{u.site.Source}, u.site.Targets...) {
-			u.node(n)
-		}
-		u.must(stop())
-		u.shipsTo(relay)
-		u.change(20)
-		u.unbroken(first.LSN, 3)
-	})
-
-	// The source is lost while two nodes are old, and comes back to a site that is new.
-	t.Run("source first", func(t *testing.T) {
-		u := newUpgrade(t, old)
-		u.install("redoubt")
-		kept := u.past()
-		stop := u.background()
-		u.install("redoubtd")
-		u.node(u.site.Source)
-		u.node(u.site.Targets[0])
-		u.must(stop())
-		u.check(kept)
-
-		last := u.safe()
-		u.killUnderLoad(50)
-		prod := u.site.Targets[2]
-		up := u.failover(prod, last)
-		relay := u.use(2, up)
-		u.overwrite(relay, 100)
-		u.node(u.site.Targets[1])
-		u.node(prod)
-		u.served(up)
-		relay.Resume()
-		u.overwrite(relay, 100)
-		u.must(u.site.Source.Start())
-		u.fenced()
-		u.must(u.site.Call(u.ctx, prod, nil, "failover", "commit", groupName))
-		u.reverse(prod)
-		u.wait(prod, "the old primary in sync", inSync)
-		u.must(u.site.Call(u.ctx, prod, nil, "failback", groupName))
-		u.writable(3)
-		u.judge(u.exported(u.site.Source), redoubt.Position{Epoch: 2, LSN: u.model.Head(2)})
-		u.check(kept)
-	})
+func TestUpgradeFirstReleaseTargetsFirst(t *testing.T) {
+	newUpgrade(t, firstRelease).targetsFirst()
 }
 
-// buildReleased makes the programs of the released commit.
-func buildReleased(t *testing.T) (dir string) {
-	t.Helper()
-	if out, err := exec.Command("git", "cat-file", "-e", released+"^{commit}").CombinedOutput(); err != nil {
-		t.Skipf("the git history here lacks the released commit %s (git fetch --unshallow): %v %s", released, err, out)
-	}
-	src, dir := t.TempDir(), t.TempDir()
-	const script = `git -C "$(git rev-parse --show-toplevel)" archive "$0" | tar x -C "$1" && cd "$1" && go build -trimpath -ldflags=-w -o "$2" ./cmd/redoubt ./cmd/redoubtd`
-	if out, err := exec.Command("bash", "-o", "pipefail", "-c", script, released, src, dir).CombinedOutput(); err != nil {
-		t.Fatalf("build of %s: %v\n%s", released, err, out)
-	}
-	return dir
+func TestUpgradeFirstReleaseAfterKill(t *testing.T) {
+	newUpgrade(t, firstRelease).afterKill()
 }
 
-// upgrade is a site that begins with the released programs.
+func TestUpgradeFirstReleaseRelayFirst(t *testing.T) {
+	newUpgrade(t, firstRelease).relayFirst()
+}
+
+func TestUpgradeFirstReleaseSourceFirst(t *testing.T) {
+	newUpgrade(t, firstRelease).sourceFirst()
+}
+
+func TestUpgradeSecondReleaseTargetsFirst(t *testing.T) {
+	newUpgrade(t, secondRelease).targetsFirst()
+}
+
+func TestUpgradeSecondReleaseAfterKill(t *testing.T) {
+	newUpgrade(t, secondRelease).afterKill()
+}
+
+func TestUpgradeSecondReleaseRelayFirst(t *testing.T) {
+	newUpgrade(t, secondRelease).relayFirst()
+}
+
+func TestUpgradeSecondReleaseSourceFirst(t *testing.T) {
+	newUpgrade(t, secondRelease).sourceFirst()
+}
+
+// targetsFirst upgrades the targets and then the source under load, and then
+// fails over and back. No write may fail, and the history must survive.
+func (u *upgrade) targetsFirst() {
+	kept := u.makeHistory()
+	stop := u.background()
+	u.install("redoubtd")
+	for _, n := range append(u.site.Targets[:3:3], u.site.Source) {
+		u.node(n)
+	}
+	u.must(stop())
+	u.checkHistory(kept) // with the released CLI
+	u.install("redoubt")
+	u.checkHistory(kept)
+
+	prod := u.site.Targets[1]
+	point := u.planned(prod, u.background())
+	u.judge(u.exported(prod), point)
+	u.must(u.site.Call(u.ctx, prod, nil, "failover", "commit", groupName))
+	u.must(u.site.Call(u.ctx, prod, nil, "failback", groupName))
+	u.writable(3)
+	u.judge(u.exported(u.site.Source), point)
+	u.checkHistory(kept)
+}
+
+// afterKill kills the released source under load. The new program must
+// replay the writes that are only in the old journal.
+func (u *upgrade) afterKill() {
+	u.killUnderLoad(200)
+	u.install("redoubtd")
+	u.restartSource()
+	u.anchor()
+	u.judgeSource()
+	u.judgePoint(u.site.Targets[0], u.safe())
+	if u.said("journal replayed") == 0 {
+		u.Fatal("the journal had no unapplied write")
+	}
+}
+
+// relayFirst adds a new relay to a released site and then upgrades the nodes.
+// The nodes of 8d06217f accept nothing from a relay, so the source need not use
+// it until the last node is upgraded.
+func (u *upgrade) relayFirst() {
+	u.install("redoubt")
+	u.install("redoubtd")
+	relay, err := u.site.NewRelay(u.ctx, "relay1")
+	u.must(err)
+	u.Cleanup(relay.Kill)
+	u.must(errors.Join(relay.Start(), u.site.UseRelays(relay)))
+	first, stop := u.safe(), u.background()
+	for _, n := range append([]*site.Node{u.site.Source}, u.site.Targets...) {
+		u.node(n)
+	}
+	u.must(stop())
+	u.shipsTo(relay)
+	u.change(20)
+	u.unbroken(first.LSN, 3)
+}
+
+// sourceFirst loses the upgraded source while two targets are still old, and
+// fails over to one of those. The source returns to a fully upgraded site.
+func (u *upgrade) sourceFirst() {
+	u.install("redoubt")
+	kept := u.makeHistory()
+	stop := u.background()
+	u.install("redoubtd")
+	u.node(u.site.Source)
+	u.node(u.site.Targets[0])
+	u.must(stop())
+	u.checkHistory(kept)
+
+	last := u.safe()
+	u.killUnderLoad(50)
+	prod := u.site.Targets[2]
+	up := u.failover(prod, last)
+	relay := u.use(2, up)
+	u.overwrite(relay, 100)
+	u.node(u.site.Targets[1])
+	u.node(prod)
+	u.served(up)
+	relay.Resume()
+	u.overwrite(relay, 100)
+	u.must(u.site.Source.Start())
+	u.fenced()
+	u.must(u.site.Call(u.ctx, prod, nil, "failover", "commit", groupName))
+	u.reverse(prod)
+	u.wait(prod, "the old primary in sync", inSync)
+	u.must(u.site.Call(u.ctx, prod, nil, "failback", groupName))
+	u.writable(3)
+	u.judge(u.exported(u.site.Source), redoubt.Position{Epoch: 2, LSN: u.model.Head(2)})
+	u.checkHistory(kept)
+}
+
+// upgrade is a site that starts with the programs of a release.
 type upgrade struct {
 	*bed
-	bin string // what the site runs
+	bin string // folder of the installed programs
 }
 
-func newUpgrade(t *testing.T, old string) *upgrade {
+func newUpgrade(t *testing.T, release string) *upgrade {
 	t.Helper()
-	bin := t.TempDir()
-	if err := os.CopyFS(bin, os.DirFS(old)); err != nil {
-		t.Fatal(err)
-	}
+	bin := installRelease(t, release)
 	return &upgrade{newBedOf(t, site.Options{BinDir: bin}), bin}
 }
 
-// install puts the new program in the place of the old one, as package managers do.
+// install replaces a released program with the new one, as a package manager does.
+// Running daemons are not affected.
 func (u *upgrade) install(program string) {
 	u.Helper()
-	path := filepath.Join(u.bin, program)
-	u.must(site.CopyFile(u.ctx, filepath.Join(binDir, program), path+".new"))
-	u.must(errors.Join(os.Chmod(path+".new", 0o755), os.Rename(path+".new", path)))
+	u.must(installProgram(u.ctx, filepath.Join(binDir, program), u.bin))
+	u.statusByCLI()
 }
 
-// node has the new program take over a node, and waits until it does its part.
+// node upgrades a running node and waits until replication works again.
 func (u *upgrade) node(n *site.Node) {
 	u.Helper()
-	ready := func() int {
-		log, err := os.ReadFile(n.LogPath())
-		u.must(err)
-		return strings.Count(string(log), "redoubtd is ready")
-	}
-	before := ready()
-	u.must(n.Signal(reloadSignal))
-	u.until(func() bool { u.must(n.Check()); return ready() > before })
+	u.reload(n)
 	if n != u.site.Source {
 		u.whole(n)
 	}
 	if u.site.Source.Alive() {
 		u.committed(u.head().LSN + 1)
 	}
+	u.statusByCLI()
 }
 
-// keepsake is what the released version has stored.
-type keepsake struct {
+// reload makes a daemon hand over to the installed program and waits until that is ready.
+func (u *upgrade) reload(n *site.Node) {
+	u.Helper()
+	ready := func() int {
+		log, err := os.ReadFile(n.LogPath())
+		u.must(err)
+		return strings.Count(string(log), "redoubtd is ready")
+	}
+	u.until(func() bool { u.must(n.Check()); return ready() > 0 })
+	before := ready()
+	u.must(n.Signal(reloadSignal))
+	u.until(func() bool { u.must(n.Check()); return ready() > before })
+
+	// The old program also reports that it is ready if it could not start the new one.
+	running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", n.Pid()))
+	u.must(err)
+	installed, err := os.Stat(filepath.Join(u.bin, "redoubtd"))
+	u.must(err)
+	if !os.SameFile(running, installed) {
+		u.Fatalf("%s still runs the old program", n.Name)
+	}
+}
+
+// statusByCLI checks that the installed CLI can read the status of every running
+// node, whichever of the two is newer. Site.Status does not go through the CLI.
+func (u *upgrade) statusByCLI() {
+	u.Helper()
+	for _, n := range u.site.Nodes() {
+		if !n.Alive() {
+			continue
+		}
+		u.wait(n, "the CLI to show the group at "+n.Name, func(*adminv1.GetStatusResponse, *adminv1.Group) error {
+			st := &adminv1.GetStatusResponse{}
+			if err := u.site.Call(u.ctx, n, st, "status"); err != nil {
+				return err
+			}
+			if len(st.Groups) != 1 || st.Groups[0].Id != groupName || st.Groups[0].State == "" {
+				return fmt.Errorf("it shows %v", st.Groups)
+			}
+			return nil
+		})
+	}
+}
+
+// storedHistory is what the released version stored before the upgrade.
+type storedHistory struct {
 	point redoubt.Position // under a hold
 	mark  redoubt.Position // of a bookmark
 	open  *adminv1.Export  // of point
 }
 
-// past makes a past for the site.
-func (u *upgrade) past() (k keepsake) {
+// makeHistory creates a point under a hold, an open export of it, and a bookmark.
+func (u *upgrade) makeHistory() (k storedHistory) {
 	u.Helper()
 	n := u.site.Targets[0]
 	u.change(200)
@@ -200,8 +254,8 @@ func (u *upgrade) past() (k keepsake) {
 	return k
 }
 
-// check holds what the site has of its past against the model.
-func (u *upgrade) check(k keepsake) {
+// checkHistory compares the stored history with the model.
+func (u *upgrade) checkHistory(k storedHistory) {
 	u.Helper()
 	u.served(k.open.Disks)
 	u.judge(k.open.Disks, k.point)
