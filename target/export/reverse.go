@@ -231,6 +231,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	old := r.resync
 	r.mu.Unlock()
 	if old != nil && old.OldHead == w.Committed && old.Journal == w.Journal && (old.Hashed || !w.Unknown) {
+		r.once.Do(func() { close(r.begun) }) // after a restart, old comes from the journal
 		r.compareOn()
 		return old.Start, nil // the same old primary again: it is announced already
 	}
