@@ -63,6 +63,9 @@ func TestConsoleOfATeam(t *testing.T) {
 	}
 	refused("ann", "operator", "set console.listen")
 
+	var err error
+	n.Console, err = b.site.NewAddr() // the address for which Issue makes certificates
+	b.must(err)
 	b.must(b.site.ServeConsole(n))
 	text, err := os.ReadFile(n.Config())
 	b.must(err)

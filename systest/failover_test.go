@@ -159,6 +159,10 @@ func TestReopenedTestFailoverIsPinned(t *testing.T) {
 		}
 		return fmt.Errorf("pinned: %v", kept.Pins)
 	})
+	b.until(func() bool { // the node pins the point before it opens the disks
+		open := &adminv1.ListExportsResponse{}
+		return b.site.Call(b.ctx, n, open, "export", "list") == nil && len(open.Exports) == 1
+	})
 	b.must(b.site.Call(b.ctx, n, nil, "failover", "cleanup", groupName, r.Export.Id))
 }
 

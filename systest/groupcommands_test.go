@@ -144,7 +144,7 @@ func TestGroupByCommands(t *testing.T) {
 func TestGroupChangesGoUnnoticed(t *testing.T) {
 	b := &tlsBed{bed: newCommandBed(t)}
 	src, tgt := b.site.Source, b.site.Targets[0]
-	b.atHost("group", "set", groupName, "nbd.listen=127.0.0.1:0", "nbd.clients=vm1")
+	b.atHost("group", "set", groupName, "nbd.listen="+b.site.Loopback+":0", "nbd.clients=vm1")
 	b.find()
 	object, image := b.qemu(b.identity("client", "vm1"), "a")
 	var out bytes.Buffer

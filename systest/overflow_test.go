@@ -48,6 +48,10 @@ func (b *bed) caughtUp() {
 		if g.GetOverflow() != nil || g.GetState() != "Protected" {
 			return fmt.Errorf("state %s, overflow %v, link %v", g.GetState(), g.GetOverflow(), g.GetLink())
 		}
+		// Until all writes are shipped, the journal can still overflow again.
+		if g.GetCommitted().GetLsn() < g.GetHead().GetLsn() {
+			return fmt.Errorf("committed %v of %v", g.GetCommitted(), g.GetHead())
+		}
 		return nil
 	})
 	drift, err := b.relay.Anchor(func() (redoubt.LSN, error) {
