@@ -13,7 +13,6 @@ var (
 	judgeSeed   = flag.Uint64("judge.seed", 0, "seed of the judges of failover and of the cluster; 0: of the clock")
 	judgeRounds = flag.Int("judge.rounds", 0, "rounds of such a judge; 0: its short version")
 	judgeTime   = flag.Duration("judge.time", 0, "time that TestChaos runs; 0: its short version")
-	broken      = flag.String("judge.broken", "", "build this broken Redoubt (see breakages): the test must fail")
 )
 
 // newSeed is what a judge's random choices come from.

@@ -21,7 +21,7 @@ var relayFull = flag.Bool("relay.full", false, "twenty hosts, every point, an in
 func TestRelayFaults(t *testing.T) {
 	o, hosts, points := smallJournal("track"), 3, 8
 	var k *clock
-	if *relayFull && *broken == "" {
+	if *relayFull {
 		var err error
 		if k, err = newClock(t); err != nil {
 			t.Fatal(err)
