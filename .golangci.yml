@@ -1,7 +1,4 @@
-# golangci-lint v2: `golangci-lint run` is clean. CI runs the part of it that
-# finds bugs (vet, staticcheck) through scripts/lint.sh; the rest is for editors.
-# No errcheck: a Close on a path that fails already has nothing to add, and
-# those that matter are joined or logged.
+# scripts/lint.sh runs golangci-lint on the lines that changed since the released commit.
 version: "2"
 run:
   timeout: 10m
@@ -11,6 +8,7 @@ linters:
     - bodyclose
     - depguard
     - durationcheck
+    - errcheck
     - govet
     - ineffassign
     - misspell
@@ -29,5 +27,12 @@ linters:
               desc: no Badger type leaves the package that keeps it
   exclusions:
     generated: strict
+    rules:
+      # Durability rests on Sync and Flush, which must be checked.
+      - linters: [errcheck]
+        text: Error return value of `(.*\.Close|os\.Remove(All)?|fmt\.Fprint(f|ln)?)` is not checked
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
 formatters:
   enable: [gofmt]

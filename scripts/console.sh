@@ -10,7 +10,7 @@ cd "$(dirname "$0")/../console/web"
 exec 9<.
 flock 9
 
-command -v npm >/dev/null || bash ../../scripts/deps.sh
+command -v npm >/dev/null || bash ../../scripts/deps.sh --only npm=npm 9<&-
 PATH=$PWD/.node/bin:$PWD/.node/node_modules/.bin:$PATH
 if ! node -e 'process.exit(process.features.require_module ? 0 : 1)'; then # before 20.19, as in Debian 12
 	if command -v micromamba >/dev/null; then

@@ -1,18 +1,27 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that tests and bench use; without root it
 # prints the command that would. Nothing is needed to build or run Redoubt, or for its demo.
-# Further tools: scripts/deps.sh TOOL=PACKAGE...
+#   scripts/deps.sh [--system|--only] [TOOL=PACKAGE...]
+# --system leaves out what only the platform tests need; --only installs just the named tools.
 set -euo pipefail
 declare -A package=(
 	[fio]=fio [nbdinfo]=libnbd-bin [nbdcopy]=libnbd-bin [nbdfuse]=libnbd-bin [nbdsh]=python3-libnbd
 	[nbdkit]=nbdkit [qemu-nbd]=qemu-utils [qemu-img]=qemu-utils [qemu-storage-daemon]=qemu-system-common
 	[mke2fs]=e2fsprogs [e2fsck]=e2fsprogs [debugfs]=e2fsprogs [losetup]=mount [mount]=mount
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs [sfdisk]=fdisk
-	[qemu-system-x86_64]=qemu-system-x86 [pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2
-	[iptables]=iptables [chromium]=chromium [npm]=npm
+	[pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2
+	[iptables]=iptables [fusermount3]=fuse3 [systemd-socket-activate]=systemd
+)
+declare -A platform=(
+	[qemu-system-x86_64]=qemu-system-x86 [chromium]=chromium [npm]=npm
 	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm
 	[libvirtd]=libvirt-daemon-system [virsh]=libvirt-clients [dnsmasq]=dnsmasq-base [/usr/share/OVMF/OVMF_CODE_4M.fd]=ovmf
 )
+case ${1:-} in
+--only) package=() && shift ;;
+--system) shift ;;
+*) for tool in "${!platform[@]}"; do package[$tool]=${platform[$tool]}; done ;;
+esac
 for extra; do package[${extra%%=*}]=${extra#*=}; done
 PATH=$PATH:/usr/sbin:/sbin
 missing=()

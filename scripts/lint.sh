@@ -1,15 +1,32 @@
 #!/usr/bin/env bash
-# Formatting, vet, staticcheck, the shell scripts' syntax, generated files and words:
+# Checks formatting, Go code, shell scripts, the workflow, generated files and words:
 # scripts/lint.sh [STATICCHECK-MODULE@VERSION].
 set -euo pipefail
 cd "$(dirname "$0")/.."
 staticcheck=${1:-honnef.co/go/tools/cmd/staticcheck@v0.8.2}
+golangci=github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+actionlint=github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+# golangci-lint and shellcheck apply to code written after this commit.
+baseline=8deea311
+
+# The builds and the tests use -trimpath, so all share one build cache.
+GOFLAGS="$(go env GOFLAGS) -trimpath"
+export GOFLAGS
+
+git cat-file -e "$baseline^{commit}" || { echo "lint: this clone lacks commit $baseline; run git fetch --unshallow" >&2; exit 1; }
+bash scripts/deps.sh --only shellcheck=shellcheck
 
 unformatted=$(git ls-files '*.go' | xargs -r gofmt -l)
 [ -z "$unformatted" ] || { echo "gofmt: $unformatted" >&2; exit 1; }
 go vet ./...
 go run "$staticcheck" ./...
-for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f"; done
+# The two commands above have run the disabled linters on the whole tree.
+go run "$golangci" run --new-from-rev "$baseline" --disable govet,staticcheck,unused
+
+git ls-files -z '*.sh' .ci/run | xargs -0 -n1 bash -n
+git diff -z --name-only --diff-filter=A "$baseline" -- '*.sh' | xargs -0 shellcheck .ci/run scripts/lint.sh
+go run "$actionlint"
+
 bash scripts/formats.sh --check
 bash scripts/words.sh
 bash scripts/generate.sh --check

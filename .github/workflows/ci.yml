@@ -1,0 +1,60 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  # Pushes and pull requests run .ci/run. The nightly run, or one started by hand, runs everything.
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    # The system tests need Debian, root, loop devices, and a /tmp that is no overlay.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+      volumes:
+        - /dev:/dev
+        - /tmp
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade test and the API check build released commits
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /go/pkg/mod
+            ~/.cache/go-build
+            ~/.cache/staticcheck
+          key: go-${{ hashFiles('go.sum', 'scripts/lint.sh') }}
+          restore-keys: go-
+      - if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: bash .ci/run
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || (!github.event.forced && !github.event.created && github.event.before) || '' }}
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        run: make test-all
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-logs
+          path: bin/test/*/logs
+
+  # The README's promise: Go and make are enough, without root.
+  unprivileged:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - run: make test demo
