@@ -6,8 +6,11 @@ BIN ?= bin
 LDFLAGS := -s -w
 FUZZTIME ?= 10s
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
-# Packages whose tests are about goroutines: they run under the race detector.
-RACE ?= ./internal/... ./journal/... ./blockdev/... ./ship/... ./cluster/... ./target/... ./source/... ./admin/... ./console ./link/... ./policy/... ./cmd/redoubtd/groups
+# RUN=REGEXP narrows a test target to the tests whose "PACKAGE TEST" matches. The runner
+# reads it from the environment, so that make and the shell leave the expression alone.
+TESTRUN = $(GO) run -trimpath ./scripts/testrun -run "$$TESTRUN_MATCH"
+export TESTRUN_MATCH := $(value RUN)
+unexport RUN
 
 .PHONY: help
 help: ## list the targets
@@ -37,18 +40,37 @@ crashtest: build ## the crash contract: SECONDS=60; BROKEN=1 shows that the judg
 powercut: deps ## power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
-# Never from Go's cache: it does not know that system tests depend on the programs that they build.
 .PHONY: test
-test: deps ## all tests (about 50 minutes on two cores)
-	@[ "$$(id -u)" = 0 ] || echo "test: without root, virtual machines, mounts and network namespaces are not tested"
-	$(GO) test -count=1 -timeout 75m ./...
+test: ## every package and ten scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+	@$(TESTRUN) unit
+
+.PHONY: test-system
+test-system: ## real NBD clients, namespaces, mounts, crashes; installs its tools (root, 12 minutes)
+	@bash scripts/deps.sh --system
+	@$(TESTRUN) system
+	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1; }
+
+.PHONY: test-platform
+test-platform: deps ## libvirt, booted Debian, packages, the browser (root)
+	@$(TESTRUN) platform
+
+.PHONY: test-share
+test-share: deps ## the platform tests that the change since BASE touches, and this commit's share of the rest (root)
+	@$(TESTRUN) share
+
+.PHONY: test-all
+test-all: deps ## before a release: every test at full size, race, all broken builds, fuzzing (root)
+	@$(TESTRUN) all
+	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1 && $(MAKE) fuzz; }
 
 .PHONY: fsstress
 fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root
 	REDOUBT_FS_ROUNDS=$(or $(ROUNDS),30) $(GO) test -count=1 -v -timeout 60m -run 'TestFileSystems' ./systest
 
 # The judges of failover and of the cluster; see docs/TESTING.md.
-JUDGE = $(GO) test -count=1 -v ./systest $(1) -args -judge.seed=$(or $(SEED),0) $(if $(filter-out 0,$(BROKEN)),-judge.broken=$(BROKEN)) $(2)
+# With BROKEN=name they run the test that this broken build is detected.
+SEED_FLAG = -judge.seed=$(or $(SEED),0)
+JUDGE = $(GO) test -count=1 -v ./systest $(if $(filter-out 0,$(BROKEN)),-timeout 30m -run '^TestBroken(?i)$(BROKEN)' -args $(SEED_FLAG),$(1) -args $(SEED_FLAG) $(2))
 
 .PHONY: failovertest
 failovertest: deps ## unplanned failovers in disasters of all kinds, about 6 s each: ROUNDS=50 SEED=n; BROKEN=receipt|orphans (root)
@@ -111,15 +133,15 @@ guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and los
 	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest -args -guest.systemd
 
 .PHONY: race
-race: deps ## tests of the concurrent packages under the race detector
-	$(GO) test -race -short -timeout 35m $(RACE)
+race: ## the concurrent packages, and a failover and failback, under the race detector
+	@$(TESTRUN) race
 
 .PHONY: fuzz
 fuzz: ## each fuzz target for FUZZTIME (default 10s)
 	bash scripts/fuzz.sh $(FUZZTIME)
 
 .PHONY: lint
-lint: ## gofmt, vet, staticcheck, shell syntax, generated code, the console
+lint: ## gofmt, vet, staticcheck, golangci-lint, shellcheck, actionlint, generated code, the console, the API
 	bash scripts/lint.sh $(STATICCHECK)
 
 .PHONY: bench
@@ -145,8 +167,8 @@ rto-failover: build ## RTO of test, planned and unplanned failover, and the writ
 	$(GO) run ./bench/failover $(RTO)
 
 .PHONY: bench-relay
-bench-relay: deps ## lag, and write downtime of a planned failover, with and without a relay (root, 4 minutes)
-	$(call JUDGE,-timeout 30m -run '^TestRelayTime',-relay.times)
+bench-relay: deps build ## lag, and write downtime of a planned failover, with and without a relay (root, 4 minutes)
+	$(GO) run ./bench/relay $(BENCH)
 
 .PHONY: bench-target
 bench-target: deps build ## ingest of one and eight groups beside nbdcopy, and a point into a file; BENCH="-mib 256 -rounds 1" (5 minutes)

@@ -32,7 +32,7 @@ func fileRig(t *testing.T, o GroupOptions, sizes ...int) *rig {
 // requests allocates no more than one chunk in a while.
 func TestRequestsDoNotAllocate(t *testing.T) {
 	if raceOn {
-		t.Skip("the race detector allocates")
+		t.Skip("not applicable: the race detector allocates")
 	}
 	// Nothing is applied meanwhile.
 	sv := serve(t, ServerOptions{}, fileRig(t, GroupOptions{ApplyInterval: time.Hour, SyncInterval: time.Hour}, 1<<20))

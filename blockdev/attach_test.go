@@ -108,7 +108,7 @@ func TestKernelReplies(t *testing.T) {
 
 func TestAttachWithoutKernel(t *testing.T) {
 	if _, err := os.Stat("/sys/block/nbd0"); err == nil {
-		t.Skip("this kernel has NBD; the test is about one that has not")
+		t.Skip("not applicable: this kernel has NBD; the test is about one that has not")
 	}
 	_, err := Attach(context.Background(), AttachOptions{Socket: "/nonexistent", Export: "x"})
 	if !errors.Is(err, redoubt.ErrUnavailable) || redoubt.Hint(err) == "" {

@@ -202,7 +202,7 @@ var raceOn bool
 // the peer's ID, which stays (updateLastAppended of raft 1.7.3).
 func movesARaftPeer(t *testing.T) {
 	if raceOn {
-		t.Skip("raft reads the ID of a peer whose address changes without its lock")
+		t.Skip("not applicable: raft reads the ID of a peer whose address changes without its lock")
 	}
 }
 

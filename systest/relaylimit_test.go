@@ -22,7 +22,7 @@ func TestLimitOfARelayedGroup(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.name != "link wan" && !*linkMinute {
-				t.Skip("package trunk tests it; with the kernel's count: make linklimit")
+				t.Skip("not applicable: package trunk tests it; with the kernel's count: make linklimit")
 			}
 			o := site.Options{}
 			net := newLAN(t, &o, 1500, 1)

@@ -2,15 +2,14 @@ package systest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/systest/once"
 )
 
 // installRelease returns a new folder with the programs of a released commit. The
@@ -26,7 +25,7 @@ func installRelease(t *testing.T, commit string) string {
 		cache = t.TempDir()
 	}
 	built, bin := filepath.Join(cache, "redoubt", "releases", commit), t.TempDir()
-	if err := buildRelease(t.Context(), commit, built); err != nil {
+	if err := once.Fill(built, func(dir string) error { return buildRelease(t.Context(), commit, t.TempDir(), dir) }); err != nil {
 		t.Fatalf("cannot build %s: %v", commit, err)
 	}
 	for _, program := range []string{"redoubt", "redoubtd"} {
@@ -37,41 +36,18 @@ func installRelease(t *testing.T, commit string) string {
 	return bin
 }
 
-// buildRelease builds the programs of a commit into dir, unless dir exists. Several
-// processes may call it at once: one builds while the others wait for its lock, and
-// dir appears only when it is complete.
-func buildRelease(ctx context.Context, commit, dir string) (err error) {
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
-		return err
-	}
-	lock, err := os.OpenFile(dir+".lock", os.O_CREATE|os.O_RDWR, 0o644)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
-		return fmt.Errorf("lock %s: %w", lock.Name(), err)
-	}
-	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-
-	tmp, err := os.MkdirTemp(filepath.Dir(dir), commit+".tmp")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	const script = `mkdir "$1/src" "$1/bin"
-		git -C "$(git rev-parse --show-toplevel)" archive "$0" | tar x -C "$1/src"
-		cd "$1/src"
-		go build -buildvcs=false -trimpath -ldflags=-w -o "$1/bin" ./cmd/redoubt ./cmd/redoubtd`
-	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script, commit, tmp)
+// buildRelease unpacks a commit into src and builds its programs into dir.
+func buildRelease(ctx context.Context, commit, src, dir string) error {
+	const script = `git -C "$(git rev-parse --show-toplevel)" archive "$0" | tar x -C "$1"
+		cd "$1"
+		go build -buildvcs=false -trimpath -ldflags=-w -o "$2" ./cmd/redoubt ./cmd/redoubtd`
+	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script, commit, src, dir)
 	// All later runs share the result, so it must not depend on this run's flags, such as -race.
 	cmd.Env = append(os.Environ(), "GOFLAGS=-mod=readonly", "GOWORK=off")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
-	return os.Rename(filepath.Join(tmp, "bin"), dir)
+	return nil
 }
 
 // installProgram puts a program into dir. It replaces an earlier one by renaming, so

@@ -17,7 +17,7 @@ import (
 // the points show. REDOUBT_HISTORY_HOURS and _BURSTS (an hour) for more.
 func TestDayOfHistory(t *testing.T) {
 	if testing.Short() {
-		t.Skip("simulates a day")
+		t.Skip("not applicable: simulating a day takes too long for -short")
 	}
 	hours, bursts := number("REDOUBT_HISTORY_HOURS", 24), number("REDOUBT_HISTORY_BURSTS", 12)
 	quick, err := catalog.ParsePolicy("every=2m,1s=20m,1m=2h,1h=12h,bookmarks=3h")

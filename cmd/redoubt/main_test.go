@@ -41,7 +41,7 @@ func TestScripts(t *testing.T) {
 			return err
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"json": checkJSON,
+			"json": checkJSON, "expand": expand,
 			"mode": checkMode, "mkjournal": makeJournal, "mkshards": makeShards, "mkspool": makeSpool, "flip": flip,
 		},
 		Condition: func(cond string) (bool, error) {
@@ -52,6 +52,14 @@ func TestScripts(t *testing.T) {
 			return false, fmt.Errorf("unknown condition %q", cond)
 		},
 	})
+}
+
+// expand FROM TO copies a file and replaces the variables in it.
+func expand(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: expand FROM TO")
+	}
+	ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(os.Expand(ts.ReadFile(args[0]), ts.Getenv)), 0o644))
 }
 
 func serve(e *testscript.Env, id, socket string) (addr string, err error) {

@@ -10,7 +10,7 @@ import (
 
 func TestAllowQEMUKeepsTheAdministratorsRules(t *testing.T) {
 	if _, err := exec.LookPath("semodule"); err == nil {
-		t.Skip("the script would change this host's SELinux policy")
+		t.Skip("not applicable: the script would change this host's SELinux policy")
 	}
 	dir := t.TempDir()
 	own := filepath.Join(dir, "local/abstractions/libvirt-qemu")

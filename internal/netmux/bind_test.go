@@ -10,7 +10,7 @@ func TestBindBeforeTheAddressIsThere(t *testing.T) {
 	for _, addr := range []string{"192.0.2.1:0", "[2001:db8::1]:0"} {
 		if l, err := net.Listen("tcp", addr); err == nil {
 			l.Close()
-			t.Skip("this host binds any address")
+			t.Skip("not applicable: this host binds any address")
 		}
 		l, err := Bind(addr)
 		if err != nil {

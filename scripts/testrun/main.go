@@ -1,7 +1,7 @@
 // Command testrun runs the tests of one tier, and is what "make test" and its
 // siblings call.
 //
-//	go run ./scripts/testrun [flags] unit|system|platform|share|race|all
+//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|race|share|all
 //
 // It compiles each test binary and the two programs once, and then runs every
 // top-level test in a process of its own, as many at a time as keep the cores
@@ -50,7 +50,7 @@ func main() {
 	flag.BoolVar(&o.list, "list", false, "list the tests and do not run them")
 	flag.Parse()
 	if flag.NArg() != 1 || o.maxJobs < 1 {
-		log.Print("usage: testrun [-run REGEXP] [-jobs N] [-list] unit|system|platform|share|race|all")
+		log.Print("usage: testrun [-run REGEXP] [-jobs N] [-list] unit|system|platform|broken|long|race|share|all")
 		os.Exit(2)
 	}
 	ci := os.Getenv("CI")

@@ -71,7 +71,7 @@ func (r *runner) execute(ctx context.Context, res *result) error {
 	defer logFile.Close()
 	args := []string{
 		"-test.run=^" + res.name + "$", "-test.v", "-test.paniconexit0",
-		"-test.timeout=" + cmp.Or(res.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", res.short),
+		"-test.timeout=" + cmp.Or(res.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", res.race),
 	}
 	cmd := exec.CommandContext(ctx, r.binaries[binary{res.pkg, res.race}], append(args, res.group.args...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile

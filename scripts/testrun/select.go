@@ -10,8 +10,7 @@ import (
 // job is one run of a test.
 type job struct {
 	*test
-	race  bool
-	short bool
+	race bool // under the race detector, and with -short
 }
 
 func (j job) String() string { return j.label() + " " + j.name }
@@ -62,30 +61,28 @@ func assignTiers(tests []*test, table []*group) error {
 // selectJobs returns what a target runs.
 func selectJobs(tests []*test, target string) ([]job, error) {
 	var jobs []job
-	add := func(template job, wanted func(*test) bool) {
+	add := func(race bool, wanted func(*test) bool) {
 		for _, t := range tests {
-			if template.test = t; wanted(t) {
-				jobs = append(jobs, template)
+			if wanted(t) {
+				jobs = append(jobs, job{t, race})
 			}
 		}
 	}
 	switch target {
-	case "unit", "system":
-		add(job{short: true}, func(t *test) bool { return t.group.tier == tier(target) })
-	case "platform":
-		add(job{}, func(t *test) bool { return t.group.tier == platform })
+	case "unit", "system", "platform", "broken", "long":
+		add(false, func(t *test) bool { return t.group.tier == tier(target) })
 	case "race":
-		add(job{race: true, short: true}, runsUnderRace)
+		add(true, runsUnderRace)
 	case "all":
-		add(job{}, func(*test) bool { return true })
-		add(job{race: true, short: true}, runsUnderRace)
+		add(false, func(*test) bool { return true })
+		add(true, runsUnderRace)
 	case "share":
 		c, err := currentChange(".")
 		if err != nil {
 			return nil, err
 		}
 		share := c.share(tests)
-		add(job{}, func(t *test) bool { return slices.Contains(share, t) })
+		add(false, func(t *test) bool { return slices.Contains(share, t) })
 	default:
 		return nil, fmt.Errorf("unknown target %q", target)
 	}

@@ -3,26 +3,198 @@ package main
 import "time"
 
 const (
-	tableFile   = "scripts/testrun/tiers.go"
+	tableFile = "scripts/testrun/tiers.go"
+	// systemTests is the package whose tests must all be named in the table.
 	systemTests = "systest"
 )
 
+// tier decides when a test runs. Each test is in exactly one, and "make test-all" runs them all.
 type tier string
 
 const (
-	unit     tier = "unit"
-	system   tier = "system"
-	platform tier = "platform"
-	broken   tier = "broken"
+	unit     tier = "unit"     // make test: needs only Go, and no root
+	system   tier = "system"   // make test-system: may need root and the tools of deps.sh --system
+	platform tier = "platform" // make test-platform; CI runs a share
+	broken   tier = "broken"   // CI runs a share
+	long     tier = "long"     // only make test-all
 )
 
+// group is tests of one tier that run in the same way.
 type group struct {
-	tier       tier
-	tests      map[string]string
-	code, args []string
-	timeout    time.Duration
+	tier    tier
+	tests   map[string]string // by package: names, separated by white space
+	code    []string          // prefixes of paths; a change there makes CI run these platform tests
+	args    []string          // further flags of the test binary
+	timeout time.Duration     // for each test; 0 means testTimeout
 }
 
-var raceScenarios = []string{"TestPlannedFailover"}
-var racePackages = []string{"admin", "blockdev", "cluster", "cmd/redoubtd/groups", "cmd/redoubtd/service", "compare", "console", "internal", "journal", "link", "plan", "policy", "ship", "source", "target"}
-var tiers = []*group{{tier: system, tests: map[string]string{"systest": `TestBadNBDClients TestStrangersAtThePort TestMisspeltConfiguration TestSpareCertificateCommandsNobody TestFullJournalBlocks TestRealBoot TestBytesOfTheCatchUp TestCatchUpResumes TestCatchUpGoesOn TestFailoverDuringCatchUp TestWayBackAfterOverflow TestChaos TestBookmarksAndChecks TestStandardClients TestFioVerifies TestCommitSurvivesKillsAtEachStep TestConsole TestConsoleOfATeam TestDemoOpensTheConsole TestConsoleWithAMachine TestInitialCopySurvivesKills TestJobsSurviveKills TestDatabases TestListsOfDisksThatCameAndWent TestOverflowBesideDisksThatComeAndGo TestDisksComeAndGo TestEnrolment TestAuthorityUnderLoad TestReverseShipsWhatDiffers TestCancelledFailover TestExportSurvivesKill TestReopenedTestFailoverIsPinned TestReceiptFollowsThePoint TestUnplannedFailovers TestFilesOfAMountedFileSystem TestFileSystemsSurviveKills TestFiveMinutes TestFourGiBOfZeros TestFullDiskUnderTheJournal TestFullNode TestADiskLeavesBeforeTheGapEnds TestADeletedGroupComesBack TestGroupByCommands TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled TestWhoMayChangeGroups TestDiskGrows TestKernelClientInGuest TestDaemonIsKnownToServeDisks TestKernelClientReconnects TestHealthWithoutAMajority TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHydrationSurvivesKill TestExportToFile TestExportSparesAServedImage TestPhysicalDisksInGuest TestMirrorOfRawQEMU TestSourceKilledAgainAndAgain TestAnyTargetKilled TestSecondSiteGoesDown TestOwnerHangs TestAnyTwoOfFiveGone TestLastNodeGivesItsDataBack TestLeaseEnds TestNothingIsLeftBehind TestLimitOfAGroup TestLimitOfASite TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestLowLimitAndFence TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored TestProductionOlderThanTheOldPrimary TestOlderProductionIsLostToo TestLostSegmentsAreSaidAndShippedAgain TestBranchAfterOverflow TestReplicaAheadOfWhatIsStored TestManyGroups TestNBDOverTLS TestNewHostWithDevices TestWayBackToANewDisk TestForgottenGroupIsProtectedAgain TestSiteIsLostAfterAFailover TestLastCopyIsAtTheOldPrimary TestNodesComeAndGo TestOwnerDrained TestOfflineTools TestOldClientsAfterAFailback TestNamesOfTestFailoversAreUsedOnce TestUnplannedFailoverOfASourceThatAnswers TestWayHomeFromAnOlderEpoch TestCleanupReachesOtherNodes TestProductionsNodeIsDead TestReverseIsAwaitedAtAnotherNode TestOverflowCostsNoPoint TestCatchUpSurvivesKills TestOverflowDuringTheFirstCopy TestPackages TestPackagesRPM TestPauseAndResume TestUnprotectAndProtectAgain TestDeletedPointsAreGone TestPlanSurvivesItsNode TestPlannedRunAndFailback TestPlannedFailover TestPlannedFailoverCalledOff TestPlannedPause TestPlanStartsMachine TestAnyPointIsTheModels TestPolicyReachesAllGroups TestPolicyFromPutToDelete TestPowerCut TestPowerCutIsSeen TestPushInstallation TestReconnectAfterKill TestWhatIsNotAllowedIsRefused TestRelayBytesOfClones TestRelayBytesOfSteadyLoad TestSiteIsLostWhileWritesAreEntrusted TestDeliveredWritesAreNotLost TestRelayCarriesFailovers TestRelayOutlivesItsHost TestRelayFaults TestRelayIsBypassed TestEnrolmentThroughARelay TestLimitOfARelayedGroup TestRelayLosesItsGateway TestRelaysAreTrusted TestRelayFullAndOnFull TestRelayLeavesOutOverwrittenBlocks TestRelayBesideASourceWithADamagedSpool TestStatusAndFailoverTellOfTheRelay TestConsoleWithARelay TestRelayTimeOfLag TestRelayTimeOfPlannedFailover TestRelayCarriesChangesOfAGroup TestASilentRelayIsWaitedFor TestAStuckRelayIsPassedOver TestRestartUnderLoad TestRestartKeepsTheOrder TestSecondaryOfBeforeAFailback TestLostJournal TestLostJournalOfAFencedSource TestMendWhatVerifyFinds TestLostIdentity TestResyncSurvivesKills TestResyncResumes TestSeededDiskShipsAlmostNothing TestSeedMishaps TestSeedGivenUpHalfway TestFirstCopyAtATime TestFirstCopyAndLimitAtRunTime TestSplitBrain TestRestartThroughTheDescriptorStore TestReloadWithAnotherConfiguration TestSocketActivation TestReloadWithoutAProgram TestUpgrade TestVerify TestVerifyEndedByARestart TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestLifeOfAMachine TestMove TestImageHasOneWriter TestMoveSurvivesKills TestProofOfBoot TestMachineAtRunners TestWatchSite TestWayBackToADamagedDisk TestWayBackToALostJournal TestWayBackToAJournalThatLooksEqual TestWayBackSurvivesKills TestBytesOnTheWire TestSiteYear`}}}
+// racePackages, with the packages below them, also run under the race detector.
+var racePackages = []string{
+	"admin", "blockdev", "cluster", "cmd/redoubtd/groups", "cmd/redoubtd/service", "compare", "console",
+	"internal", "journal", "link", "plan", "policy", "ship", "source", "target",
+}
+
+// raceScenarios also run with daemons that are built with the race detector.
+var raceScenarios = []string{"TestPlannedFailover", "TestReverseShipsWhatDiffers"}
+
+// tiers lists all system tests, and the package tests that are not in the unit tier.
+var tiers = []*group{
+	// End-to-end scenarios that need nothing but the two programs, and one test of the test code.
+	{
+		tier: unit,
+		tests: map[string]string{
+			"systest": `TestAnyTargetKilled TestCancelledFailover TestEnrolment TestGroupByCommands TestLostJournal
+				TestOnlyTheExpectedFailureIsADetection TestOverflowCostsNoPoint TestPlannedFailover
+				TestPlannedRunAndFailback TestPolicyFromPutToDelete TestReceiptFollowsThePoint
+				TestReverseShipsWhatDiffers`,
+		},
+	},
+	// Package tests that need root or other programs, or are slow.
+	{
+		tier: system,
+		tests: map[string]string{
+			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify
+				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
+				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
+				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
+			"cluster":      `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain`,
+			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestUninstall`,
+			"demo":         `TestModelFollowsAKernelFileSystem`,
+			"internal/guestfs": `TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
+				TestTheJournalIsReplayedAsByE2fsck`,
+			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
+				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
+			"internal/push": `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
+			"journal":       `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
+			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
+				TestNBDClients TestSecondaryRemembersTheGroup`,
+			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
+				TestScriptsAndMountsFreezeInOrderAndThawInReverse TestSubvolumes
+				TestTheNextStartThawsWhatAKilledOneFroze TestTheWatchdogThaws`,
+			"systest/lan": `TestWays`,
+			"target":      `TestDayOfHistory`,
+			"target/check": `TestExampleOfAMountedXFS TestExampleScripts TestExamplesThatCannotLook
+				TestScratchFoldersAreUnmountedAndRemoved TestWhatIsMountedOnTheScratchFolderItselfIsNotRemoved`,
+			"scripts/testrun": `TestChangeIsReadFromGit`,
+		},
+	},
+	// All other scenarios with the real daemons.
+	{
+		tier: system,
+		tests: map[string]string{
+			"systest": `TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds TestASilentRelayIsWaitedFor
+				TestAStuckRelayIsPassedOver TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
+				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBytesOfTheCatchUp
+				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
+				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
+				TestDeletedPointsAreGone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
+				TestDisksComeAndGo TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
+				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem
+				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
+				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal
+				TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled
+				TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority
+				TestHydrationSurvivesKill TestInitialCopySurvivesKills TestJobsSurviveKills
+				TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack TestLeaseEnds TestLimitOfAGroup
+				TestLimitOfARelayedGroup TestLimitOfASite TestListsOfDisksThatCameAndWent TestLostIdentity
+				TestLostJournalOfAFencedSource TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence
+				TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestManyGroups TestMendWhatVerifyFinds
+				TestMisspeltConfiguration TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices
+				TestNodesComeAndGo TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback
+				TestOlderProductionIsLostToo TestOverflowBesideDisksThatComeAndGo TestOverflowDuringTheFirstCopy
+				TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
+				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut TestPowerCutIsSeen
+				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
+				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestReconnectAfterKill
+				TestRelayBesideASourceWithADamagedSpool TestRelayBytesOfClones TestRelayCarriesChangesOfAGroup
+				TestRelayCarriesFailovers TestRelayFaults TestRelayFullAndOnFull TestRelayIsBypassed
+				TestRelayLeavesOutOverwrittenBlocks TestRelayLosesItsGateway TestRelayOutlivesItsHost
+				TestRelaysAreTrusted TestReloadWithAnotherConfiguration TestReloadWithoutAProgram
+				TestReopenedTestFailoverIsPinned TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
+				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestResyncResumes TestResyncSurvivesKills
+				TestReverseIsAwaitedAtAnotherNode TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback
+				TestSeedGivenUpHalfway TestSeedMishaps TestSeededDiskShipsAlmostNothing TestSiteIsLostAfterAFailover
+				TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
+				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
+				TestStatusAndFailoverTellOfTheRelay TestStrangersAtThePort TestUnplannedFailoverOfASourceThatAnswers
+				TestUnplannedFailovers TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill
+				TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst
+				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
+				TestUpgradeSecondReleaseEnrolledAfterKill TestUpgradeSecondReleaseEnrolledByReload
+				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
+				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyEndedByARestart TestWatchSite
+				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
+				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
+				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
+		},
+	},
+	// Machines under libvirt.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"internal/vm/move":   `TestVolumeGroup`,
+			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping`,
+			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss
+				TestImageHasOneWriter TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveSurvivesKills
+				TestProofOfBoot`,
+		},
+		code: []string{
+			"internal/vm/", "cmd/redoubt/vm", "cmd/redoubt/machine", "cmd/redoubtd/runner.go",
+			"cmd/redoubtd/service/home.go", "cmd/redoubtd/service/runners.go", "blockdev/alone.go",
+			"packaging/libvirt/", "systest/virt/", "systest/vmbed_test.go", "systest/vmmovebed_test.go",
+		},
+	},
+	// QEMU without libvirt, and guests that use their kernel's NBD client.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"systest": `TestDaemonIsKnownToServeDisks TestKernelClientInGuest TestKernelClientReconnects TestMirrorOfRawQEMU
+				TestPlanStartsMachine`,
+		},
+		code: []string{
+			"blockdev/attach.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/attachment/",
+			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
+			"systest/guest_test.go",
+		},
+	},
+	// Packages and units, in a booted Debian.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"systest": `TestFiveMinutes TestPackages TestPackagesRPM TestPushInstallation TestRealBoot`,
+		},
+		code: []string{
+			"packaging/package/", "packaging/redoubt", "packaging/target.conf", "scripts/package.sh",
+			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go",
+			"systest/boot/", "systest/boot_test.go", "systest/fleet_test.go",
+		},
+	},
+	// The console in Chromium. These tests take turns, hence the timeout.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"systest": `TestConsole TestConsoleWithAMachine TestConsoleWithARelay`,
+		},
+		code: []string{
+			"console/", "admin/v1/", "cmd/redoubtd/console.go", "demo/showcase", "scripts/console.sh",
+		},
+		timeout: 20 * time.Minute,
+	},
+	// Builds with a deliberate mistake, which another test must detect.
+	{
+		tier: broken,
+		tests: map[string]string{
+			"systest": `TestBrokenEarly TestBrokenFence TestBrokenLock TestBrokenMirror TestBrokenOrphans TestBrokenReceipt
+				TestBrokenSpool TestBrokenStaleInChaos TestBrokenStaleInDatabases TestBrokenStop TestBrokenWhole`,
+		},
+	},
+	// Tests that skip without their flag.
+	{
+		tier: long,
+		tests: map[string]string{
+			"systest": `TestPhysicalDisksInGuest TestRelayBytesOfSteadyLoad`,
+		},
+		args:    []string{"-guest.systemd", "-relay.full"},
+		timeout: 30 * time.Minute,
+	},
+}
