@@ -29,7 +29,7 @@ func TestBrokenWhole(t *testing.T) {
 }
 
 func TestBrokenFence(t *testing.T) {
-	detection{test: "TestSplitBrain", failure: `a client of the old source still writes`}.check(t, "fence")
+	detection{test: "TestSplitBrain", failure: `a client of the old source still writes|a write to disk \w+: <nil>, want EPERM`}.check(t, "fence")
 }
 
 func TestBrokenStaleInDatabases(t *testing.T) {
@@ -41,7 +41,9 @@ func TestBrokenStaleInChaos(t *testing.T) {
 }
 
 func TestBrokenStop(t *testing.T) {
-	detection{test: "TestDatabases", failure: `a database did not notice that its disk takes no writes`}.check(t, "stop")
+	// The secondary refuses the failover if a write after the stop reaches it in time.
+	const refused = `failover planned .*\n.*a client wrote after the stop`
+	detection{test: "TestDatabases", failure: refused + `|a database did not notice that its disk takes no writes`}.check(t, "stop")
 }
 
 func TestBrokenEarly(t *testing.T) {
@@ -57,7 +59,8 @@ func TestBrokenMirror(t *testing.T) {
 }
 
 func TestBrokenSpool(t *testing.T) {
-	detection{test: "TestRelayFaults", failure: `epoch \d+, gaps \[`}.check(t, "spool")
+	// The source copies the lost writes again, and the copies take LSNs that no client was given.
+	detection{test: "TestRelayFaults", failure: `the source's head is \+\d+ LSNs from what was answered|epoch \d+, gaps \[`}.check(t, "spool")
 }
 
 // detection is a test that must fail for a broken build.
@@ -100,6 +103,15 @@ func (d detection) find(output string, exit error) (string, error) {
 		return "", fmt.Errorf("the test failed, but not with %q", d.failure)
 	}
 	return strings.TrimSpace(message), nil
+}
+
+// CI runs only some broken builds, so this tells at once when a change removes the line that one replaces.
+func TestEveryBreakageApplies(t *testing.T) {
+	for name, b := range breakages {
+		if _, err := b.overlay(t.TempDir()); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }
 
 func TestOnlyTheExpectedFailureIsADetection(t *testing.T) {

@@ -145,6 +145,11 @@ func (b *guestBed) refuses(line, why string) {
 func (b *guestBed) powerCut() {
 	b.Helper()
 	b.vm.Kill()
+	b.noIOErrors()
+}
+
+func (b *guestBed) noIOErrors() {
+	b.Helper()
 	if log := b.vm.Console(); strings.Contains(log, "I/O error") {
 		b.Errorf("the guest's kernel saw an I/O error:\n%s", log)
 	}

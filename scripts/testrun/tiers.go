@@ -39,11 +39,12 @@ var raceScenarios = []string{"TestPlannedFailover", "TestReverseShipsWhatDiffers
 
 // tiers lists all system tests, and the package tests that are not in the unit tier.
 var tiers = []*group{
-	// End-to-end scenarios that need nothing but the two programs, and one test of the test code.
+	// End-to-end scenarios that need nothing but the two programs, and tests of the test code.
 	{
 		tier: unit,
 		tests: map[string]string{
-			"systest": `TestAnyTargetKilled TestCancelledFailover TestEnrolment TestGroupByCommands TestLostJournal
+			"systest": `TestAnyTargetKilled TestCancelledFailover TestEnrolment TestEveryBreakageApplies
+				TestGroupByCommands TestLostJournal
 				TestOnlyTheExpectedFailureIsADetection TestOverflowCostsNoPoint TestPlannedFailover
 				TestPlannedRunAndFailback TestPolicyFromPutToDelete TestReceiptFollowsThePoint
 				TestReverseShipsWhatDiffers`,
@@ -166,7 +167,7 @@ var tiers = []*group{
 		code: []string{
 			"packaging/package/", "packaging/redoubt", "packaging/target.conf", "scripts/package.sh",
 			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go",
-			"systest/boot/", "systest/boot_test.go", "systest/fleet_test.go",
+			"systest/boot/", "systest/boot_test.go", "systest/fleet_test.go", "Makefile",
 		},
 	},
 	// The console in Chromium. These tests take turns, hence the timeout.
