@@ -9,7 +9,7 @@ STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # RUN=REGEXP narrows a test target to the tests whose "PACKAGE TEST" matches. The runner
 # reads it from the environment, so that make and the shell leave the expression alone.
 TESTRUN = $(GO) run -trimpath ./scripts/testrun -run "$$TESTRUN_MATCH"
-export TESTRUN_MATCH := $(value RUN)
+export TESTRUN_MATCH := $(if $(filter command line,$(origin RUN)),$(value RUN))
 unexport RUN
 
 .PHONY: help
@@ -41,7 +41,7 @@ powercut: deps ## power cuts of a real file system under redoubtd, about 1 s eac
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
 .PHONY: test
-test: ## every package and ten scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+test: ## every package and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
 	@$(TESTRUN) unit
 
 .PHONY: test-system

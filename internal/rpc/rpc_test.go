@@ -145,7 +145,10 @@ func TestDeadlineAndCancelTravel(t *testing.T) {
 			t.Fatalf("handler saw %v of %v left", d, timeout)
 		}
 		if d > 0 {
-			<-left
+			// The client's cancellation may arrive before the handler's own deadline.
+			if err := <-left; !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
+				t.Fatalf("handler's context: %v", err)
+			}
 			break
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"go/doc"
 	"go/parser"
 	"go/token"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path"
@@ -28,43 +29,59 @@ type test struct {
 // testName matches the functions that "go test" runs without further flags.
 var testName = regexp.MustCompile(`^(Test|Fuzz)($|[^\p{Ll}])`)
 
-// findTests reads the tests of the module at root from its source. It fails for a
-// test that a build constraint hides, because no tier would ever run it.
+// findTests reads the tests below root from their source. It fails for a test that the
+// go command leaves out, because no tier would ever run it.
 func findTests(root string) ([]*test, error) {
-	cmd := exec.Command("go", "list", "-find", "-json=ImportPath,Dir,Module,TestGoFiles,XTestGoFiles,IgnoredGoFiles", "./...")
+	compiled, err := compiledTestFiles(root)
+	if err != nil {
+		return nil, err
+	}
+	var tests []*test
+	err = fs.WalkDir(os.DirFS(root), ".", func(file string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && file != "." && notSource.MatchString(d.Name()) {
+			return fs.SkipDir
+		}
+		if err != nil || !strings.HasSuffix(file, "_test.go") {
+			return err
+		}
+		names, err := testsInFile(filepath.Join(root, file))
+		for _, name := range names {
+			if !compiled[file] {
+				return fmt.Errorf("%s in %s belongs to no tier: a build constraint, its path or another go.mod hides the file", name, file)
+			}
+			tests = append(tests, &test{pkg: path.Dir(file), file: file, name: name})
+		}
+		return err
+	})
+	return tests, err
+}
+
+// notSource matches the names of folders that hold none of our tests.
+var notSource = regexp.MustCompile(`^(\..*|bin|dist|node_modules|testdata|vendor)$`)
+
+// compiledTestFiles returns the test files that "go test ./..." compiles, relative to root.
+func compiledTestFiles(root string) (map[string]bool, error) {
+	cmd := exec.Command("go", "list", "-find", "-json=ImportPath,Module,TestGoFiles,XTestGoFiles", "./...")
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
-	var tests []*test
+	files := map[string]bool{}
 	for dec := json.NewDecoder(bytes.NewReader(out)); dec.More(); {
 		var p struct {
-			ImportPath, Dir                           string
-			Module                                    struct{ Path string }
-			TestGoFiles, XTestGoFiles, IgnoredGoFiles []string
+			ImportPath                string
+			Module                    struct{ Path string }
+			TestGoFiles, XTestGoFiles []string
 		}
 		if err := dec.Decode(&p); err != nil {
 			return nil, err
 		}
-		pkg := path.Join(".", strings.TrimPrefix(p.ImportPath, p.Module.Path))
-		for _, file := range slices.Concat(p.TestGoFiles, p.XTestGoFiles, p.IgnoredGoFiles) {
-			if !strings.HasSuffix(file, "_test.go") {
-				continue
-			}
-			names, err := testsInFile(filepath.Join(p.Dir, file))
-			if err != nil {
-				return nil, err
-			}
-			for _, name := range names {
-				if slices.Contains(p.IgnoredGoFiles, file) {
-					return nil, fmt.Errorf("%s %s belongs to no tier: a build constraint excludes %s", pkg, name, file)
-				}
-				tests = append(tests, &test{pkg: pkg, file: path.Join(pkg, file), name: name})
-			}
+		for _, file := range slices.Concat(p.TestGoFiles, p.XTestGoFiles) {
+			files[path.Join(".", strings.TrimPrefix(p.ImportPath, p.Module.Path), file)] = true
 		}
 	}
-	return tests, nil
+	return files, nil
 }
 
 func testsInFile(name string) ([]string, error) {

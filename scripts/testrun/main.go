@@ -48,9 +48,13 @@ func main() {
 	})
 	flag.IntVar(&o.maxJobs, "jobs", 4*runtime.GOMAXPROCS(0), "the most tests that run at a time")
 	flag.BoolVar(&o.list, "list", false, "list the tests and do not run them")
+	flag.Usage = func() {
+		log.Print("usage: testrun [flags] unit|system|platform|broken|long|race|share|all")
+		flag.PrintDefaults()
+	}
 	flag.Parse()
 	if flag.NArg() != 1 || o.maxJobs < 1 {
-		log.Print("usage: testrun [-run REGEXP] [-jobs N] [-list] unit|system|platform|broken|long|race|share|all")
+		flag.Usage()
 		os.Exit(2)
 	}
 	ci := os.Getenv("CI")
@@ -61,7 +65,7 @@ func main() {
 }
 
 func run(o options, target string) error {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	start := time.Now()
 	tests, err := findTests(".")
@@ -75,9 +79,9 @@ func run(o options, target string) error {
 	if err != nil {
 		return err
 	}
-	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !o.match.MatchString(j.String()) })
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !o.match.MatchString(j.id()) })
 	if len(jobs) == 0 {
-		return fmt.Errorf("no test of %s matches %q", target, o.match)
+		return fmt.Errorf("no test of %s matches %q; \"go run ./scripts/testrun -list all\" shows each test's tier", target, o.match)
 	}
 	if o.list {
 		for _, j := range jobs {
@@ -108,7 +112,8 @@ func run(o options, target string) error {
 	}
 	times.save(report.results)
 	if !report.finish(time.Since(start)) {
-		return fmt.Errorf("tests failed; repeat one with: REDOUBT_SEED=%s go run ./scripts/testrun -run 'TEST$' %s", seed, target)
+		failed := report.results[slices.IndexFunc(report.results, func(r result) bool { return r.failure != "" })]
+		return fmt.Errorf("tests failed; to repeat one: REDOUBT_SEED=%s go run ./scripts/testrun -run '^%s$' %s", seed, failed.id(), target)
 	}
 	return nil
 }

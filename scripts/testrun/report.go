@@ -64,7 +64,7 @@ func (r *report) finish(elapsed time.Duration) bool {
 	for _, res := range r.results {
 		cpu += res.cpu
 		for _, s := range res.skips {
-			skips = append(skips, fmt.Sprintf("%s %s: %s", res.label(), s.name, s.reason))
+			skips = append(skips, fmt.Sprintf("%s %s%s: %s", res.pkg, s.name, res.suffix(), s.reason))
 		}
 		if res.failure != "" {
 			failures = append(failures, fmt.Sprintf("%s: %s\n    %s", res, res.failure, res.logFile))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -52,7 +53,8 @@ var (
 	skipLine    = regexp.MustCompile(`^ *--- SKIP: (\S+) \(`)
 )
 
-// parseSkips returns the skipped tests of verbose output, each with the last message that it logged.
+// parseSkips returns the skipped tests of verbose output, each with the last message that
+// it logged. A message that begins with notApplicable stays, because a cleanup may log after it.
 func parseSkips(output string) []skip {
 	var skips []skip
 	var current string
@@ -60,10 +62,10 @@ func parseSkips(output string) []skip {
 	for line := range strings.Lines(output) {
 		if m := switchLine.FindStringSubmatch(line); m != nil {
 			current = m[1]
-		} else if m := messageLine.FindStringSubmatch(line); m != nil {
+		} else if m := messageLine.FindStringSubmatch(line); m != nil && !strings.HasPrefix(lastMessage[current], notApplicable) {
 			lastMessage[current] = m[1]
 		} else if m := skipLine.FindStringSubmatch(line); m != nil {
-			skips = append(skips, skip{m[1], lastMessage[m[1]]})
+			skips = append(skips, skip{m[1], cmp.Or(lastMessage[m[1]], "no reason given")})
 		}
 	}
 	return skips

@@ -77,16 +77,18 @@ func (r *runner) execute(ctx context.Context, res *result) error {
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
 	cmd.Env = append(cmd.Environ(), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
 		"GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if r.ownMounts {
 		// A test that makes a mount namespace copies all mounts that it sees, and would keep
 		// those of other tests busy.
-		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+		cmd.SysProcAttr.Unshareflags = syscall.CLONE_NEWNS
 	}
 	start := time.Now()
 	err = cmd.Run()
 	res.wall = time.Since(start)
 	if s := cmd.ProcessState; s != nil {
 		res.cpu = s.UserTime() + s.SystemTime()
+		_ = syscall.Kill(-s.Pid(), syscall.SIGKILL) // what the test left running, if anything
 	}
 	return err
 }

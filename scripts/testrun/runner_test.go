@@ -40,7 +40,10 @@ func TestPasses(t *testing.T) {
 func TestFails(t *testing.T)         { t.Fatal("the sum is wrong") }
 func TestExitsEarly(t *testing.T)    { syscall.Exit(0) }
 func TestLacksATool(t *testing.T)    { t.Log("looking"); t.Skip("fio is missing") }
-func TestNotApplicable(t *testing.T) { t.Skip("not applicable: no such kernel") }
+func TestNotApplicable(t *testing.T) {
+	t.Cleanup(func() { t.Log("cleaned up") })
+	t.Skip("not applicable: no such kernel")
+}
 func TestPartly(t *testing.T) {
 	t.Run("xfs", func(t *testing.T) { t.Skip("mkfs.xfs is missing") })
 	t.Run("ext4", func(t *testing.T) { t.Log("not applicable: this is another subtest") })
@@ -101,11 +104,17 @@ func TestRunOfARealModule(t *testing.T) {
 }
 
 func TestHiddenTestIsAnError(t *testing.T) {
-	enterModule(t, map[string]string{
-		"a/a.go":      "package a\n",
-		"a/a_test.go": "//go:build slow\n\npackage a\nimport \"testing\"\nfunc TestHidden(t *testing.T) {}\n",
-	})
-	if _, err := findTests("."); err == nil || !strings.Contains(err.Error(), "a TestHidden belongs to no tier") {
-		t.Fatalf("got %v", err)
+	const hidden, tag = "package a\nimport \"testing\"\nfunc TestHidden(t *testing.T) {}\n", "//go:build slow\n\n"
+	for name, files := range map[string]map[string]string{
+		"one file":      {"a/a.go": "package a\n", "a/a_test.go": tag + hidden},
+		"whole package": {"a/a_test.go": tag + hidden},
+		"nested module": {"a/go.mod": "module example.com/a\n", "a/a_test.go": hidden},
+	} {
+		t.Run(name, func(t *testing.T) {
+			enterModule(t, files)
+			if _, err := findTests("."); err == nil || !strings.Contains(err.Error(), "TestHidden in a/a_test.go belongs to no tier") {
+				t.Fatalf("got %v", err)
+			}
+		})
 	}
 }

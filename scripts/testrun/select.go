@@ -13,14 +13,19 @@ type job struct {
 	race bool // under the race detector, and with -short
 }
 
-func (j job) String() string { return j.label() + " " + j.name }
+// id is what the table and the -run flag call a test.
+func (t *test) id() string { return t.pkg + " " + t.name }
+
+func (j job) String() string { return j.id() + j.suffix() }
 
 // label names the job's package and how it is built.
-func (j job) label() string {
+func (j job) label() string { return j.pkg + j.suffix() }
+
+func (j job) suffix() string {
 	if j.race {
-		return j.pkg + " (race)"
+		return " (race)"
 	}
-	return j.pkg
+	return ""
 }
 
 // assignTiers gives each test its group. A package test that the table does not name
@@ -41,7 +46,7 @@ func assignTiers(tests []*test, table []*group) error {
 	}
 	packageTests := &group{tier: unit}
 	for _, t := range tests {
-		key := t.pkg + " " + t.name
+		key := t.id()
 		t.group = named[key]
 		delete(named, key)
 		switch {

@@ -66,9 +66,12 @@ func currentChange(dir string) (change, error) {
 		}
 	}
 	files, err := git(dir, "diff", "--name-only", "--no-renames", "-z", base, "--")
+	if err != nil {
+		return change{}, err
+	}
 	c.files = strings.FieldsFunc(files, func(r rune) bool { return r == 0 })
 	fmt.Printf("%d files differ from %.12s; share %d of %d\n", len(c.files), base, c.number%rotation+1, rotation)
-	return c, err
+	return c, nil
 }
 
 // sameChange is the longest pause between two commits of one change.
