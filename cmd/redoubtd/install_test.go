@@ -42,9 +42,9 @@ func TestUninstall(t *testing.T) {
 	}
 }
 
-// The first command of the README needs none of the packages that the tests do.
+// The commands of the README need none of the packages that the other test tiers do.
 func TestDemoAsksForNoPackages(t *testing.T) {
-	for target, asks := range map[string]bool{"demo": false, "test": true} {
+	for target, asks := range map[string]bool{"demo": false, "test": false, "test-platform": true} {
 		out, err := exec.Command("make", "-C", "../..", "--dry-run", target).CombinedOutput()
 		if err != nil || strings.Contains(string(out), "deps.sh") != asks {
 			t.Errorf("make %s: %v: %s", target, err, out)

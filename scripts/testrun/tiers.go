@@ -55,13 +55,15 @@ var tiers = []*group{
 		tier: system,
 		tests: map[string]string{
 			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify
+				TestFormats
 				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
-			"cluster":      `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain`,
+			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
+				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing`,
 			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestUninstall`,
 			"demo":         `TestModelFollowsAKernelFileSystem`,
-			"internal/guestfs": `TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
+			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
 			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
