@@ -61,7 +61,7 @@ var tiers = []*group{
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
 				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing`,
-			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestUninstall`,
+			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":         `TestModelFollowsAKernelFileSystem`,
 			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
