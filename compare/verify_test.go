@@ -179,7 +179,9 @@ func TestEndInTheMiddle(t *testing.T) {
 	if _, err := w.verify(ctx, w.options()); err == nil || len(w.notes) != 0 {
 		t.Errorf("a comparison that was given up: %v, noted %v", err, w.notes)
 	}
+	w.mu.Lock() // the server may still be reading for the comparison that was cancelled
 	w.onRead = nil
+	w.mu.Unlock()
 	o := w.options()
 	o.UUID = "another"
 	if _, err := w.verify(context.Background(), o); !errors.Is(err, redoubt.ErrDenied) {
