@@ -227,6 +227,7 @@ func (u *enrolledUpgrade) fillSpool() {
 	}
 	u.must(os.WriteFile(u.relayNode.Config(), limited, 0o600))
 	u.reload(u.relayNode)
+	u.shipsTo(u.relayNode) // during the reload the source ships directly, past the limit
 
 	u.bulk(48)
 	u.entrusted = u.head().LSN
