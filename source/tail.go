@@ -22,7 +22,17 @@ const noBranchFile = "without-branch"
 func (r *reverse) keepTail(role Role) (string, error) {
 	g := r.group
 	id, word := branchName(role.Epoch, r.start.fork), filepath.Join(g.folder(), noBranchFile)
-	save := func() error { return r.saveTail(g.running, id, role) }
+	save := func() error {
+		// The journal may meanwhile trim records that the secondary has. Start again from
+		// the new tail, because an error would end the stream and have its data sent twice.
+		for {
+			tail := g.journal.Tail()
+			err := r.saveTail(g.running, id, role)
+			if !errors.Is(err, redoubt.ErrGap) || g.journal.Tail() == tail {
+				return err
+			}
+		}
+	}
 	if role.Unrelated { // its records fit on no point: the branch has all that differs from the failover's
 		if written, err := g.everWritten(); err != nil || !written {
 			return "", err
