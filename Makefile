@@ -41,7 +41,7 @@ powercut: deps ## power cuts of a real file system under redoubtd, about 1 s eac
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
 .PHONY: test
-test: ## every package and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+test: ## package tests and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
 	@$(TESTRUN) unit
 
 .PHONY: test-system
@@ -68,7 +68,7 @@ fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=
 	REDOUBT_FS_ROUNDS=$(or $(ROUNDS),30) $(GO) test -count=1 -v -timeout 60m -run 'TestFileSystems' ./systest
 
 # The judges of failover and of the cluster; see docs/TESTING.md.
-# With BROKEN=name they run the test that this broken build is detected.
+# With BROKEN=name they check instead that this broken build is detected.
 SEED_FLAG = -judge.seed=$(or $(SEED),0)
 JUDGE = $(GO) test -count=1 -v ./systest $(if $(filter-out 0,$(BROKEN)),-timeout 30m -run '^TestBroken(?i)$(BROKEN)' -args $(SEED_FLAG),$(1) -args $(SEED_FLAG) $(2))
 
