@@ -26,6 +26,11 @@ type quickReader interface {
 	TryReadAt(p []byte, off uint64) bool
 }
 
+// uncachedReader is a Backing that can read from its medium, past its cache.
+type uncachedReader interface {
+	readUncached(p []byte, off uint64) error
+}
+
 // vectorWriter is a Backing that writes several buffers in one call.
 type vectorWriter interface {
 	// WritevAt writes bufs one after the other at off; it may change the slice bufs.

@@ -3,6 +3,7 @@ package blockdev
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -23,7 +24,8 @@ type Image struct {
 	device bool
 	life   sync.RWMutex // held shared by every use of fd, so that a closed number is never used
 	closed bool
-	direct directFile
+	// Further descriptors, for writes and for reads past the page cache.
+	direct, uncached directFile
 	// What the file system turned out not to do, so that it is not asked again.
 	noQuick, noPunch, noZero, noSeek atomic.Bool
 }
@@ -161,20 +163,41 @@ func (im *Image) ReadAt(p []byte, off uint64) error {
 		return err
 	}
 	defer im.life.RUnlock()
+	return im.readError(im.readAt(p, off))
+}
+
+func (im *Image) readAt(p []byte, off uint64) error {
 	for len(p) > 0 {
 		n, err := unix.Pread(im.fd, p, int64(off))
 		if err == unix.EINTR {
 			continue
 		}
 		if err == nil && n == 0 {
-			err = fmt.Errorf("unexpected end at %d: %w", off, redoubt.ErrCorrupt)
+			err = io.ErrUnexpectedEOF
 		}
 		if err != nil {
-			return &redoubt.Error{Op: "read disk", Object: im.path, Err: err}
+			return err
 		}
 		p, off = p[n:], off+uint64(n)
 	}
 	return nil
+}
+
+// readError adds the image's path to the error of a read, and explains an early end of
+// the file. The caller holds im.life.
+func (im *Image) readError(err error) error {
+	if err == nil {
+		return nil
+	}
+	hint := ""
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		err = fmt.Errorf("unexpected end of the image: %w", redoubt.ErrCorrupt)
+		if have, e := im.measure(); e == nil && have < im.Size() {
+			err = fmt.Errorf("the image was truncated from %d to %d bytes: %w", im.Size(), have, redoubt.ErrCorrupt)
+			hint = "the data that was cut off is only at the secondary now; redoubt status shows how to recover"
+		}
+	}
+	return &redoubt.Error{Op: "read disk", Object: im.path, Err: err, Hint: hint}
 }
 
 // TryReadAt fills p if the page cache has all of it, and reports whether it did.
@@ -297,5 +320,5 @@ func (im *Image) Close() error {
 		return nil
 	}
 	im.closed = true
-	return errors.Join(im.direct.close(), im.f.Close())
+	return errors.Join(im.direct.close(), im.uncached.close(), im.f.Close())
 }

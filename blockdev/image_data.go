@@ -25,17 +25,33 @@ func (im *Image) NextData(from uint64) (redoubt.Extent, bool) {
 	// each other.
 	start, err := unix.Seek(im.fd, int64(from), unix.SEEK_DATA)
 	if err == unix.ENXIO {
-		return redoubt.Extent{}, false
+		return im.missingTail(from)
 	}
 	if err != nil {
 		im.noSeek.Store(true)
 		return rest, true
+	}
+	if uint64(start) >= im.size.Load() { // the file is larger than the disk
+		return redoubt.Extent{}, false
 	}
 	end, err := unix.Seek(im.fd, start, unix.SEEK_HOLE)
 	if err != nil || uint64(end) > im.size.Load() || end <= start {
 		end = int64(im.size.Load())
 	}
 	return redoubt.Extent{Off: uint64(start), Len: uint64(end - start)}, true
+}
+
+// missingTail returns the range at or after from that a truncated file has lost. It
+// counts as data, so that a caller fails to read it and does not take it for zeros.
+func (im *Image) missingTail(from uint64) (redoubt.Extent, bool) {
+	size := im.size.Load()
+	if have, err := im.measure(); err == nil {
+		from = max(from, have&^sectorMask)
+	}
+	if from >= size {
+		return redoubt.Extent{}, false
+	}
+	return redoubt.Extent{Off: from, Len: size - from}, true
 }
 
 // Data yields the ranges inside e that may hold anything but zeros, in order.

@@ -11,12 +11,12 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// directFile is an image's second descriptor, with O_DIRECT. It is opened when it is first needed.
+// directFile is a further descriptor of an image, with O_DIRECT. It is opened when it is first needed.
 type directFile struct {
 	once   sync.Once
 	fd     int
 	opened bool        // set inside once
-	usable atomic.Bool // opened, and it has refused no write
+	usable atomic.Bool // opened, and it has refused no request
 }
 
 // prefersDirect implements directWriter. Pages that the cache has cost nothing but
@@ -32,17 +32,20 @@ func (im *Image) prefersDirect(e redoubt.Extent) bool {
 
 // openDirect reports whether the image takes direct writes. The caller holds im.life.
 func (im *Image) openDirect() bool {
-	d := &im.direct
-	d.once.Do(func() {
-		if !im.coherent() {
-			return
+	im.direct.once.Do(func() {
+		if im.coherent() {
+			im.direct.reopen(im.fd, unix.O_WRONLY)
 		}
-		// Not by its path, which may name another file by now.
-		fd, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", im.fd), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
-		d.fd, d.opened = fd, err == nil
-		d.usable.Store(d.opened)
 	})
-	return d.usable.Load()
+	return im.direct.usable.Load()
+}
+
+// reopen opens the file behind fd again, with O_DIRECT. It is called inside d.once.
+func (d *directFile) reopen(fd, mode int) {
+	// Not by its path, which may name another file by now.
+	fd, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", fd), mode|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	d.fd, d.opened = fd, err == nil
+	d.usable.Store(d.opened)
 }
 
 // coherent reports whether the kernel is known to drop the cached pages of a range

@@ -1,0 +1,85 @@
+package blockdev
+
+import (
+	"errors"
+	"io"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/slab"
+)
+
+const (
+	// uncachedPiece is the most bytes that one direct read asks for. File systems hold
+	// writes to the file back while it runs.
+	uncachedPiece = 512 << 10
+	// uncachedAlign is a multiple of the sector size of the devices in use.
+	uncachedAlign = 4096
+)
+
+// ReadUncached is ReadCurrent, but reads what memory and the journal do not have from
+// the medium, holes included. It neither fills the page cache nor evicts anything from it.
+// An image that has become shorter than its disk is an error that wraps redoubt.ErrCorrupt.
+func (g *Group) ReadUncached(d redoubt.DiskID, p []byte, off uint64) error {
+	dk, err := g.disk("read disk", d, redoubt.Extent{Off: off, Len: uint64(len(p))})
+	if err != nil {
+		return err
+	}
+	read := dk.backing.ReadAt
+	if u, ok := dk.backing.(uncachedReader); ok {
+		read = u.readUncached
+	}
+	_, err = dk.readVia(p, off, true, func(p []byte, off uint64) (bool, error) { return true, read(p, off) })
+	return err
+}
+
+// readUncached implements uncachedReader. The kernel writes dirty pages of the range
+// back before a direct read, so the result includes every completed write.
+func (im *Image) readUncached(p []byte, off uint64) error {
+	if err := im.use("read disk"); err != nil {
+		return err
+	}
+	defer im.life.RUnlock()
+	im.uncached.once.Do(func() { im.uncached.reopen(im.fd, unix.O_RDONLY) })
+	if im.uncached.usable.Load() {
+		err := im.readDirect(p, off)
+		if !errors.Is(err, unix.EINVAL) {
+			return im.readError(err)
+		}
+		im.uncached.usable.Store(false) // the file system wants another alignment
+	}
+	return im.readError(im.readAndDrop(p, off))
+}
+
+// readDirect reads through an aligned buffer, so p and off may be anything.
+func (im *Image) readDirect(p []byte, off uint64) error {
+	buf := slab.Get(uncachedPiece)
+	defer slab.Put(buf)
+	for len(p) > 0 {
+		skip := int(off % uncachedAlign)
+		want := min(uncachedPiece, (skip+len(p)+uncachedAlign-1)&^(uncachedAlign-1))
+		n, err := unix.Pread(im.uncached.fd, buf[:want], int64(off)-int64(skip))
+		switch {
+		case err == unix.EINTR:
+			continue
+		case err != nil:
+			return err
+		case n <= skip:
+			return io.ErrUnexpectedEOF
+		}
+		n = copy(p, buf[skip:n])
+		p, off = p[n:], off+uint64(n)
+	}
+	return nil
+}
+
+// readAndDrop is for file systems without direct I/O. It reads through the page cache
+// and drops the pages again, unless some of them may have been in use before.
+func (im *Image) readAndDrop(p []byte, off uint64) error {
+	var pages unix.Cachestat_t
+	if unix.Cachestat(uint(im.fd), &unix.CachestatRange{Off: off, Len: uint64(len(p))}, &pages, 0) == nil && pages.Cache == 0 {
+		defer func() { _ = unix.Fadvise(im.fd, int64(off), int64(len(p)), unix.FADV_DONTNEED) }() // a hint
+	}
+	return im.readAt(p, off)
+}
