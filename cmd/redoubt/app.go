@@ -22,8 +22,10 @@ type app struct {
 	timeout                  time.Duration
 	json                     bool
 	out, err                 io.Writer
-	started                  bool // a command's own code ran: an error is no usage error
-	asked                    bool // a node was asked: it may go on with that
+	started                  bool          // a command's own code ran: an error is no usage error
+	asked                    bool          // a node was asked: it may go on with that
+	command                  string        // the command that runs, such as "redoubt failback"
+	waitInterval             time.Duration // replaces the constant of this name, unless it is 0
 }
 
 // runE wraps the code of a command, so that its errors are told apart from
@@ -33,7 +35,7 @@ func (a *app) runE(fn func(c *cobra.Command, args []string) error) func(*cobra.C
 		if err := nothingEmpty(c, args); err != nil {
 			return err
 		}
-		a.started = true
+		a.started, a.command = true, c.CommandPath()
 		return fn(c, args)
 	}
 }
@@ -58,6 +60,11 @@ func nothingEmpty(c *cobra.Command, args []string) (err error) {
 // dial returns a client of the node that the flags name.
 func (a *app) dial() (*admin.Client, error) {
 	a.asked = true
+	return a.connect()
+}
+
+// connect is dial for a question that starts nothing at the node.
+func (a *app) connect() (*admin.Client, error) {
 	target := a.server
 	if a.socket != "" {
 		target = "unix:" + a.socket
@@ -90,7 +97,7 @@ func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, co
 		ctx, cancel = context.WithTimeout(ctx, a.timeout)
 		defer cancel()
 	}
-	stop := a.showPatience()
+	stop := a.waitForAnswer(ctx, req)
 	r, err := call(c, ctx, req)
 	stop()
 	if w, ok := any(r).(interface{ GetWarnings() []string }); ok && err == nil {

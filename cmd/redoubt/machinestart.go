@@ -80,6 +80,8 @@ func (m *machine) await(ctx context.Context, try func(context.Context, *admin.Cl
 		return err
 	}
 	defer c.Close()
+	ctx, w := m.waitFor(ctx, "redoubtd", "")
+	defer w.end()
 	for began := time.Now(); ; time.Sleep(200 * time.Millisecond) {
 		one, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := try(one, c)
@@ -90,6 +92,7 @@ func (m *machine) await(ctx context.Context, try func(context.Context, *admin.Cl
 		if ctx.Err() != nil || m.timeout > 0 && time.Since(began) > m.timeout {
 			return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: daemonLog}
 		}
+		w.report("%v", err)
 	}
 }
 

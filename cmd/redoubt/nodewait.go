@@ -17,7 +17,8 @@ import (
 func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.ClusterNode) (bool, string)) (*adminv1.ClusterNode, error) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	said := time.Now()
+	ctx, w := a.waitFor(ctx, "node "+name, "")
+	defer w.end()
 	for {
 		st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 		if err != nil {
@@ -28,10 +29,7 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 		if ok {
 			return n, nil
 		}
-		if now := time.Now(); now.Sub(said) >= 2*time.Second && !a.json {
-			said = now
-			fmt.Fprintf(a.err, "%s: %s\n", name, progress)
-		}
+		w.report("%s", progress)
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()

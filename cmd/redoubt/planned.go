@@ -102,6 +102,8 @@ func (a *app) exportOf(ctx context.Context, group string) (*adminv1.Export, erro
 func (a *app) waitJob(ctx context.Context, j *adminv1.Job) (*adminv1.Job, error) {
 	tick := time.NewTicker(jobPoll)
 	defer tick.Stop()
+	ctx, w := a.waitFor(ctx, fmt.Sprintf("job %s/%d", j.Group, j.Id), j.Group)
+	defer w.end()
 	said, line, silent, over := 0, "", time.Time{}, time.Time{}
 	for j.State == "running" || j.State == "cancelling" && (over.IsZero() || time.Since(over) < resumeWait) {
 		select {

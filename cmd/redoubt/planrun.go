@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,9 +102,12 @@ func (a *app) afterwards(ctx context.Context, r *adminv1.PlanRun, noWait bool) e
 func (a *app) followRun(ctx context.Context, r *adminv1.PlanRun) (*adminv1.PlanRun, error) {
 	tick := time.NewTicker(300 * time.Millisecond)
 	defer tick.Stop()
+	ctx, w := a.waitFor(ctx, "run "+r.Id, "")
+	defer w.end()
 	said := map[string]string{}
 	for r.State == "running" || r.State == "undoing" {
 		a.sayProgress(r, said)
+		w.report("%s", strings.Join(activeSteps(r), ", "))
 		select {
 		case <-ctx.Done():
 			return nil, &redoubt.Error{Op: "follow", Object: r.Id, Err: ctx.Err(), Hint: "it goes on; redoubt plan status " + r.Id}
@@ -117,6 +121,16 @@ func (a *app) followRun(ctx context.Context, r *adminv1.PlanRun) (*adminv1.PlanR
 	}
 	a.sayProgress(r, said)
 	return r, nil
+}
+
+// activeSteps describes the steps of a run that are under way or need an answer.
+func activeSteps(r *adminv1.PlanRun) (steps []string) {
+	for _, s := range r.Steps {
+		if s.State == "running" || s.State == "waiting" {
+			steps = append(steps, s.Key+" is "+s.State)
+		}
+	}
+	return steps
 }
 
 // sayProgress prints every step whose state is another one than before.

@@ -7,9 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
-	"sync"
 	"text/tabwriter"
-	"time"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -69,36 +67,6 @@ func fields(w io.Writer, pairs ...string) {
 		}
 	}
 	_ = tw.Flush()
-}
-
-// showPatience says after two seconds, and then every other second, that the
-// call is still under way. The function that it returns ends that.
-func (a *app) showPatience() (stop func()) {
-	f, ok := a.err.(*os.File)
-	if a.json || !ok || !isTerminal(f) {
-		return func() {}
-	}
-	done := make(chan struct{})
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		start := time.Now()
-		tick := time.NewTicker(2 * time.Second)
-		defer tick.Stop()
-		shown := false
-		for {
-			select {
-			case <-tick.C:
-				fmt.Fprintf(f, "\rworking, %s ", time.Since(start).Round(time.Second))
-				shown = true
-			case <-done:
-				if shown {
-					fmt.Fprint(f, "\r\x1b[K")
-				}
-				return
-			}
-		}
-	})
-	return func() { close(done); wg.Wait() }
 }
 
 func isTerminal(f *os.File) bool {

@@ -53,7 +53,9 @@ func (r *relayWait) before(ctx context.Context, groups ...string) (left []string
 
 // wait returns when each relay has reported again, and all that it had then is committed.
 func (r *relayWait) wait(ctx context.Context, groups []string) error {
-	var began, shown time.Time // by the node's clock
+	ctx, w := r.waitFor(ctx, "the relay of "+strings.Join(groups, ", "), "")
+	defer w.end()
+	var began time.Time // by the node's clock
 	for start := time.Now(); ; {
 		st, err := r.look(ctx, groups)
 		if err != nil {
@@ -78,10 +80,7 @@ func (r *relayWait) wait(ctx context.Context, groups []string) error {
 			return &redoubt.Error{Op: "wait for the relay of", Object: strings.Join(groups, ", "), Err: fmt.Errorf("after %s %s: %w", r.limit, why, redoubt.ErrUnavailable),
 				Hint: "nothing was changed: wait longer, or fail over without --wait-for-relay"}
 		}
-		if !r.json && now.Sub(shown) >= 5*time.Second {
-			fmt.Fprintln(r.err, "waiting: "+why)
-			shown = now
-		}
+		w.report("%s", why)
 		if err := uptime.Sleep(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}

@@ -51,7 +51,8 @@ which of them is right.`,
 func (a *app) awaitResync(ctx context.Context, group string) error {
 	tick := time.NewTicker(300 * time.Millisecond)
 	defer tick.Stop()
-	said := time.Now()
+	ctx, w := a.waitFor(ctx, "the resynchronisation of "+group, group)
+	defer w.end()
 	for {
 		_, g, err := a.findGroup(ctx, group)
 		switch {
@@ -63,10 +64,7 @@ func (a *app) awaitResync(ctx context.Context, group string) error {
 		default:
 			return &redoubt.Error{Op: "wait for the resynchronisation of", Object: group, Err: redoubt.ErrState, Hint: "the group is " + g.State + "; redoubt group show " + group}
 		}
-		if now := time.Now(); now.Sub(said) >= 2*time.Second && !a.json {
-			said = now
-			fmt.Fprintf(a.err, "%s: resynchronising, stored up to %s\n", group, position(g.Committed))
-		}
+		w.report("stored up to %s", position(g.Committed))
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

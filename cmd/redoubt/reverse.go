@@ -64,6 +64,8 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 // call, and how long the node that has production may say nothing; not the wait.
 func (a *app) waitInSync(ctx context.Context, group string) error {
 	const op = "wait for reverse replication"
+	ctx, w := a.waitFor(ctx, "reverse replication of "+group, group)
+	defer w.end()
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	heard := time.Now()
@@ -78,11 +80,6 @@ func (a *app) waitInSync(ctx context.Context, group string) error {
 			return nil
 		case r != nil:
 			heard = time.Now()
-			if !a.json && r.LastError != "" {
-				fmt.Fprintln(a.err, "interrupted:", r.LastError)
-			} else if !a.json {
-				fmt.Fprintf(a.err, "%s of %s (%s)\n", iec(r.BytesCopied), iec(r.BytesToCopy), percent(r.BytesCopied, r.BytesToCopy))
-			}
 		case g.State != "ReverseReplicating":
 			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("it ended, the group is %s: %w", g.State, redoubt.ErrState)}
 		case a.timeout > 0 && time.Since(heard) >= a.timeout:

@@ -84,12 +84,15 @@ func (a *app) importSeed(ctx context.Context, r *seed.Reader) (*adminv1.ImportSe
 // awaitFirstPoint waits for the comparison that follows an import. The node that is asked
 // may hear of its beginning a moment after the owner.
 func (a *app) awaitFirstPoint(ctx context.Context, group string) error {
+	ctx, w := a.waitFor(ctx, "the first recovery point of "+group, group)
+	defer w.end()
 	for {
 		_, g, err := a.findGroup(ctx, group)
 		if err != nil {
 			return err
 		}
 		if g.State != "InitialSync" && !g.GetDelays().GetSeeding() {
+			w.end()
 			return a.awaitResync(ctx, group)
 		}
 		if err := uptime.Sleep(ctx, 100*time.Millisecond); err != nil {

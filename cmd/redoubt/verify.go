@@ -75,7 +75,8 @@ func (a *app) fixPoint(ctx context.Context, group, at string) (string, error) {
 func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began time.Time) error {
 	tick := time.NewTicker(300 * time.Millisecond)
 	defer tick.Stop()
-	said := time.Now()
+	ctx, w := a.waitFor(ctx, "the verification of "+req.Group, req.Group)
+	defer w.end()
 	for {
 		r, err := ask(ctx, a, (*admin.Client).GetVerify, &adminv1.GetVerifyRequest{Group: req.Group, At: req.At})
 		if err != nil {
@@ -83,12 +84,10 @@ func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began
 		}
 		st := r.GetStatus()
 		if !st.GetRunning() {
+			w.end()
 			return a.verified(req.Group, st, began)
 		}
-		if now := time.Now(); now.Sub(said) >= 2*time.Second && !a.json {
-			said = now
-			printVerifying(a.err, req.Group, st)
-		}
+		w.report("%s", bytesOf(st.DoneBlocks*verifyBlock, st.AllBlocks*verifyBlock))
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

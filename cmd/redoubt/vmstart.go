@@ -52,6 +52,8 @@ func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
 }
 
 func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
+	ctx, w := l.waitFor(ctx, "the machine of "+x.Group, x.Group)
+	defer w.end()
 	for said := false; x.Placement != nil; {
 		switch p := x.Placement; {
 		case p.State == "ready", p.State == "booting" && l.screenshot == "":
@@ -62,6 +64,7 @@ func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 			said = true
 			fmt.Fprintf(l.err, "%s boots at %s; waiting for the proof: %s\n", p.Domain, p.Runner, p.Proof)
 		}
+		w.report("it is %s", x.Placement.State)
 		_ = uptime.Sleep(ctx, jobPoll) // the call fails then
 		r, err := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: x.Group, Export: x.Id})
 		if err != nil {
