@@ -18,7 +18,7 @@ type importRule struct {
 	may  []string
 }
 
-var libraries = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime", "internal/throttle"}
+var libraries = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime", "internal/throttle", "internal/document"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/ARCHITECTURE.md.
@@ -42,6 +42,7 @@ var importTable = []importRule{
 	{"internal/rpc", libraries},
 	{"internal/netmux", libraries},
 	{"internal/relay/tunnel", libraries},
+	{"internal/document", []string{".", "cluster/catalog"}},
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/oracle", []string{"."}},
 	{"internal/vm", libraries},

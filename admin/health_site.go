@@ -17,7 +17,8 @@ type Site struct {
 	NoMajority time.Duration // for how long the nodes of the secondary have had no leader; 0: they have one, or it is an election
 	Silent     []string      // voters that do not answer, then
 	Nodes      []*adminv1.ClusterNode
-	Unlisted   error // why this host may have groups that it does not list
+	Unlisted   error   // why this host may have groups that it does not list
+	Documents  []error // one for each document of the catalog that this node cannot decode
 
 	Now          time.Time
 	Certificates []*adminv1.Certificate
@@ -28,6 +29,9 @@ type Site struct {
 func SiteHealth(s Site) *adminv1.Health {
 	h := &health{}
 	h.listed(s)
+	for _, err := range s.Documents {
+		h.add(true, "document-unreadable", redoubt.Hint(err), "%v", err)
+	}
 	h.founded(s)
 	h.majority(s)
 	h.away(s)

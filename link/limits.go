@@ -6,7 +6,6 @@ package link
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/document"
 )
 
 // Limit holds for the hosts behind one link together.
@@ -25,14 +25,16 @@ type Limit struct {
 }
 
 // All limits are one document.
-const (
-	documentKind = "link"
-	documentName = "limits"
+const documentName = "limits"
+
+var (
+	limitTable = document.Plain[[]Limit]("link")
+	labelTable = document.Plain[map[string]string]("labels") // by host
 )
 
 // Limits returns them in the order in which they are tried: by falling number of labels, then by name.
 func Limits(c *catalog.Catalog) ([]Limit, error) {
-	return decode[[]Limit](c.Document(documentKind, documentName))
+	return limitTable.Value(c, documentName)
 }
 
 // Of returns the limit of a host, nil if it has none.
@@ -41,7 +43,7 @@ func Of(c *catalog.Catalog, host string) (*Limit, error) {
 	if len(all) == 0 {
 		return nil, err
 	}
-	labels, err := decode[map[string]string](c.Document("labels", host))
+	labels, err := labelTable.Value(c, host)
 	if i := slices.IndexFunc(all, func(l Limit) bool { return l.chooses(labels) }); i >= 0 {
 		return &all[i], err
 	}
@@ -85,8 +87,7 @@ func Delete(ctx context.Context, n *cluster.Node, name string) error {
 // amend stores what change makes of the limits but the one of that name.
 func amend(ctx context.Context, n *cluster.Node, name string, change func(others []Limit, found bool) ([]Limit, error)) error {
 	return n.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		doc := c.Document(documentKind, documentName)
-		all, err := decode[[]Limit](doc)
+		all, err := Limits(c)
 		if err != nil {
 			return nil, err
 		}
@@ -95,14 +96,6 @@ func amend(ctx context.Context, n *cluster.Node, name string, change func(others
 			return nil, err
 		}
 		slices.SortFunc(all, func(a, b Limit) int { return cmp.Or(len(b.Labels)-len(a.Labels), cmp.Compare(a.Name, b.Name)) })
-		doc.Body, err = json.Marshal(all)
-		return []catalog.Document{doc}, err
+		return limitTable.Put(c, documentName, &all)
 	})
-}
-
-func decode[T any](d catalog.Document) (v T, err error) {
-	if d.Version != 0 && json.Unmarshal(d.Body, &v) != nil {
-		err = &redoubt.Error{Op: "read " + d.Kind, Object: d.Name, Err: redoubt.ErrCorrupt}
-	}
-	return v, err
 }

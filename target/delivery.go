@@ -59,7 +59,9 @@ func (c *caller) continues() (r runs, err error) {
 	g, h := &c.g, &c.h
 	r, noted := runsOf(c.s.catalog, g)
 	journal := c.s.catalog.Binding(g.ID).Journal
-	switch {
+	switch unreadable := c.s.checkDocuments(g); {
+	case unreadable != nil:
+		err = c.later(unreadable.Error())
 	case h.UUID != g.UUID || h.Source != g.Source:
 		err = c.fail(fmt.Errorf("another group has the name now: %w", redoubt.ErrFenced), "")
 	case h.Epoch < g.Epoch || h.Epoch == g.Epoch && g.Writer != catalog.SourceWriter(h.Source):

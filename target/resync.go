@@ -148,6 +148,9 @@ func (s *Store) ResyncWith(ctx context.Context, id redoubt.GroupID, host string)
 	if err != nil {
 		return g, err
 	}
+	if err := s.discardCorruptDocuments(ctx, id); err != nil {
+		return g, err
+	}
 	s.o.Logger.Warn("a resynchronisation begins", "group", id, "epoch", g.Epoch+1, "from", g.Committed.String(), "with", with.String())
 	return s.group(id)
 }

@@ -1,18 +1,19 @@
 package target
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// runsKind is that of the documents that say which deliveries count: one for each group that has used a relay.
-const runsKind = "runs"
+// runsTable says which deliveries count. It has a document for each group that has used a relay.
+var runsTable = document.Plain[runs]("runs")
 
 // runs is the body of such a document.
 type runs struct {
@@ -22,9 +23,11 @@ type runs struct {
 	Before []ship.PastLife `json:"before,omitempty"` // the lives that the source's present one goes on from
 }
 
-// runsOf returns what is noted for the group's present epoch.
+// runsOf returns what is noted for the group's present epoch. A sender is refused before this
+// is asked if the document cannot be read: see checkDocuments.
 func runsOf(c *catalog.Catalog, g *catalog.Group) (r runs, ok bool) {
-	if json.Unmarshal(c.Document(runsKind, string(g.ID)).Body, &r) != nil || r.UUID != g.UUID || r.Epoch != g.Epoch {
+	r, err := runsTable.Value(c, string(g.ID))
+	if err != nil || r.UUID != g.UUID || r.Epoch != g.Epoch {
 		return runs{UUID: g.UUID, Epoch: g.Epoch}, false
 	}
 	return r, true
@@ -34,7 +37,6 @@ func runsOf(c *catalog.Catalog, g *catalog.Group) (r runs, ok bool) {
 // nil, is the source's present one. The caller has passed a barrier.
 func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, life *ship.Life) (lowest ship.Run, err error) {
 	decide := func(c *catalog.Catalog) ([]catalog.Document, error) {
-		doc := c.Document(runsKind, string(g.ID))
 		if now, _ := c.Group(g.ID); now.Epoch != g.Epoch || now.OwnerTerm != g.OwnerTerm {
 			return nil, &redoubt.Error{Op: "note run of group", Object: string(g.ID), Err: fmt.Errorf("the group changed meanwhile: %w", redoubt.ErrUnavailable)}
 		}
@@ -43,15 +45,11 @@ func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, lif
 		if r.Lowest = lowest; life != nil {
 			r.Before = life.Before
 		}
-		body, err := json.Marshal(r)
-		if err != nil || bytes.Equal(body, doc.Body) {
-			return nil, err
+		docs, err := runsTable.Put(c, string(g.ID), &r)
+		if len(docs) > 0 && docs[0].Version == 0 {
+			docs = append(docs, runsTable.Orphans(c)...)
 		}
-		doc.Body = body
-		if doc.Version == 0 {
-			return append(forgottenRuns(c), doc), nil
-		}
-		return []catalog.Document{doc}, nil
+		return docs, err
 	}
 	if docs, err := decide(s.catalog); len(docs) == 0 {
 		return lowest, err
@@ -60,15 +58,27 @@ func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, lif
 	return lowest, err
 }
 
-// forgottenRuns returns what deletes the documents of groups that are gone.
-func forgottenRuns(c *catalog.Catalog) (out []catalog.Document) {
-	for _, doc := range c.Documents(runsKind) {
-		if _, ok := c.Group(redoubt.GroupID(doc.Name)); !ok {
-			doc.Body = nil
-			out = append(out, doc)
+// checkDocuments fails if a document that decides what the group's senders may ship cannot be read.
+func (s *Store) checkDocuments(g *catalog.Group) error {
+	_, runsErr := runsTable.Get(s.catalog, string(g.ID))
+	_, seedingErr := s.lastSeeding(g)
+	return cmp.Or(runsErr, seedingErr)
+}
+
+// discardCorruptDocuments deletes those of them that are corrupt. An operator's
+// resync orders this: the new epoch depends on nothing that they said.
+func (s *Store) discardCorruptDocuments(ctx context.Context, id redoubt.GroupID) error {
+	return s.node.Amend(ctx, func(c *catalog.Catalog) (deletions []catalog.Document, _ error) {
+		for _, kind := range []string{runsTable.Kind, seedings.Kind} {
+			d := c.Document(kind, string(id))
+			if err := document.Check(d); errors.Is(err, redoubt.ErrCorrupt) {
+				s.o.Logger.Warn("deleting a corrupt catalog document", "group", id, "err", err)
+				d.Body = nil
+				deletions = append(deletions, d)
+			}
 		}
-	}
-	return out
+		return deletions, nil
+	})
 }
 
 // overtaken answers a Hello that would begin a run which is not the newest. It was held up on its

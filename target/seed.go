@@ -3,11 +3,11 @@ package target
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/seed"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -22,21 +22,25 @@ type seeding struct {
 	After redoubt.Position `json:"after"` // what was committed before its first delta
 }
 
-const (
-	seedingKind   = "seeding"
-	seedingReason = "a seed is being imported"
-)
+var seedings = document.Plain[seeding]("seeding")
+
+const seedingReason = "a seed is being imported"
 
 // lastSeeding is zero if the group never had a seed.
-func (s *Store) lastSeeding(g *catalog.Group) (sd seeding) {
-	if json.Unmarshal(s.catalog.Document(seedingKind, string(g.ID)).Body, &sd) != nil || sd.UUID != g.UUID {
-		return seeding{}
+func (s *Store) lastSeeding(g *catalog.Group) (seeding, error) {
+	sd, err := seedings.Value(s.catalog, string(g.ID))
+	if sd.UUID != g.UUID {
+		return seeding{}, err
 	}
-	return sd
+	return sd, err
 }
 
-// Seeding reports whether the import of a seed has begun and not ended.
-func (s *Store) Seeding(g *catalog.Group) bool { return s.lastSeeding(g).After.Epoch == g.Epoch }
+// Seeding reports whether the import of a seed has begun and not ended. If that cannot be read, it
+// assumes so for as long as the group could take a seed.
+func (s *Store) Seeding(g *catalog.Group) bool {
+	sd, err := s.lastSeeding(g)
+	return sd.After.Epoch == g.Epoch || err != nil && g.Baseline == 0
+}
 
 // SeedPart is a step of a seed's import. The first one has no deltas, and is not Last.
 type SeedPart struct {
@@ -57,7 +61,11 @@ func (s *Store) ImportSeed(ctx context.Context, p SeedPart) (stored uint64, over
 	}
 	defer st.Close()
 	st.endWith(ctx)
-	stored = uint64(g.Committed.LSN - s.lastSeeding(&g).After.LSN)
+	sd, err := s.lastSeeding(&g)
+	if err != nil {
+		return 0, false, err
+	}
+	stored = uint64(g.Committed.LSN - sd.After.LSN)
 	if p.First > stored {
 		return 0, false, p.refuse(redoubt.ErrState, fmt.Sprintf("delta %d comes, and %d are stored", p.First, stored), "import it again")
 	}
@@ -94,7 +102,10 @@ func (s *Store) openSeed(ctx context.Context, p *SeedPart) (*stream, catalog.Gro
 		return nil, g, p.refuse(redoubt.ErrNotFound, "this site does not know the group", "its source creates it when it first connects; is this the right site?")
 	}
 	defer s.lockGroup(g.ID)()
-	sd := s.lastSeeding(&g)
+	sd, err := s.lastSeeding(&g)
+	if err != nil {
+		return nil, g, err
+	}
 	same := sd.Seed == p.Seed && sd.UUID == p.UUID
 	if same && sd.After.Epoch < g.Epoch && (g.Baseline != 0 || g.State == catalog.StateResyncing) {
 		return nil, g, nil
@@ -136,10 +147,8 @@ func (s *Store) beginSeeding(ctx context.Context, g *catalog.Group, p *SeedPart)
 		return p.refuse(redoubt.ErrState, "another import or copy has begun meanwhile", "import one seed at a time")
 	}
 	s.o.Logger.Info(seedingReason, "group", g.ID, "seed", p.Seed, "after", g.Committed.String())
-	return s.node.Amend(ctx, func(c *catalog.Catalog) (_ []catalog.Document, err error) {
-		doc := c.Document(seedingKind, string(g.ID))
-		doc.Body, err = json.Marshal(seeding{UUID: g.UUID, Seed: p.Seed, After: g.Committed})
-		return []catalog.Document{doc}, err
+	return s.node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		return seedings.Put(c, string(g.ID), &seeding{UUID: g.UUID, Seed: p.Seed, After: g.Committed})
 	})
 }
 

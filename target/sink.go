@@ -93,6 +93,9 @@ func (c *caller) identify(ctx context.Context) (w ship.Welcome, ok bool, err err
 	if err := c.find(ctx); err != nil {
 		return w, false, err
 	}
+	if err := s.checkDocuments(&c.g); err != nil {
+		return w, false, err
+	}
 	if w, is := c.overtaken(); is {
 		return w, false, nil
 	}

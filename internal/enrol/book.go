@@ -2,12 +2,14 @@ package enrol
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
@@ -17,6 +19,14 @@ const (
 	kindHost   = "host"   // by ROLE/NAME
 	kindToken  = "token"  // by ID
 	kindLabels = "labels" // by the name of a source; policies read them
+)
+
+// The tables tell package document what each kind holds.
+var (
+	_ = document.Plain[site](kindSite)
+	_ = document.Plain[Host](kindHost)
+	_ = document.Plain[Grant](kindToken)
+	_ = document.Plain[map[string]string](kindLabels)
 )
 
 // site is what the catalog has of the site as a whole.
@@ -74,20 +84,18 @@ func (b *book) delete(kind, name string)     { b.write(kind, name, nil) }
 
 func (b *book) write(kind, name string, body []byte) {
 	if d := b.catalog.Document(kind, name); !bytes.Equal(d.Body, body) {
+		b.err = cmp.Or(b.err, document.Check(d))
 		d.Body = body
 		b.changes = append(b.changes, d)
 	}
 }
 
 func decode[T any](b *book, d catalog.Document) (v T, ok bool) {
-	if d.Version == 0 {
+	p, err := document.Plain[T](d.Kind).Decode(d)
+	if b.err = cmp.Or(b.err, err); p == nil {
 		return v, false
 	}
-	if err := json.Unmarshal(d.Body, &v); err != nil {
-		b.err = refuse("read "+d.Kind, d.Name, redoubt.ErrCorrupt, "", "%v", err)
-		return v, false
-	}
-	return v, true
+	return *p, true
 }
 
 func encode(v any) []byte {

@@ -64,7 +64,7 @@ func (r *Registrar) amend(ctx context.Context, change func(*book) error) error {
 // founded, or whose catalog is from a backup, and where the nodes are.
 func (r *Registrar) catchUp(b *book) {
 	if own := r.cred.Trust(); own.Serial > b.site.Serial {
-		b.site.Trust, _ = decode[pki.Trust](b, catalog.Document{Version: 1, Body: encode(own)}) // a copy
+		b.site.Trust, _ = decode[pki.Trust](b, catalog.Document{Kind: kindSite, Version: 1, Body: encode(own)}) // a copy
 	}
 	if len(b.site.Authorities) == 0 {
 		return

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
@@ -19,6 +19,13 @@ const (
 	kindLabels    = "labels"           // policy.Labels, by host
 	kindReport    = "policy-report"    // report, by host
 	kindAllotment = "policy-retention" // allotment, by the group's UUID
+)
+
+var (
+	recordTable    = document.Plain[Record](kindPolicy)
+	labelTable     = document.Plain[policy.Labels](kindLabels)
+	reportTable    = document.Plain[report](kindReport)
+	allotmentTable = document.Plain[allotment](kindAllotment)
 )
 
 // format is the version of a document's body. It is written as 1, and no other is read.
@@ -43,7 +50,7 @@ type documents struct {
 	allotments shelf[allotment]
 }
 
-// shelf holds the documents of a kind, by name.
+// shelf caches the decoded documents of a kind, by name.
 type shelf[T any] map[string]stored[T]
 
 type stored[T any] struct {
@@ -59,7 +66,7 @@ func (s *Store) read() (*documents, error) {
 	for s.docs.revision != c.DocumentRevision() { // again if one changed meanwhile
 		d := *s.docs
 		d.revision = c.DocumentRevision()
-		if err := errors.Join(d.records.load(c, kindPolicy), d.labels.load(c, kindLabels), d.reports.load(c, kindReport), d.allotments.load(c, kindAllotment)); err != nil {
+		if err := errors.Join(d.records.load(c, recordTable), d.labels.load(c, labelTable), d.reports.load(c, reportTable), d.allotments.load(c, allotmentTable)); err != nil {
 			return nil, err
 		}
 		s.docs = &d
@@ -87,26 +94,20 @@ func (s *Store) amend(ctx context.Context, decide func(*documents) ([]catalog.Do
 }
 
 // load replaces the shelf by what the catalog has, and decodes only what has changed.
-func (sh *shelf[T]) load(c *catalog.Catalog, kind string) error {
+func (sh *shelf[T]) load(c *catalog.Catalog, table document.Table[T]) error {
 	next := shelf[T]{}
-	for _, doc := range c.Documents(kind) {
+	for _, doc := range c.Documents(table.Kind) {
 		x := (*sh)[doc.Name]
 		if x.version != doc.Version {
-			x = stored[T]{version: doc.Version}
-			if err := decode(doc, &x.body); err != nil {
+			body, err := table.Decode(doc)
+			if err != nil {
 				return err
 			}
+			x = stored[T]{doc.Version, *body}
 		}
 		next[doc.Name] = x
 	}
 	*sh = next
-	return nil
-}
-
-func decode(doc catalog.Document, body any) error {
-	if err := json.Unmarshal(doc.Body, body); err != nil {
-		return &redoubt.Error{Op: "read " + doc.Kind, Object: doc.Name, Err: fmt.Errorf("%w: %w", err, redoubt.ErrState), Hint: "a later version of Redoubt wrote it: upgrade this node"}
-	}
 	return nil
 }
 

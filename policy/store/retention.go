@@ -31,12 +31,7 @@ func (a allotment) equal(b allotment) bool {
 // Allotted returns the retention that policies have given a group, nil if none. After an
 // error nothing of the group may be pruned.
 func Allotted(c *catalog.Catalog, g *catalog.Group) (*timeline.Policy, error) {
-	doc := c.Document(kindAllotment, g.UUID)
-	if doc.Version == 0 {
-		return nil, nil
-	}
-	var a allotment
-	err := decode(doc, &a)
+	a, err := allotmentTable.Value(c, g.UUID)
 	return a.Retention, err
 }
 

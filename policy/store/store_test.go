@@ -198,7 +198,7 @@ func TestLaterFormatStopsPruning(t *testing.T) {
 	b := newBed(t)
 	b.propose(catalog.PutDocuments{Documents: []catalog.Document{{Kind: kindAllotment, Name: "u", Body: []byte(`{"format":2}`)}}})
 	_, err := Allotted(b.node.Catalog(), &catalog.Group{UUID: "u"})
-	b.is(err, redoubt.ErrState)
+	b.is(err, redoubt.ErrVersion)
 }
 
 func TestChecksComeWhenDue(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
@@ -23,6 +24,8 @@ type health struct {
 	source   Source // nil without the role
 	peers    *peers
 	troubles troubles
+
+	documents document.Checker
 }
 
 // Certificates are the reasons to worry that lie in certificates and keys.
@@ -67,6 +70,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
+		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {
 			site.NoMajority = q.Leaderless
 			for _, n := range q.Silent {

@@ -11,12 +11,13 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/check"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
-const screenshots shelf[[]byte] = "machine-screenshot" // by UUID/CHECK
+var screenshots = document.Versioned[[]byte]("machine-screenshot") // by UUID/CHECK
 
 const keptScreenshots = 3 // of each group
 
@@ -44,8 +45,8 @@ func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot
 // keep stores the screenshot of a check in place of the oldest.
 func (d *Dispatcher) keep(ctx context.Context, in *export.Instance, png []byte) error {
 	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		docs, err := screenshots.edit(c, in.UUID+"/"+in.Check, func(*[]byte) *[]byte { return &png })
-		older := slices.DeleteFunc(c.Documents(string(screenshots)), func(doc catalog.Document) bool { return !strings.HasPrefix(doc.Name, in.UUID+"/") })
+		docs, err := screenshots.Edit(c, in.UUID+"/"+in.Check, func(*[]byte) *[]byte { return &png })
+		older := slices.DeleteFunc(c.Documents(screenshots.Kind), func(doc catalog.Document) bool { return !strings.HasPrefix(doc.Name, in.UUID+"/") })
 		for _, doc := range older[:max(0, len(older)+len(docs)-keptScreenshots)] {
 			doc.Body = nil
 			docs = append(docs, doc)
@@ -72,7 +73,7 @@ func (d *Dispatcher) KeptScreenshot(ctx context.Context, id redoubt.GroupID, che
 	if err != nil {
 		return nil, err
 	}
-	png, err := screenshots.get(d.catalog, g.UUID+"/"+check)
+	png, err := screenshots.Get(d.catalog, g.UUID+"/"+check)
 	if png == nil {
 		return nil, cmp.Or[error](err, &redoubt.Error{Op: "find the screenshot of check", Object: check, Err: redoubt.ErrNotFound,
 			Hint: fmt.Sprintf("the newest %d of a machine are kept; one without a video device has none", keptScreenshots)})

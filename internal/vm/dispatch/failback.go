@@ -38,11 +38,11 @@ func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shu
 
 // ShutDown implements export.Machines.
 func (d *Dispatcher) ShutDown(ctx context.Context, in *export.Instance) error {
-	p, err := placements.get(d.catalog, nameOf(in))
+	p, err := placements.Get(d.catalog, nameOf(in))
 	if err != nil || p == nil {
 		return err
 	}
-	err = placements.change(ctx, d, p.name(), func(now *Placement) *Placement {
+	err = amend(ctx, d, placements, p.name(), func(now *Placement) *Placement {
 		if p = now; p != nil && p.State != runner.Off {
 			p.Halted = true
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -22,7 +23,7 @@ type Fit struct {
 	runner.Fit
 }
 
-const verdicts shelf[string] = "machine-unfit" // why no runner could start it, by the group's UUID
+var verdicts = document.Versioned[string]("machine-unfit") // why no runner could start it, by the group's UUID
 
 // How long a verdict stands while mappings and runners stay the same.
 const (
@@ -110,13 +111,15 @@ func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) 
 	if why := unfit(fits); why != "" {
 		verdict = &why
 	}
-	return fits, verdicts.put(ctx, d, g.UUID, verdict)
+	return fits, put(ctx, d, verdicts, g.UUID, verdict)
 }
 
 // Unfit says why no runner could start a group's machine when it was last tried; else nothing.
 func (d *Dispatcher) Unfit(id redoubt.GroupID) string {
 	if g, _ := d.catalog.Group(id); protected(g) {
-		if why, _ := verdicts.get(d.catalog, g.UUID); why != nil {
+		if why, err := verdicts.Get(d.catalog, g.UUID); err != nil {
+			return err.Error()
+		} else if why != nil {
 			return *why
 		}
 	}
@@ -131,7 +134,7 @@ func (d *Dispatcher) survey(ctx context.Context) {
 		if len(groups) == 0 {
 			continue
 		}
-		if now := fmt.Sprint(d.Runners(), d.catalog.Documents(string(mappings))); now != site {
+		if now := fmt.Sprint(d.Runners(), d.catalog.Documents(mappings.Kind)); now != site {
 			site = now
 			clear(checked)
 		}

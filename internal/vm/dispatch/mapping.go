@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 
@@ -15,7 +16,7 @@ type Mapped struct {
 	Values runner.Mapping  `json:"values"`
 }
 
-const mappings shelf[Mapped] = "machine-mapping" // by group
+var mappings = document.Versioned[Mapped]("machine-mapping") // by group
 
 const allGroups = "*"
 
@@ -28,7 +29,7 @@ func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Map
 		return err
 	}
 	var unknown error
-	err = mappings.change(ctx, d, cmp.Or(string(id), allGroups), func(old *Mapped) *Mapped {
+	err = amend(ctx, d, mappings, cmp.Or(string(id), allGroups), func(old *Mapped) *Mapped {
 		m := &Mapped{id, runner.Mapping{}}
 		maps.Copy(m.Values, cmp.Or(old, m).Values)
 		for _, key := range unset {
@@ -49,14 +50,15 @@ func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Map
 // Mappings returns what Map has set.
 func (d *Dispatcher) Mappings(ctx context.Context) ([]*Mapped, error) {
 	err := d.o.Node.Barrier(ctx)
-	return mappings.all(d.catalog), err
+	all, unreadable := mappings.All(d.catalog)
+	return all, cmp.Or(err, unreadable)
 }
 
 // Mapping returns what holds for a group.
 func (d *Dispatcher) Mapping(id redoubt.GroupID) (runner.Mapping, error) {
 	out := runner.Mapping{}
 	for _, name := range []string{allGroups, string(id)} {
-		if m, err := mappings.get(d.catalog, name); err != nil {
+		if m, err := mappings.Get(d.catalog, name); err != nil {
 			return nil, err
 		} else if m != nil {
 			maps.Copy(out, m.Values)

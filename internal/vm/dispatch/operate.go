@@ -25,7 +25,7 @@ func (d *Dispatcher) Expect(ctx context.Context, id redoubt.GroupID, start bool)
 		return err
 	}
 	p := d.newPlacement(g, export.ProductionID(g.Epoch+1), g.Epoch+1)
-	return placements.change(ctx, d, p.name(), func(old *Placement) *Placement {
+	return amend(ctx, d, placements, p.name(), func(old *Placement) *Placement {
 		now, _ := d.catalog.Group(id)
 		if j, busy := d.catalog.RunningJob(id); now.Epoch != g.Epoch || busy && j.Kind == catalog.JobPlanned && !j.Promoted() {
 			return old // another failover was first
@@ -63,7 +63,7 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 		d.salvage(ctx, old, in)
 	}
 	var left Placement
-	err = placements.change(ctx, d, fresh.name(), func(old *Placement) *Placement {
+	err = amend(ctx, d, placements, fresh.name(), func(old *Placement) *Placement {
 		switch p, left = cmp.Or(old, fresh), (Placement{}); {
 		case at != "" && at != p.Runner:
 			left, p.Pinned = *p, at
@@ -125,13 +125,14 @@ const removeTime = 30 * time.Second
 
 // Remove implements export.Machines.
 func (d *Dispatcher) Remove(ctx context.Context, in *export.Instance) {
-	p, _ := placements.get(d.catalog, nameOf(in))
+	p, err := placements.Get(d.catalog, nameOf(in))
 	if p == nil {
+		d.complain(ctx, in.Group, err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, removeTime)
 	defer cancel()
 	// First, so that an order that is on its way gets no definition.
-	d.complain(ctx, in.Group, placements.change(ctx, d, p.name(), func(last *Placement) *Placement { p = cmp.Or(last, p); return nil }))
+	d.complain(ctx, in.Group, amend(ctx, d, placements, p.name(), func(last *Placement) *Placement { p = cmp.Or(last, p); return nil }))
 	d.remove(ctx, p)
 }

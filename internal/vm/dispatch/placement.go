@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -41,7 +42,7 @@ type Placement struct {
 	ReadyAfter time.Duration `json:"ready_after,omitempty"` // since Asked
 }
 
-const placements shelf[Placement] = "machine-placement" // by UUID/EXPORT
+var placements = document.Versioned[Placement]("machine-placement") // by UUID/EXPORT
 
 func (p *Placement) name() string       { return p.UUID + "/" + p.Export }
 func nameOf(in *export.Instance) string { return in.UUID + "/" + in.ID }
@@ -69,7 +70,7 @@ func testNetwork(of string) string {
 
 // update changes a placement, unless it was ended, moved or started again since p was read.
 func (d *Dispatcher) update(ctx context.Context, p *Placement, change func(*Placement)) error {
-	return placements.change(ctx, d, p.name(), func(now *Placement) *Placement {
+	return amend(ctx, d, placements, p.name(), func(now *Placement) *Placement {
 		if now != nil && now.ID == p.ID && now.Start == p.Start {
 			change(now)
 		}
@@ -93,7 +94,8 @@ func (d *Dispatcher) placed() []*Placement {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if now := d.catalog.DocumentRevision(); now != d.revision {
-		d.revision, d.placements = now, placements.all(d.catalog)
+		d.revision = now
+		d.placements, _ = placements.All(d.catalog) // the site's health reports those that cannot be read
 	}
 	return d.placements
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
@@ -19,7 +20,7 @@ type host struct {
 	Addr string   `json:"addr"`
 }
 
-const hosts shelf[host] = "runner" // by name
+var hosts = document.Versioned[host]("runner") // by name
 
 // mayRun refuses a peer that cannot be the runner of its name.
 func (d *Dispatcher) mayRun(peer pki.Identity) error {
@@ -41,11 +42,11 @@ func (d *Dispatcher) hello(ctx context.Context, peer pki.Identity, h runner.Hell
 	if _, _, err := net.SplitHostPort(h.Addr); err != nil || len(h.Addr) > 300 {
 		return nil, &redoubt.Error{Op: "register runner", Object: peer.Name, Err: redoubt.ErrInvalid, Hint: "advertise is HOST:PORT"}
 	}
-	if err := hosts.put(ctx, d, peer.Name, &host{peer.Role, peer.Name, h.Addr}); err != nil {
+	if err := put(ctx, d, hosts, peer.Name, &host{peer.Role, peer.Name, h.Addr}); err != nil {
 		return nil, err
 	}
-	for _, doc := range d.catalog.Documents(string(placements)) { // up to date since put
-		p, err := placements.decode(doc)
+	for _, doc := range d.catalog.Documents(placements.Kind) { // up to date since put
+		p, err := placements.Decode(doc)
 		if err != nil {
 			return nil, err
 		}
@@ -56,7 +57,8 @@ func (d *Dispatcher) hello(ctx context.Context, peer pki.Identity, h runner.Hell
 
 // Runners returns their names, sorted.
 func (d *Dispatcher) Runners() (names []string) {
-	for _, h := range hosts.all(d.catalog) {
+	all, _ := hosts.All(d.catalog) // the site's health reports those that cannot be read
+	for _, h := range all {
 		if d.mayRun(pki.Identity{Role: h.Role, Name: h.Name}) == nil {
 			names = append(names, h.Name)
 		}
@@ -70,7 +72,7 @@ func noRunner(name string) error {
 
 // call asks a runner.
 func call[A any](ctx context.Context, d *Dispatcher, name, method string, question any) (answer A, _ error) {
-	h, err := hosts.get(d.catalog, name)
+	h, err := hosts.Get(d.catalog, name)
 	if err != nil {
 		return answer, err
 	}

@@ -45,7 +45,11 @@ func (t *tender) tend(ctx context.Context) {
 func (t *tender) look(ctx context.Context) (goOn bool) {
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	p, _ := placements.get(t.catalog, nameOf(t.in))
+	p, err := placements.Get(t.catalog, nameOf(t.in))
+	if err != nil {
+		t.complain(ctx, t.in.Group, err)
+		return true
+	}
 	if p == nil || t.instance(p) != t.in || t.over(p) {
 		return false
 	}
@@ -184,12 +188,16 @@ func (t *tender) place(ctx context.Context, p *Placement, m runner.Mapping) erro
 	}
 	t.heard = t.o.Now()
 	return t.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		turn := c.Documents(string(hosts))[:1] // put as it is: nodes choose one after the other
-		name, err := choose(p, fits, slices.DeleteFunc(placements.all(c), t.over), string(t.o.Node.ID()))
+		turn := c.Documents(hosts.Kind)[:1] // put as it is: nodes choose one after the other
+		placed, err := placements.All(c)
 		if err != nil {
 			return nil, err
 		}
-		docs, err := placements.edit(c, p.name(), func(now *Placement) *Placement {
+		name, err := choose(p, fits, slices.DeleteFunc(placed, t.over), string(t.o.Node.ID()))
+		if err != nil {
+			return nil, err
+		}
+		docs, err := placements.Edit(c, p.name(), func(now *Placement) *Placement {
 			if now != nil && now.ID == p.ID && !now.Halted {
 				now.Runner, now.Boot, now.Report, now.Hint = name, t.o.Boot, runner.Report{State: runner.Starting}, ""
 			}

@@ -1,9 +1,7 @@
 package home
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -13,15 +11,18 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/rpc"
 )
 
 const (
 	reportMethod = "machine.home"
-	reportKind   = "machine-home" // of the catalog's documents, named after their groups
-	maxReport    = 16 << 10       // bytes
+	maxReport    = 16 << 10 // bytes
 )
+
+// reports are named after their groups.
+var reports = document.Plain[report]("machine-home")
 
 // report is what the secondary site knows of a machine at home.
 type report struct {
@@ -59,30 +60,25 @@ func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document,
 	if g, ok := c.Group(r.Group); !ok || g.UUID != r.UUID || g.Source != from.Name || from.Role != pki.RoleSource && from.Role != pki.RoleTarget {
 		return nil, fmt.Errorf("%s is not the source of that group: %w", from, redoubt.ErrDenied)
 	}
-	body, err := json.Marshal(r)
+	body, err := reports.Encode(&r)
 	if err != nil || len(body) > maxReport {
 		return nil, fmt.Errorf("a report of more than %d bytes: %w", maxReport, redoubt.ErrInvalid)
 	}
-	doc := c.Document(reportKind, string(r.Group))
-	if bytes.Equal(doc.Body, body) {
-		return nil, nil
+	docs, err := reports.Put(c, string(r.Group), &r)
+	if len(docs) == 0 {
+		return nil, err
 	}
-	doc.Body = body
-	docs := []catalog.Document{doc}
-	for _, old := range c.Documents(reportKind) {
-		if _, ok := c.Group(redoubt.GroupID(old.Name)); !ok {
-			old.Body = nil
-			docs = append(docs, old)
-		}
-	}
-	return docs, nil
+	return append(docs, reports.Orphans(c)...), nil
 }
 
 // Reported returns what the source of g said last of its machine, fit for a terminal; nil if
 // there is none.
 func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
-	var r report
-	if body := c.Document(reportKind, g.GetId()).Body; body == nil || json.Unmarshal(body, &r) != nil || r.UUID != g.GetUuid() || r.Machine == nil {
+	r, err := reports.Get(c, g.GetId())
+	if err != nil {
+		return &adminv1.Machine{State: "unknown", Host: g.GetSource(), Problem: plain(err.Error()), Hint: redoubt.Hint(err)}
+	}
+	if r == nil || r.UUID != g.GetUuid() || r.Machine == nil {
 		return nil
 	}
 	m := r.Machine
