@@ -29,6 +29,23 @@ func writers(path string) bool {
 	return errors.Is(err, unix.EAGAIN) && unix.Fstatfs(fd, &st) == nil && leaseTells(uint32(st.Type))
 }
 
+const lockedHint = "is another redoubtd, or an NBD server, using this image?"
+
+// locked reports whether another Image has the file at path. It does not open the file for
+// writing, which that Image would report as interference.
+func locked(path string) bool {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return false // opening it for writing tells why
+	}
+	defer unix.Close(fd)
+	err = unix.Flock(fd, unix.LOCK_SH|unix.LOCK_NB)
+	if err == nil {
+		_ = unix.Flock(fd, unix.LOCK_UN) // a child that was just forked would keep it past the close
+	}
+	return errors.Is(err, unix.EWOULDBLOCK)
+}
+
 // leaseTells reports whether a file system of that type refuses a lease because of a
 // writer. The clients of NFS and SMB do so, too, when their server has not granted
 // them the file's cache, which it may do or not.
@@ -49,7 +66,7 @@ func (im *Image) alone(written bool) error {
 		return &redoubt.Error{Op: "open disk", Object: im.path, Hint: hint, Err: err}
 	}
 	if err := unix.Flock(im.fd, unix.LOCK_EX|unix.LOCK_NB); err != nil && !im.device {
-		return fail(fmt.Errorf("locked by another program: %w: %w", redoubt.ErrState, err), "is another redoubtd, or an NBD server, using this image?")
+		return fail(fmt.Errorf("locked by another program: %w: %w", redoubt.ErrState, err), lockedHint)
 	}
 	// Of the open file, so that it ends with it; length 0 is up to any end.
 	switch err := unix.FcntlFlock(uintptr(im.fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); {
@@ -82,16 +99,22 @@ func loopDevice(path string) string {
 	if err != nil {
 		return ""
 	}
+	return writableLoops()[path]
+}
+
+// writableLoops returns the writable loop devices by the names of their backing files.
+func writableLoops() map[string]string {
+	devices := map[string]string{}
 	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // there while a file is attached; the pattern is good
 	for _, l := range loops {
 		sys := filepath.Dir(filepath.Dir(l))
 		backing, err := os.ReadFile(l)
-		if err != nil || strings.TrimSuffix(string(backing), "\n") != path {
+		if err != nil {
 			continue
 		}
 		if ro, err := os.ReadFile(sys + "/ro"); err == nil && strings.TrimSpace(string(ro)) == "0" {
-			return "/dev/" + filepath.Base(sys)
+			devices[strings.TrimSuffix(string(backing), "\n")] = "/dev/" + filepath.Base(sys)
 		}
 	}
-	return ""
+	return devices
 }

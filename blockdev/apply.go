@@ -20,6 +20,7 @@ func (g *Group) applier() {
 // turn does a round, and then destages what is due of the backlog: a stride at
 // least, and more until it is time for the next round.
 func (g *Group) turn() error {
+	defer g.pauseWrites()
 	if err := g.round(); err != nil {
 		return err
 	}
@@ -30,6 +31,15 @@ func (g *Group) turn() error {
 		}
 	}
 	return nil
+}
+
+// pauseWrites tells the backings that the applier's turn is over.
+func (g *Group) pauseWrites() {
+	for _, v := range g.volumes() {
+		if p, ok := v.disk.backing.(pauser); ok {
+			p.writesPaused()
+		}
+	}
 }
 
 // repeat does work after every interval and when now is signalled, until the

@@ -62,6 +62,11 @@ type directWriter interface {
 	writeDirect(p []byte, off uint64) error
 }
 
+// pauser is a Backing that wants to know when the applier has stopped writing for a while.
+type pauser interface {
+	writesPaused()
+}
+
 // zeroer is a Backing that knows whether it makes zeros without writing them.
 type zeroer interface {
 	ZeroesFast() bool

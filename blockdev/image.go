@@ -24,6 +24,7 @@ type Image struct {
 	device bool
 	life   sync.RWMutex // held shared by every use of fd, so that a closed number is never used
 	closed bool
+	watch  *imageWatch // nil unless Watch was called; guarded by life
 	// Further descriptors, for writes and for reads past the page cache.
 	direct, uncached directFile
 	// What the file system turned out not to do, so that it is not asked again.
@@ -42,6 +43,9 @@ func OpenImage(path string, wantSize uint64) (*Image, error) {
 	device, err := findImage(path)
 	if err != nil {
 		return nil, err
+	}
+	if !device && locked(path) {
+		return fail(fmt.Errorf("locked by another program: %w: %w", redoubt.ErrState, unix.EWOULDBLOCK), lockedHint)
 	}
 	written := !device && writers(path)
 	flags := os.O_RDWR
@@ -229,6 +233,8 @@ func (im *Image) WriteAt(p []byte, off uint64) error {
 		return err
 	}
 	defer im.life.RUnlock()
+	im.watch.beginWrite()
+	defer im.watch.endWrite()
 	return im.writeAt(im.fd, p, off)
 }
 
@@ -253,6 +259,8 @@ func (im *Image) WritevAt(bufs [][]byte, off uint64) error {
 		return err
 	}
 	defer im.life.RUnlock()
+	im.watch.beginWrite()
+	defer im.watch.endWrite()
 	for len(bufs) > 0 {
 		n, err := unix.Pwritev(im.fd, bufs, int64(off))
 		if err == unix.EINTR {
@@ -289,6 +297,7 @@ func (im *Image) Sync() error {
 		return err
 	}
 	defer im.life.RUnlock()
+	synced := im.watch.beginSync()
 	for {
 		err := unix.Fdatasync(im.fd)
 		if err == unix.EINTR {
@@ -297,6 +306,7 @@ func (im *Image) Sync() error {
 		if err != nil {
 			return &redoubt.Error{Op: "sync disk", Object: im.path, Err: err}
 		}
+		synced()
 		return nil
 	}
 }
@@ -320,5 +330,6 @@ func (im *Image) Close() error {
 		return nil
 	}
 	im.closed = true
+	im.watch.close()
 	return errors.Join(im.direct.close(), im.uncached.close(), im.f.Close())
 }

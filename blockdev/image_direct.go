@@ -2,7 +2,6 @@ package blockdev
 
 import (
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -43,7 +42,7 @@ func (im *Image) openDirect() bool {
 // reopen opens the file behind fd again, with O_DIRECT. It is called inside d.once.
 func (d *directFile) reopen(fd, mode int) {
 	// Not by its path, which may name another file by now.
-	fd, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", fd), mode|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(descriptorPath(fd), mode|unix.O_DIRECT|unix.O_CLOEXEC, 0)
 	d.fd, d.opened = fd, err == nil
 	d.usable.Store(d.opened)
 }
@@ -61,6 +60,8 @@ func (im *Image) writeDirect(p []byte, off uint64) error {
 		return err
 	}
 	defer im.life.RUnlock()
+	im.watch.beginWrite()
+	defer im.watch.endWrite()
 	err := im.writeAt(im.direct.fd, p, off)
 	if errors.Is(err, unix.EINVAL) { // it wants another alignment
 		im.direct.usable.Store(false)

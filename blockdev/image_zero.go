@@ -28,6 +28,8 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 		return err
 	}
 	defer im.life.RUnlock()
+	im.watch.beginWrite()
+	defer im.watch.endWrite()
 	if punch && !im.noPunch.Load() {
 		err := im.fallocate(unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, e)
 		if err == nil {

@@ -36,6 +36,8 @@ func TestPackagedUnit(t *testing.T) {
 		{"CapabilityBoundingSet", "CAP_NET_ADMIN", "the kernel's NBD client is attached through netlink"},
 		{"SystemCallFilter", "@mount", "checks of recovery points mount them"},
 		{"SystemCallFilter", "cachestat", "without it a sustained load is destaged through the page cache"},
+		{"SystemCallFilter", "fanotify_init", "without it a program that keeps a busy image open may write to it unnoticed"},
+		{"SystemCallFilter", "fanotify_mark", "fanotify_init is useless without it"},
 	} {
 		if !slices.Contains(unit[c.key], c.word) {
 			t.Errorf("%s=%s has no %s: %s", c.key, strings.Join(unit[c.key], " "), c.word, c.why)

@@ -56,6 +56,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify
 				TestFormats
+				TestLoopDeviceOverAWatchedImage TestWatchedBlockDevice
 				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
