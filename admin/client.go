@@ -23,6 +23,7 @@ import (
 type Client struct {
 	adminv1connect.AdminServiceClient
 	target string
+	socket string // path of the unix socket; empty for https
 	base   string // of the URLs of calls
 	via    string // nodes that have forwarded what this client calls for; empty: none
 	asker  string // who asked the first of them
@@ -37,14 +38,11 @@ type Client struct {
 func Dial(target string, cred *pki.Credentials) (*Client, error) {
 	c := &Client{target: target}
 	o := []connect.ClientOption{connect.WithInterceptors(outgoing{c}), connect.WithReadMaxBytes(maxMessage)}
-	dialer := &net.Dialer{Timeout: 10 * time.Second}
-	c.tr = &http.Transport{DialContext: dialer.DialContext, TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute}
+	c.tr = &http.Transport{TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute}
+	network := "tcp"
 	switch {
 	case strings.HasPrefix(target, "unix:") && len(target) > len("unix:"):
-		path := strings.TrimPrefix(strings.TrimPrefix(target, "unix:"), "//")
-		c.tr.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "unix", path)
-		}
+		network, c.socket = "unix", strings.TrimPrefix(strings.TrimPrefix(target, "unix:"), "//")
 		c.base = "http://localhost"
 		o = append(o, connect.WithAcceptCompression("gzip", nil, nil)) // it costs more than the copy that it saves
 	default:
@@ -63,6 +61,9 @@ func Dial(target string, cred *pki.Credentials) (*Client, error) {
 		c.tr.ForceAttemptHTTP2 = true
 		c.base = "https://" + host
 	}
+	c.UseDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, network, addr)
+	})
 	c.AdminServiceClient = adminv1connect.NewAdminServiceClient(&http.Client{Transport: c.tr}, c.base, o...)
 	return c, nil
 }

@@ -32,7 +32,7 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, fmt.Errorf("unknown caller: %w", redoubt.ErrDenied)
 		}
 		ours, theirs := net.Pipe()
-		l := &oneConn{conn: peerConn{theirs, peer}}
+		l := &oneConn{conn: ConnFrom(peer, theirs)}
 		if err := p.server.Serve(l); !l.accepted { // the connection outlives Serve
 			return nil, err
 		}
@@ -49,6 +49,10 @@ func (c callerConn) Write(p []byte) (int, error) {
 	_, _ = c.Conn.Write(p)
 	return len(p), nil
 }
+
+// ConnFrom returns c as a connection of peer. It is for a listener within this process, whose
+// callers neither the kernel nor a certificate identifies.
+func ConnFrom(peer Peer, c net.Conn) net.Conn { return peerConn{c, peer} }
 
 // peerConn is a connection whose other end this process vouches for.
 type peerConn struct {

@@ -40,6 +40,8 @@ type Config struct {
 
 	// Sockets are the listening sockets that outlive this Host. Nil: none does.
 	Sockets *handover.Sockets
+	// ListenUnix opens the NBD socket of a group. Nil: blockdev.ListenUnix.
+	ListenUnix func(path string) (net.Listener, error)
 
 	Dial func(ctx context.Context, addr string) (net.Conn, error) // to a master target's shipping port
 	// DialCompare reaches a master target to compare hashes with it. Nil: groups

@@ -50,7 +50,11 @@ func (x *exports) prepare() error {
 // that is wanted: with TLS to the group's clients, or plain on the loopback.
 func (x *exports) serve() error {
 	x.socket = filepath.Join(x.host.RunDir, string(x.cfg.Name)+".sock")
-	l, err := x.host.Sockets.Listen("unix:"+x.socket, func() (net.Listener, error) { return blockdev.ListenUnix(x.socket) })
+	listen := x.host.ListenUnix
+	if listen == nil {
+		listen = blockdev.ListenUnix
+	}
+	l, err := x.host.Sockets.Listen("unix:"+x.socket, func() (net.Listener, error) { return listen(x.socket) })
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"net"
 	"strings"
 	"time"
 
@@ -22,10 +23,11 @@ type app struct {
 	timeout                  time.Duration
 	json                     bool
 	out, err                 io.Writer
-	started                  bool          // a command's own code ran: an error is no usage error
-	asked                    bool          // a node was asked: it may go on with that
-	command                  string        // the command that runs, such as "redoubt failback"
-	waitInterval             time.Duration // replaces the constant of this name, unless it is 0
+	dialer                   func(ctx context.Context, addr string) (net.Conn, error) // nil: the sockets of this host
+	started                  bool                                                     // a command's own code ran: an error is no usage error
+	asked                    bool                                                     // a node was asked: it may go on with that
+	command                  string                                                   // the command that runs, such as "redoubt failback"
+	waitInterval             time.Duration                                            // replaces the constant of this name, unless it is 0
 }
 
 // runE wraps the code of a command, so that its errors are told apart from
@@ -73,14 +75,17 @@ func (a *app) connect() (*admin.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !need {
-		return admin.Dial(target, nil)
+	var cred *pki.Credentials
+	if need {
+		if cred, err = pki.Load(a.identity); err != nil {
+			return nil, err
+		}
 	}
-	cred, err := pki.Load(a.identity)
-	if err != nil {
-		return nil, err
+	c, err := admin.Dial(target, cred)
+	if err == nil && a.dialer != nil {
+		c.UseDialer(a.dialer)
 	}
-	return admin.Dial(target, cred)
+	return c, err
 }
 
 // ask makes one call and returns its answer, and says what that warns of; long

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cmd/redoubtd/daemon"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/version"
 )
@@ -44,14 +45,14 @@ func run() int {
 	}
 	easeScheduler()
 	heedMemoryLimit()
-	l := newLife()
+	l := daemon.NewProcess()
 	cfg, err := config.Load(*path)
 	if err != nil {
 		complain(err)
 		return exitUsage
 	}
 	if *check {
-		if err := errors.Join(checkCertificate(cfg, time.Now()), checkScripts(cfg), checkGroups(cfg)); err != nil {
+		if err := errors.Join(daemon.CheckCertificate(cfg, time.Now()), checkScripts(cfg), checkGroups(cfg)); err != nil {
 			complain(err)
 			return exitUsage
 		}
@@ -63,7 +64,7 @@ func run() int {
 		sayFlusher(log, flusher)
 	}
 	go feedWatchdog(context.Background()) // also while it stops
-	if err := l.live(cfg, log); err != nil {
+	if err := l.Serve(cfg, log); err != nil {
 		complain(err)
 		return exitFailed
 	}

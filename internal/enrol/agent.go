@@ -20,6 +20,7 @@ type Agent struct {
 	Credentials *pki.Credentials
 	Targets     []string   // addresses of nodes, beside those that the site tells
 	Registrar   *Registrar // of this node; nil at a source
+	Direct      netmux.Way // to Targets; nil means netmux.Direct
 	Logger      *slog.Logger
 	Route       Route // in place of Targets, if the site may be behind relays
 }
@@ -48,7 +49,11 @@ func (direct) Barred() bool { return false }
 
 // Dial implements Route.
 func (d direct) Dial(ctx context.Context, node, proto string) (net.Conn, error) {
-	return netmux.Dial(ctx, node, proto, d.Credentials, pki.RoleTarget)
+	way := d.Direct
+	if way == nil {
+		way = netmux.Direct
+	}
+	return way.Dial(ctx, node, proto, d.Credentials, pki.RoleTarget)
 }
 
 func (a *Agent) route() Route {

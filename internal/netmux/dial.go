@@ -26,10 +26,11 @@ const silentHint = "it takes connections and answers nothing: redoubtd stands st
 // The result is a *Conn. Errors are redoubt.ErrUnavailable when the node cannot
 // be reached and redoubt.ErrDenied when certificates or roles do not fit.
 func Dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRoles ...pki.Role) (net.Conn, error) {
-	return Way(Direct).dial(ctx, addr, proto, cred, wantRoles)
+	return Way(Direct).Dial(ctx, addr, proto, cred, wantRoles...)
 }
 
-func (way Way) dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRoles []pki.Role) (net.Conn, error) {
+// Dial is the function Dial by this way.
+func (way Way) Dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRoles ...pki.Role) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	name, host := Split(addr)

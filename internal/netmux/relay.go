@@ -32,5 +32,10 @@ func SplitRelays(list []string) (relays, nodes []string) {
 // DialRelay is Dial for the relay at NAME@HOST:PORT. One that runs beside another role has
 // the certificate of that role.
 func DialRelay(ctx context.Context, relay, proto string, cred *pki.Credentials) (net.Conn, error) {
-	return Dial(ctx, relay, proto, cred, pki.DaemonRoles()...)
+	return Way(Direct).DialRelay(ctx, relay, proto, cred)
+}
+
+// DialRelay is the function DialRelay by this way.
+func (way Way) DialRelay(ctx context.Context, relay, proto string, cred *pki.Credentials) (net.Conn, error) {
+	return way.Dial(ctx, relay, proto, cred, pki.DaemonRoles()...)
 }

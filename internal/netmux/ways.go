@@ -27,7 +27,7 @@ type Ways []Way
 // Dial is the function Dial by the first way that works.
 func (w Ways) Dial(ctx context.Context, addr, proto string, cred *pki.Credentials, wantRoles ...pki.Role) (net.Conn, error) {
 	return Race(ctx, w.orDirect(), func(ctx context.Context, way Way) (net.Conn, error) {
-		return way.dial(ctx, addr, proto, cred, wantRoles)
+		return way.Dial(ctx, addr, proto, cred, wantRoles...)
 	})
 }
 

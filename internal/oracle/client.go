@@ -33,12 +33,21 @@ func Dial(ctx context.Context, socket, export string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	c, err := Open(ctx, conn, export)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", socket, err)
+	}
+	return c, nil
+}
+
+// Open is Dial on a connection that exists. It closes conn if it fails.
+func Open(ctx context.Context, conn net.Conn, export string) (*Client, error) {
 	c := &Client{conn: conn, r: bufio.NewReaderSize(conn, 64<<10)}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	if err := c.handshake(export); err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("nbd open %s at %s: %w", export, socket, err)
+		return nil, fmt.Errorf("nbd open %s: %w", export, err)
 	}
 	return c, nil
 }

@@ -143,7 +143,7 @@ var tiers = []*group{
 				TestProofOfBoot`,
 		},
 		code: []string{
-			"internal/vm/", "cmd/redoubt/vm", "cmd/redoubt/machine", "cmd/redoubtd/runner.go",
+			"internal/vm/", "cmd/redoubt/vm", "cmd/redoubt/machine", "cmd/redoubtd/daemon/runner.go",
 			"cmd/redoubtd/service/home.go", "cmd/redoubtd/service/runners.go", "blockdev/alone.go",
 			"packaging/libvirt/", "systest/virt/", "systest/vmbed_test.go", "systest/vmmovebed_test.go",
 		},
@@ -180,7 +180,7 @@ var tiers = []*group{
 			"systest": `TestConsole TestConsoleWithAMachine TestConsoleWithARelay`,
 		},
 		code: []string{
-			"console/", "admin/v1/", "cmd/redoubtd/console.go", "demo/showcase", "scripts/console.sh",
+			"console/", "admin/v1/", "cmd/redoubtd/daemon/console.go", "demo/showcase", "scripts/console.sh",
 		},
 		timeout: 20 * time.Minute,
 	},

@@ -93,7 +93,7 @@ func (d viewDisk) NextData(from uint64) (redoubt.Extent, bool, error) {
 // openInstance opens spec in dir over v, which it owns from then on, and
 // serves its disks on socket. hydrateRate is in bytes a second. vet may refuse it when
 // its journal is open.
-func openInstance(spec Spec, dir, socket string, v *view.View, journalMax, hydrateRate int64, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
+func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listener, error), v *view.View, journalMax, hydrateRate int64, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
 	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
 	defer func() {
 		if err != nil {
@@ -123,7 +123,7 @@ func openInstance(spec Spec, dir, socket string, v *view.View, journalMax, hydra
 	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log}); err != nil {
 		return nil, err
 	}
-	if err := in.serve(log); err != nil {
+	if err := in.serve(listen, log); err != nil {
 		return nil, err
 	}
 	if spec.Hydrate {
@@ -149,8 +149,8 @@ func (in *Instance) Hydration() (h Hydration, ok bool) {
 // export is closed.
 const boundaryWait = 2 * time.Second
 
-func (in *Instance) serve(log *slog.Logger) error {
-	l, err := blockdev.ListenUnix(in.Socket)
+func (in *Instance) serve(listen func(string) (net.Listener, error), log *slog.Logger) error {
+	l, err := listen(in.Socket)
 	if err != nil {
 		return err
 	}

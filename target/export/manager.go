@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/cluster/operation"
@@ -46,6 +47,9 @@ type Options struct {
 	DialTarget, DialSource func(ctx context.Context, addr string) (net.Conn, error)
 	// DialCompare connects to a source to compare hashes with it.
 	DialCompare func(ctx context.Context, addr string) (net.Conn, error)
+
+	// Listen opens the NBD socket of an instance; default blockdev.ListenUnix.
+	Listen func(path string) (net.Listener, error)
 
 	Machines Machines
 
@@ -83,6 +87,9 @@ func Open(o Options) (*Manager, error) {
 	}
 	if o.HydrateRate <= 0 {
 		o.HydrateRate = 64 << 20
+	}
+	if o.Listen == nil {
+		o.Listen = blockdev.ListenUnix
 	}
 	if o.Now == nil {
 		o.Now = time.Now
@@ -262,7 +269,7 @@ func (m *Manager) openVetted(ctx context.Context, spec Spec, dir string, again b
 	if spec.Kind == KindTest {
 		name = string(spec.Group) + "." + spec.ID + ".sock"
 	}
-	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), view, m.o.JournalMax, m.o.HydrateRate, m.o.Logger.With("group", string(spec.Group)),
+	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), m.o.Listen, view, m.o.JournalMax, m.o.HydrateRate, m.o.Logger.With("group", string(spec.Group)),
 		func(in *Instance) error { return m.vet(ctx, in, again) })
 }
 

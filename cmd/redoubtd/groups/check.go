@@ -9,10 +9,16 @@ import (
 	"github.com/redoubt-dr/redoubt/source"
 )
 
+// Paths of the host that no configuration changes.
+const (
+	StateDir = "/var/lib/redoubt-devices"
+	Fstab    = "/etc/fstab"
+)
+
 // Host returns where the groups of this host are remembered. The folder for devices, and
 // for the spare list of groups, is none of data_dir: it shall be there when that is not mounted.
 func Host(c *config.Config) source.Config {
-	return source.Config{DataDir: c.DataDir, DeviceTraces: "/var/lib/redoubt-devices", Fstab: "/etc/fstab"}
+	return source.Config{DataDir: c.DataDir, DeviceTraces: StateDir, Fstab: Fstab}
 }
 
 // Check returns what would keep groups from being opened on this host, other than

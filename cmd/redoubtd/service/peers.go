@@ -18,6 +18,7 @@ import (
 type peers struct {
 	self    string // the name of this node
 	cred    *pki.Credentials
+	direct  netmux.Way // may be nil
 	cluster *cluster.Node
 	ways    func(pki.Identity) netmux.Ways // may be nil
 }
@@ -88,7 +89,7 @@ func (p *peers) writingSource(ctx context.Context, id redoubt.GroupID) (*admin.C
 func (p *peers) any(node redoubt.NodeID) (*admin.Client, error) {
 	c := p.cluster.Catalog()
 	if n, ok := c.Node(node); ok && n.State.Member() {
-		return admin.DialPeer("https://"+n.Addr, pki.Identity{Role: pki.RoleTarget, Name: string(node)}, p.cred)
+		return p.dial("https://"+n.Addr, pki.Identity{Role: pki.RoleTarget, Name: string(node)})
 	}
 	for _, g := range c.Groups() {
 		if g.Source == string(node) && g.SourceAddr != "" {
@@ -109,6 +110,9 @@ func (p *peers) forward(ctx context.Context, addr string, peer pki.Identity) (*a
 // dial returns a client of a peer that may be behind a relay.
 func (p *peers) dial(target string, peer pki.Identity) (*admin.Client, error) {
 	c, err := admin.DialPeer(target, peer, p.cred)
+	if err == nil && p.direct != nil {
+		c.UseDialer(p.direct)
+	}
 	if err == nil && p.ways != nil {
 		c.UseWays(p.ways(peer))
 	}

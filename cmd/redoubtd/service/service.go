@@ -37,6 +37,7 @@ type Node struct {
 	Scripts     string // folder of the scripts of recovery plans, empty if there is none
 	Started     time.Time
 	Credentials *pki.Credentials // for calls to other nodes
+	Dial        netmux.Way       // to other nodes; nil means plain TCP
 	Logger      *slog.Logger
 
 	Config *config.Config
@@ -102,7 +103,7 @@ var _ adminv1connect.AdminServiceHandler = (*Service)(nil)
 
 // New returns the service of a node. A role that it does not have is nil.
 func New(n Node, src Source, t *Target) *Service {
-	p := &peers{self: n.Name, cred: n.Credentials}
+	p := &peers{self: n.Name, cred: n.Credentials, direct: n.Dial}
 	if t != nil {
 		p.cluster, p.ways = t.Node, t.Ways
 	}

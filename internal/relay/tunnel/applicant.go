@@ -27,7 +27,7 @@ func (r *Relay) passOn(ctx context.Context, c net.Conn, hello []byte) {
 		return
 	}
 	node, err := netmux.Race(ctx, r.inTurn(r.ports()), func(ctx context.Context, addr string) (net.Conn, error) {
-		return greet(ctx, addr, hello)
+		return r.greet(ctx, addr, hello)
 	})
 	if err != nil {
 		r.causes.Warn(r.log, time.Now(), "applicant", "a request for a certificate reaches no node", "peer", c.RemoteAddr().String(), "err", err)
@@ -37,8 +37,8 @@ func (r *Relay) passOn(ctx context.Context, c net.Conn, hello []byte) {
 }
 
 // greet returns a connection on which the reply to hello has begun.
-func greet(ctx context.Context, addr string, hello []byte) (net.Conn, error) {
-	c, err := netmux.Direct(ctx, addr)
+func (r *Relay) greet(ctx context.Context, addr string, hello []byte) (net.Conn, error) {
+	c, err := r.direct(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 // Host is a host's ways to the secondary site: its relays in order, then the direct one if its
 // list has a node. It may be used concurrently.
 type Host struct {
+	direct netmux.Way
 	cred   *pki.Credentials
 	log    *slog.Logger
 	causes complaint.Causes
@@ -38,9 +39,9 @@ type exit struct {
 }
 
 // NewHost returns the ways of a list of nodes and relays, as netmux.SplitRelays reads it.
-func NewHost(list []string, cred *pki.Credentials, log *slog.Logger) *Host {
+func NewHost(list []string, direct netmux.Way, cred *pki.Credentials, log *slog.Logger) *Host {
 	relays, nodes := netmux.SplitRelays(list)
-	h := &Host{cred: cred, log: log, listed: nodes}
+	h := &Host{direct: direct, cred: cred, log: log, listed: nodes}
 	for _, addr := range relays {
 		name, _ := netmux.Split(addr)
 		h.relays = append(h.relays, &exit{name: name, addr: addr, tunnels: map[*tunnel]struct{}{}})
@@ -114,19 +115,22 @@ func (h *Host) ways(anyNode bool) netmux.Ways {
 	switch {
 	case len(h.listed) == 0:
 	case len(first) == 0:
-		first = append(first, netmux.Direct)
+		first = append(first, h.direct)
 	default:
-		first = append(first, briefly)
+		first = append(first, h.briefly)
+	}
+	if len(first)+len(last) == 0 {
+		return netmux.Ways{h.direct}
 	}
 	return slices.Concat(first, last)
 }
 
 // briefly is the direct way behind a relay that lives. Most likely the node is dead then, and a
 // host without a route should get on to the next one.
-func briefly(ctx context.Context, node string) (net.Conn, error) {
+func (h *Host) briefly(ctx context.Context, node string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 1500*time.Millisecond)
 	defer cancel()
-	return netmux.Direct(ctx, node)
+	return h.direct(ctx, node)
 }
 
 // connect returns a tunnel to a node's port.
@@ -151,7 +155,7 @@ func (h *Host) connect(ctx context.Context, r *exit, node string) (net.Conn, err
 
 // open dials a relay, and sends the first frame.
 func (h *Host) open(ctx context.Context, r *exit, typ uint8, m message) (*tunnel, error) {
-	c, err := netmux.DialRelay(ctx, r.addr, netmux.ProtoSplice, h.cred)
+	c, err := h.direct.DialRelay(ctx, r.addr, netmux.ProtoSplice, h.cred)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 // Node is a node's ways to hosts. It may be used concurrently.
 type Node struct {
+	direct   netmux.Way
 	cred     *pki.Credentials
 	members  func() []string
 	listener net.Listener
@@ -28,8 +29,8 @@ type entrance struct {
 }
 
 // NewNode returns one that takes lines at port, and tells relays the addresses of the members.
-func NewNode(port *netmux.Mux, members func() []string, cred *pki.Credentials) *Node {
-	return &Node{cred: cred, members: members, listener: port.Listener(netmux.ProtoCallback, pki.DaemonRoles()...)}
+func NewNode(port *netmux.Mux, members func() []string, direct netmux.Way, cred *pki.Credentials) *Node {
+	return &Node{direct: direct, cred: cred, members: members, listener: port.Listener(netmux.ProtoCallback, pki.DaemonRoles()...)}
 }
 
 // Run serves relays until ctx is done.
@@ -95,5 +96,5 @@ func (n *Node) Ways(host pki.Identity) (ways netmux.Ways) {
 	if len(ways) == 0 {
 		return nil
 	}
-	return append(ways, netmux.Direct)
+	return append(ways, n.direct)
 }

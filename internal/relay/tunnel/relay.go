@@ -16,6 +16,7 @@ import (
 
 // Relay is the middle of tunnels. It may be used concurrently.
 type Relay struct {
+	direct     netmux.Way
 	cred       *pki.Credentials
 	log        *slog.Logger
 	causes     complaint.Causes
@@ -39,8 +40,8 @@ type guest struct {
 }
 
 // NewRelay returns one that serves at port, and leads to the site of these nodes.
-func NewRelay(port *netmux.Mux, nodes []string, cred *pki.Credentials, log *slog.Logger) *Relay {
-	return &Relay{cred: cred, log: log, listed: nodes, port: port, listener: port.Listener(netmux.ProtoSplice, pki.RoleSource, pki.RoleTarget),
+func NewRelay(port *netmux.Mux, nodes []string, direct netmux.Way, cred *pki.Credentials, log *slog.Logger) *Relay {
+	return &Relay{direct: direct, cred: cred, log: log, listed: nodes, port: port, listener: port.Listener(netmux.ProtoSplice, pki.RoleSource, pki.RoleTarget),
 		applicants: make(chan struct{}, maxApplicants), uplinks: map[string]*uplink{}}
 }
 
@@ -78,9 +79,9 @@ func (r *Relay) connect(ctx context.Context, addr string) (net.Conn, error) {
 	defer cancel()
 	switch ports := r.ports(); {
 	case addr == "":
-		return netmux.Race(ctx, r.inTurn(ports), netmux.Direct)
+		return netmux.Race(ctx, r.inTurn(ports), r.direct)
 	case slices.Contains(ports, addr):
-		return netmux.Direct(ctx, addr)
+		return r.direct(ctx, addr)
 	}
 	return nil, fmt.Errorf("%.260s is no node of its site; if it is one, add it to relay.targets in this spelling", addr)
 }

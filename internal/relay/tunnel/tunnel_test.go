@@ -24,7 +24,7 @@ func TestHostThatNamesOnlyARelay(t *testing.T) {
 	t1, _ := w.node("t1", older.addr)
 	r, stop := w.relay("r1", w.deadEnd(), t1.addr)
 
-	untold := NewHost([]string{r.entry()}, w.daemon(pki.RoleSource, "s0").cred, w.log)
+	untold := NewHost([]string{r.entry()}, netmux.Direct, w.daemon(pki.RoleSource, "s0").cred, w.log)
 	w.through("r1", w.dials(untold, untold.Nodes()[0]))
 
 	h, _ := w.host("s1", r.entry())
@@ -86,7 +86,7 @@ func TestNodeCallsHosts(t *testing.T) {
 	w.through("r1", call("s2"))
 
 	stop()
-	w.run(NewRelay(r.port, []string{t1.addr}, r.cred, w.log).Run)
+	w.run(NewRelay(r.port, []string{t1.addr}, netmux.Direct, r.cred, w.log).Run)
 	w.through("r1", call("s2"))
 	leave()
 	w.until("the node to forget a host", func() bool { return n.Ways(s2.cred.Identity()) == nil })
@@ -129,7 +129,7 @@ func TestRelayIsNoOpenProxy(t *testing.T) {
 		{pki.RoleSource, "relay/r2@" + r.addr, t1.addr, "relay/r1 answers there"},
 		{pki.RoleViewer, r.entry(), t1.addr, "viewer"},
 	} {
-		dial := w.dials(NewHost([]string{c.relay}, w.daemon(c.role, "x").cred, w.log), c.to)
+		dial := w.dials(NewHost([]string{c.relay}, netmux.Direct, w.daemon(c.role, "x").cred, w.log), c.to)
 		w.until(c.why, func() bool {
 			_, err := dial()
 			if !errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrDenied) {

@@ -63,7 +63,7 @@ func (u *uplink) run(ctx context.Context) {
 }
 
 func (u *uplink) open(ctx context.Context, typ uint8, m message) (*line, error) {
-	c, err := netmux.Dial(ctx, u.addr, netmux.ProtoCallback, u.cred, pki.RoleTarget)
+	c, err := u.direct.Dial(ctx, u.addr, netmux.ProtoCallback, u.cred, pki.RoleTarget)
 	if err != nil {
 		return nil, err
 	}

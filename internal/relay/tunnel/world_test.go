@@ -103,19 +103,19 @@ func (d daemon) entry() string { return netmux.RelayPrefix + netmux.At(d.cred.Id
 
 func (w world) node(name string, others ...string) (daemon, *Node) {
 	d := w.daemon(pki.RoleTarget, name)
-	n := NewNode(d.port, func() []string { return append([]string{d.addr}, others...) }, d.cred)
+	n := NewNode(d.port, func() []string { return append([]string{d.addr}, others...) }, netmux.Direct, d.cred)
 	w.run(n.Run)
 	return d, n
 }
 
 func (w world) relay(name string, nodes ...string) (d daemon, stop func()) {
 	d = w.daemon(pki.RoleRelay, name)
-	return d, w.run(NewRelay(d.port, nodes, d.cred, w.log).Run)
+	return d, w.run(NewRelay(d.port, nodes, netmux.Direct, d.cred, w.log).Run)
 }
 
 func (w world) host(name string, list ...string) (h *Host, stop func()) {
 	d := w.daemon(pki.RoleSource, name)
-	h = NewHost(list, d.cred, w.log)
+	h = NewHost(list, netmux.Direct, d.cred, w.log)
 	return h, w.run(func(ctx context.Context) { h.Run(ctx, d.port) })
 }
 

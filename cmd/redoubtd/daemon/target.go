@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -71,7 +71,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.node, err = cluster.Open(cluster.Options{
 		ID: id, Advertise: n.cfg.Advertise, Dir: dir, Bootstrap: peers, Join: c.Join, Domain: c.Domain,
 		Dial: func(ctx context.Context, addr, proto string) (net.Conn, error) {
-			return netmux.Dial(ctx, addr, proto, n.cred, pki.RoleTarget)
+			return n.machine.Dial.Dial(ctx, addr, proto, n.cred, pki.RoleTarget)
 		},
 		SetCluster:   n.mux.SetCluster,
 		RaftListener: n.mux.Listener(netmux.ProtoRaft, pki.RoleTarget),
@@ -102,7 +102,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	}
 	t.store, err = target.Open(target.Options{
 		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool,
-		Logger: n.log, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota), SharesLink: t.sharesLink,
+		Logger: n.log, Now: n.machine.Now, Uptime: n.machine.Uptime, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota), SharesLink: t.sharesLink,
 		CacheBytes: int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
 		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
 	})
@@ -117,7 +117,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate),
 		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed,
-		Logger: n.log,
+		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
 	})
 	if err != nil {
 		return t, err

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -58,7 +58,7 @@ func (n *node) sourceRelays() ship.Relays {
 	}
 	return &relay.Client{Relays: relays, FS: vfs.OS, Dir: filepath.Join(n.cfg.DataDir, "known-relays"),
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
-			return netmux.DialRelay(ctx, addr, netmux.ProtoDeposit, n.cred)
+			return n.machine.Dial.DialRelay(ctx, addr, netmux.ProtoDeposit, n.cred)
 		}}
 }
 

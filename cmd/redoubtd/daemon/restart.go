@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -24,17 +24,19 @@ import (
 // checkTimeout bounds the question whether the next life would start.
 const checkTimeout = 30 * time.Second
 
-// life is this process's way to end: SIGINT and SIGTERM end it, and leave its
+// Process is this process's way to end: SIGINT and SIGTERM end it, and leave its
 // connections to the service manager if there is one; SIGHUP lets the program at
 // bin take its place with the configuration as it is then.
-type life struct {
-	bin  string
-	end  context.Context
-	next chan os.Signal
+type Process struct {
+	machine Machine
+	bin     string
+	end     context.Context
+	next    chan os.Signal
 }
 
-func newLife() *life {
-	l := &life{next: make(chan os.Signal, 1)}
+// NewProcess begins to catch the signals.
+func NewProcess() *Process {
+	l := &Process{machine: thisMachine(), next: make(chan os.Signal, 1)}
 	signal.Notify(l.next, syscall.SIGHUP)
 	l.end, _ = signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	// Not os.Executable: it names what a link meant when this life began.
@@ -48,8 +50,8 @@ func newLife() *life {
 	return l
 }
 
-// live serves until the end, and passes on what the next life goes on with.
-func (l *life) live(cfg *config.Config, log *slog.Logger) error {
+// Serve serves until the end, and passes on what the next life goes on with.
+func (l *Process) Serve(cfg *config.Config, log *slog.Logger) error {
 	in, err := handover.Inherit()
 	if err != nil {
 		log.Error("what the last life left cannot be used; clients must connect again", "err", err, "hint", redoubt.Hint(err))
@@ -73,7 +75,7 @@ func (l *life) live(cfg *config.Config, log *slog.Logger) error {
 }
 
 // leave gives everything to the service manager, if there is one.
-func (l *life) leave(next *handover.State, log *slog.Logger) error {
+func (l *Process) leave(next *handover.State, log *slog.Logger) error {
 	defer next.Close()
 	if !handover.HasStore() {
 		return nil
@@ -86,7 +88,7 @@ func (l *life) leave(next *handover.State, log *slog.Logger) error {
 }
 
 // wait returns when this life shall end. n.next tells whether another one goes on.
-func (n *node) wait(l *life) error {
+func (n *node) wait(l *Process) error {
 	for {
 		select {
 		case <-l.end.Done():
@@ -135,7 +137,7 @@ func reloading() string {
 
 // checkNext asks the program that would take our place whether it can start, and
 // open all groups but those that are not served as it is.
-func (l *life) checkNext() error {
+func (l *Process) checkNext() error {
 	ctx, cancel := context.WithTimeout(l.end, checkTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, l.bin, append(slices.Clone(os.Args[1:]), "--check")...).CombinedOutput()

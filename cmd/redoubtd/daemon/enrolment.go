@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // followSite keeps this daemon's certificates as the secondary site wants them.
 func followSite(n *node, tgt *targetRole) (stop func() error) {
-	agent := &enrol.Agent{Credentials: n.cred, Logger: n.log}
+	agent := &enrol.Agent{Credentials: n.cred, Direct: n.machine.Dial, Logger: n.log}
 	if tgt != nil {
 		agent.Registrar = tgt.registrar
 	} else if n.cfg.Runner != nil {

@@ -1,12 +1,10 @@
-package main
+package daemon
 
 import (
 	"net"
 	"strings"
 
-	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cmd/redoubtd/metrics"
-	"github.com/redoubt-dr/redoubt/internal/netmux"
 )
 
 // serveMetrics serves package metrics where the configuration says. Nobody is
@@ -16,9 +14,9 @@ func serveMetrics(n *node, s metrics.Status) (stop func() error, err error) {
 	if where == "off" {
 		return func() error { return nil }, nil
 	}
-	key, open := "tcp:"+where, func() (net.Listener, error) { return netmux.Bind(where) }
+	key, open := "tcp:"+where, func() (net.Listener, error) { return n.machine.ListenTCP(where) }
 	if path, ok := strings.CutPrefix(where, "unix:"); ok {
-		key, open = where, func() (net.Listener, error) { return admin.ListenUnix(path) }
+		key, open = where, func() (net.Listener, error) { return n.machine.ListenAdmin(path) }
 	}
 	l, err := n.sockets.Listen(key, open)
 	if err != nil {

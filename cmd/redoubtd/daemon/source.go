@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -26,7 +26,8 @@ type sourceRole struct {
 
 func openSource(n *node) (*sourceRole, error) {
 	c := n.cfg.Source
-	sc := groups.Host(n.cfg)
+	m := n.machine
+	sc := source.Config{DataDir: n.cfg.DataDir, DeviceTraces: m.StateDir, Fstab: m.Fstab, ListenUnix: m.ListenNBD, Now: m.Now}
 	sc.Name, sc.RunDir, sc.Advertise, sc.Targets = n.cfg.Name, n.cfg.RunDir, n.cfg.Advertise, c.Targets
 	sc.TargetsNow = n.tunnels.source.Nodes
 	sc.Credentials, sc.Sockets, sc.Logger = n.cred, n.sockets, n.log

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"bytes"
@@ -26,17 +26,17 @@ func TestCheckCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	now, cfg := time.Now(), &config.Config{Name: "t1", Identity: mine, Target: &config.Target{}}
-	if err := checkCertificate(cfg, now); err != nil {
+	if err := CheckCertificate(cfg, now); err != nil {
 		t.Error(err)
 	}
-	if err := checkCertificate(cfg, now.Add(2*time.Hour)); !errors.Is(err, redoubt.ErrInvalid) {
+	if err := CheckCertificate(cfg, now.Add(2*time.Hour)); !errors.Is(err, redoubt.ErrInvalid) {
 		t.Errorf("expired: %v", err)
 	}
-	if err := checkCertificate(cfg, now.Add(-2*time.Hour)); !errors.Is(err, redoubt.ErrInvalid) {
+	if err := CheckCertificate(cfg, now.Add(-2*time.Hour)); !errors.Is(err, redoubt.ErrInvalid) {
 		t.Errorf("not valid yet: %v", err)
 	}
 	cfg.Name = "t2"
-	if err := checkCertificate(cfg, now); !errors.Is(err, redoubt.ErrDenied) {
+	if err := CheckCertificate(cfg, now); !errors.Is(err, redoubt.ErrDenied) {
 		t.Errorf("of another node: %v", err)
 	}
 }

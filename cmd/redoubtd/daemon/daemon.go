@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -30,6 +30,7 @@ const shutdownTimeout = 5 * time.Second
 // node is what both roles share: who this daemon is and its one port.
 type node struct {
 	cfg     *config.Config
+	machine Machine
 	cred    *pki.Credentials
 	mux     *netmux.Mux
 	tunnels tunnels
@@ -45,8 +46,8 @@ type node struct {
 // serve runs the daemon, with what an earlier life left for it, until it is told
 // to end or something that it cannot go on without has failed. It returns what
 // the next life goes on with, or nil if there shall be none.
-func serve(l *life, cfg *config.Config, log *slog.Logger, in *handover.Inherited) (*handover.State, error) {
-	n := &node{cfg: cfg, log: log, started: time.Now(), fatal: make(chan error, 1), sockets: handover.NewSockets(in.Listeners)}
+func serve(l *Process, cfg *config.Config, log *slog.Logger, in *handover.Inherited) (*handover.State, error) {
+	n := &node{cfg: cfg, machine: l.machine, log: log, started: time.Now(), fatal: make(chan error, 1), sockets: handover.NewSockets(in.Listeners)}
 	err := n.run(l, in)
 	if n.next == nil {
 		n.sockets.Close()
@@ -56,7 +57,7 @@ func serve(l *life, cfg *config.Config, log *slog.Logger, in *handover.Inherited
 	return n.next, err
 }
 
-func (n *node) run(l *life, in *handover.Inherited) (err error) {
+func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	cfg, log := n.cfg, n.log
 	if n.cred, err = loadIdentity(cfg); err != nil {
 		return err
@@ -67,7 +68,7 @@ func (n *node) run(l *life, in *handover.Inherited) (err error) {
 	if err := errors.Join(vfs.MakeDir(vfs.OS, cfg.DataDir, 1), os.MkdirAll(cfg.RunDir, 0o700)); err != nil {
 		return err
 	}
-	port, err := n.sockets.Listen("tcp:"+cfg.Listen, func() (net.Listener, error) { return netmux.ListenTCP(cfg.Listen) })
+	port, err := n.sockets.Listen("tcp:"+cfg.Listen, func() (net.Listener, error) { return n.machine.ListenTCP(cfg.Listen) })
 	if err != nil {
 		return err
 	}
@@ -152,9 +153,9 @@ func loadIdentity(cfg *config.Config) (*pki.Credentials, error) {
 	return cred, checkIdentity(cfg, cred)
 }
 
-// checkCertificate is asked before a life gives its place to the next: one that
+// CheckCertificate is asked before a life gives its place to the next: one that
 // runs keeps a valid certificate although its files are replaced by another.
-func checkCertificate(cfg *config.Config, now time.Time) error {
+func CheckCertificate(cfg *config.Config, now time.Time) error {
 	cred, err := loadIdentity(cfg)
 	if err != nil {
 		return err
@@ -187,7 +188,7 @@ func checkIdentity(cfg *config.Config, cred *pki.Credentials) error {
 // dial returns a dialer for a protocol of nodes of the given roles.
 func (n *node) dial(proto string, roles ...pki.Role) func(ctx context.Context, addr string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		return netmux.Dial(ctx, addr, proto, n.cred, roles...)
+		return n.machine.Dial.Dial(ctx, addr, proto, n.cred, roles...)
 	}
 }
 
@@ -230,7 +231,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups, Relay: n.relay,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
-		Started: n.started, Credentials: n.cred, Logger: n.log,
+		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, Logger: n.log,
 	}, host, t)
 	if src != nil {
 		s.FollowPolicies(src.policies)
@@ -260,7 +261,7 @@ func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 
 func serveAdmin(n *node, svc *service.Service, may admin.AuthoriseFunc) (stop func() error, err error) {
 	path := n.cfg.AdminSocket()
-	local, err := n.sockets.Listen("unix:"+path, func() (net.Listener, error) { return admin.ListenUnix(path) })
+	local, err := n.sockets.Listen("unix:"+path, func() (net.Listener, error) { return n.machine.ListenAdmin(path) })
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -19,11 +19,11 @@ type tunnels struct {
 // openTunnels comes before the roles, which dial as they open.
 func (n *node) openTunnels(undo *cleanup) {
 	if c := n.cfg.Relay; c != nil {
-		n.tunnels.relay = tunnel.NewRelay(n.mux, c.Targets, n.cred, n.log)
+		n.tunnels.relay = tunnel.NewRelay(n.mux, c.Targets, n.machine.Dial, n.cred, n.log)
 		undo.add(inBackground(n.tunnels.relay.Run))
 	}
 	if c := n.cfg.Source; c != nil {
-		n.tunnels.source = tunnel.NewHost(c.Targets, n.cred, n.log)
+		n.tunnels.source = tunnel.NewHost(c.Targets, n.machine.Dial, n.cred, n.log)
 		undo.add(inBackground(func(ctx context.Context) { n.tunnels.source.Run(ctx, n.mux) }))
 	}
 }
@@ -45,7 +45,7 @@ func (t *targetRole) takeLines(n *node) {
 			addrs = append(addrs, m.Addr)
 		}
 		return addrs
-	}, n.cred)
+	}, n.machine.Dial, n.cred)
 	t.undo.add(inBackground(n.tunnels.target.Run))
 }
 
@@ -56,6 +56,10 @@ func (n *node) relayed(host pki.Identity) bool { return len(n.tunnels.target.Way
 func (n *node) dialHost(proto string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		name, _ := netmux.Split(addr)
-		return n.tunnels.target.Ways(pki.Identity{Role: pki.RoleSource, Name: name}).Dial(ctx, addr, proto, n.cred, pki.RoleSource)
+		ways := n.tunnels.target.Ways(pki.Identity{Role: pki.RoleSource, Name: name})
+		if len(ways) == 0 {
+			ways = netmux.Ways{n.machine.Dial}
+		}
+		return ways.Dial(ctx, addr, proto, n.cred, pki.RoleSource)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"context"
@@ -37,7 +37,7 @@ func TestFiguresOfASource(t *testing.T) {
 	}
 	defer host.Close()
 	sock := filepath.Join(dir, "run", "metrics.sock")
-	n := &node{cfg: &config.Config{Name: "h"}, log: log}
+	n := &node{machine: thisMachine(), cfg: &config.Config{Name: "h"}, log: log}
 	n.cfg.Metrics.Listen = "unix:" + sock
 	svc := service.New(service.Node{Name: "h", Started: time.Now(), Logger: log}, host, nil)
 	stop, err := serveMetrics(n, svc)
