@@ -21,6 +21,8 @@ type greeting struct {
 	Cluster  string         `json:"cluster,omitempty"` // empty: it knows of none
 	Last     uint64         `json:"last"`              // how far its Raft log reaches; 0: it has none
 
+	CommandSet int `json:"command_set,omitempty"` // see catalog.CommandSet
+
 	// What the answering node knows of the one that asks.
 	You     standing `json:"you,omitempty"`
 	YouAddr string   `json:"you_address,omitempty"` // where it looks for it
@@ -60,7 +62,7 @@ func readGreeting(raw []byte) (g greeting, err error) {
 }
 
 func (n *Node) introduce() greeting {
-	return greeting{ID: n.o.ID, Instance: n.self.Instance, Run: n.life, Addr: n.o.Advertise, Cluster: n.clusterID(), Last: n.last()}
+	return greeting{ID: n.o.ID, Instance: n.self.Instance, Run: n.life, Addr: n.o.Advertise, Cluster: n.clusterID(), Last: n.last(), CommandSet: catalog.NewestCommandSet}
 }
 
 // last is how far the log reaches; while Raft starts, how far it did when it was opened.

@@ -77,18 +77,10 @@ func (n *Node) noteCluster(id string) {
 // nameCluster proposes an identity, if all that have a part in the log are there and know
 // of identities: an older version would end at the command.
 func (n *Node) nameCluster() error {
-	servers, _, err := n.servers()
+	addrs, err := n.otherMembers()
 	if err != nil {
 		return err
 	}
-	addrs := map[redoubt.NodeID]string{}
-	for _, s := range servers {
-		addrs[redoubt.NodeID(s.ID)] = string(s.Address)
-	}
-	for _, m := range n.catalog.Nodes() {
-		addrs[m.ID] = m.Addr
-	}
-	delete(addrs, n.o.ID)
 	name := n.clusterID()
 	for id, addr := range addrs {
 		g, err := n.greet(n.ctx, netmux.At(id, addr))

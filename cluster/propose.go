@@ -30,6 +30,9 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 		return nil, fail("propose", catalog.Name(cmd), fmt.Errorf("a node may be of a version that does not know it: %w", redoubt.ErrUnavailable),
 			"upgrade all nodes of the secondary, and start or remove those that are away")
 	}
+	if err := n.requireCommandSet(ctx, catalog.CommandSet(cmd)); err != nil {
+		return nil, fail("propose", catalog.Name(cmd), err, "upgrade all nodes of the secondary, and start or remove those that are away")
+	}
 	serial, floor, err := n.session.begin(ctx)
 	if err != nil {
 		return nil, n.gaveUp(cmd, err, nil)

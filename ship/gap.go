@@ -135,6 +135,9 @@ func (p *producer) add(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 		return w.LSN, b.Advance(w.LSN, w.Time)
 	}
 	if !p.x.gapOpen() {
+		if p.x.rereads(w) {
+			return s.addReread(b, w)
+		}
 		return s.add(b, w, p.x.hello.Reverse)
 	}
 	switch {

@@ -132,6 +132,9 @@ func (st *stream) storeItem(it *item) {
 	defer it.leave()
 	err := st.s.store(st.ctx, it)
 	if err == nil {
+		err = st.s.hideReread(st.ctx, it)
+	}
+	if err == nil {
 		err = st.s.nameMarks(st.ctx, it)
 	}
 	if err != nil {

@@ -16,6 +16,8 @@ const (
 	GapOverflow GapCause = 1
 	// GapResync: the source's journal was lost; its disks are compared with the last point.
 	GapResync GapCause = 2
+	// GapReread: the secondary lost copied blocks, and the source sent their newer content.
+	GapReread GapCause = 3
 )
 
 // String returns the cause in words.
@@ -25,6 +27,8 @@ func (c GapCause) String() string {
 		return "journal overflow"
 	case GapResync:
 		return "resynchronisation"
+	case GapReread:
+		return "repeated copy"
 	}
 	return fmt.Sprintf("cause-%d", uint8(c))
 }

@@ -172,6 +172,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		SetLives{Group: "g", Lives: Lives{Life: "a", Epoch: 1, Addr: "10.0.0.1", Lost: "b", Others: []OtherLife{{"c", "10.0.0.2", 5, 6}}}, Resync: 2, Now: 7}, FollowEpoch{Group: "g", Epoch: 1, Source: 3, Reason: "why", Now: 7}, ForgetGroup{Group: "g", UUID: "uuid-g"},
 		PutDocuments{[]Document{{"host", "h", 0, []byte("{}")}}},
 		OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: GapOverflow, Now: 5},
+		HidePoints{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 11, Whole: 20, Since: 4, Now: 5}, RevealEpoch{Group: "g", Epoch: 1},
 		InviteNode{ID: "n4"}, AnnounceNode{Node: NodeInfo{ID: "n4", Addr: "a:1", Instance: "i"}, Domain: "d"}, ActivateNode{ID: "n4"},
 		DrainNode{ID: "n1", Successor: "n2", Leave: true}, RemoveNode{ID: "n1", Force: true}, NameCluster{ID: "c1"}, NoteSectors{Group: "g", Sectors: Sectors{1: 4096}},
 		LevelShards{Moves: []ShardMove{{ShardRef{Group: "g", Epoch: 1}, "n4"}}}, PlanMoves{Moves: []ShardMove{{ShardRef{Group: "g", Epoch: 1}, "n4"}}}, FinishMoves{Node: "n4", Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}}} {

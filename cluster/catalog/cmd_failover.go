@@ -77,7 +77,9 @@ func (c CancelFailover) apply(s *state) (any, error) {
 		n.settle()
 		return s.put(&n), nil
 	}
-	n.begin(s, redoubt.Fork{Epoch: c.NewEpoch, Parent: g.Before.Epoch, At: g.Before.LSN}, SourceWriter(g.Source), next)
+	fork := redoubt.Fork{Epoch: c.NewEpoch, Parent: g.Before.Epoch, At: g.Before.LSN}
+	s.keepHiding(g, fork)
+	n.begin(s, fork, SourceWriter(g.Source), next)
 	n.Before, n.Promoted, n.PromotedAt, n.Receipt = redoubt.Position{}, redoubt.Position{}, 0, nil
 	n.KnownHead, n.KnownHeadTime, n.LastContact = 0, 0, 0
 	return s.put(&n), nil

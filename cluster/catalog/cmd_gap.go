@@ -94,7 +94,8 @@ func (d *decoder) gaps() (out []Gap) {
 	for range d.count(maxLineage, "number of gaps") {
 		g := Gap{Epoch: d.epoch(), After: d.lsn(), Whole: d.lsn(), Since: d.i64(), Until: d.i64(), Opened: d.i64(), Cause: GapCause(d.u8())}
 		at := redoubt.Position{Epoch: g.Epoch, LSN: g.After}
-		if g.Epoch == 0 || at.Compare(last) < 0 || g.Whole != 0 && g.Whole <= g.After || len(out) > 0 && out[len(out)-1].Epoch == g.Epoch && out[len(out)-1].Open() {
+		afterOpen := len(out) > 0 && out[len(out)-1].Epoch == g.Epoch && out[len(out)-1].Open()
+		if g.Epoch == 0 || at.Compare(last) < 0 || g.Whole != 0 && g.Whole <= g.After || afterOpen && g.Cause != GapReread {
 			d.bad("bad gap")
 			return nil
 		}

@@ -171,7 +171,7 @@ func (b *SegmentBatch) apply(s *state) error {
 	if len(segs) == 0 {
 		return nil
 	}
-	_, behind := s.hidden(g, g.Committed)
+	_, behind := s.catchingUp(g, g.Committed)
 	behind = behind || s.openGap(g.ID, g.Epoch) >= 0
 	for i := range segs {
 		s.addSegment(g.ID, &segs[i])
@@ -183,7 +183,7 @@ func (b *SegmentBatch) apply(s *state) error {
 	n.Committed.LSN, n.CommittedTime, n.Baseline = lsn, at, base
 	n.settle()
 	s.regain(&n, again)
-	if _, in := s.hidden(&n, n.Committed); behind && !in {
+	if _, in := s.catchingUp(&n, n.Committed); behind && !in {
 		n.catchUp(StateResyncing, StateProtected)
 	}
 	s.put(&n)

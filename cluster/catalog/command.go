@@ -95,6 +95,9 @@ const (
 	kindReopenRun       kind = 96
 	kindNoteSectors     kind = 97
 	kindPutDocuments    kind = 98
+
+	kindRevealEpoch kind = 110
+	kindHidePoints  kind = 111
 )
 
 func (k kind) String() string {
@@ -111,7 +114,7 @@ func (k kind) String() string {
 		kindBeginJob: "BeginJob", kindClaimJob: "ClaimJob", kindStepJob: "StepJob", kindEndJob: "EndJob", kindTellJob: "TellJob",
 		kindOperate: "Operate", kindEraseDone: "EraseDone", kindNoteDisks: "NoteDisks", kindChangeDisks: "ChangeDisks", kindRenewGroup: "RenewGroup",
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
-		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments",
+		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
@@ -313,6 +316,10 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return decodeTellJob(d), true
 	case kindLevelShards:
 		return LevelShards(decodePlanMoves(d)), true
+	case kindRevealEpoch:
+		return RevealEpoch{Group: d.groupID(), Epoch: d.epoch()}, true
+	case kindHidePoints:
+		return decodeHidePoints(d), true
 	case kindNameCluster:
 		return NameCluster{ID: d.str(maxName, "cluster")}, true
 	case kindAddMarks:

@@ -30,7 +30,8 @@ func (c *Catalog) OpenGapOf(id redoubt.GroupID, e redoubt.Epoch) (Gap, bool) {
 	return c.s.gaps[id][i], true
 }
 
-// openGap returns the place of the epoch's open gap, or -1. It is the epoch's last one.
+// openGap returns the place of the epoch's open gap, or -1. Only gaps of the cause
+// GapReread can follow it.
 func (s *state) openGap(id redoubt.GroupID, e redoubt.Epoch) int {
 	return slices.IndexFunc(s.gaps[id], func(g Gap) bool { return g.Epoch == e && g.Open() })
 }
@@ -38,6 +39,17 @@ func (s *state) openGap(id redoubt.GroupID, e redoubt.Epoch) int {
 // hidden returns the gap in which p lies, if it lies in one.
 func (s *state) hidden(g *Group, p redoubt.Position) (Gap, bool) {
 	return timeline.GapAt(s.gaps[g.ID], g.Written(p))
+}
+
+// catchingUp returns the gap in which p lies, if it is one that a baseline ends.
+func (s *state) catchingUp(g *Group, p redoubt.Position) (Gap, bool) {
+	p = g.Written(p)
+	for _, gap := range s.gaps[g.ID] {
+		if gap.Cause != GapReread && gap.Hides(p) {
+			return gap, true
+		}
+	}
+	return Gap{}, false
 }
 
 // visible refuses a position that lies in a gap.
@@ -85,7 +97,7 @@ func (s *state) closeGap(g *Group, sg *Segment) {
 // inherit begins a gap in the epoch that forks at f, if it forks inside of one,
 // and returns the state that g then has instead of next.
 func (s *state) inherit(g *Group, f redoubt.Fork, next State) State {
-	gap, in := s.hidden(g, redoubt.Position{Epoch: f.Parent, LSN: f.At})
+	gap, in := s.catchingUp(g, redoubt.Position{Epoch: f.Parent, LSN: f.At})
 	if !in {
 		return next
 	}

@@ -25,6 +25,7 @@ type (
 const (
 	GapOverflow = timeline.GapOverflow
 	GapResync   = timeline.GapResync
+	GapReread   = timeline.GapReread
 	NoPoint     = timeline.NoPoint
 	PinOperator = timeline.PinOperator
 	PinHold     = timeline.PinHold

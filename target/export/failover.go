@@ -57,10 +57,14 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 }
 
 func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
+	if err := m.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
+		m.o.Logger.Error("the failover cannot open production's stored writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+	}
 	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, at)
 	if err != nil {
 		return nil, err
 	}
+	point = m.o.Node.Catalog().FailoverPoint(&g, point)
 	if err := m.o.Store.MakeRoom(m.o.Dir, exportRoom); err != nil {
 		return nil, err // before anybody's writer changes
 	}

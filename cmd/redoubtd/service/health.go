@@ -86,7 +86,7 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
 	if s.target != nil && g.GetRole() == "target" {
 		b.Unreadable, b.WayOut = s.unreadable(redoubt.GroupID(g.GetId()))
-		b.Site = slices.Concat(b.Site, s.unfit(redoubt.GroupID(g.GetId())), reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
+		b.Site = slices.Concat(b.Site, reasons(s.noNewPoints(redoubt.GroupID(g.GetId()))), s.unfit(redoubt.GroupID(g.GetId())), reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
 	}
 	if s.source == nil || g.GetRole() != "source" {
 		return b
@@ -110,6 +110,14 @@ func (s *health) unreadable(id redoubt.GroupID) (why, wayOut string) {
 		return err.Error(), ""
 	}
 	return "", ""
+}
+
+// noNewPoints reports a group whose newest recovery point is not its last stored write.
+func (s *health) noNewPoints(id redoubt.GroupID) []ship.Trouble {
+	if err := s.target.Store.NoNewPoints(id); err != nil {
+		return []ship.Trouble{{Critical: true, Code: "no-new-points", Text: err.Error(), Hint: redoubt.Hint(err)}}
+	}
+	return nil
 }
 
 // speaker says what is wrong with who speaks as the group's source: two hosts do,
@@ -183,6 +191,7 @@ func (s *health) GroupTroubles(id redoubt.GroupID) (out []ship.Trouble) {
 	if s.target == nil {
 		return nil
 	}
+	out = s.noNewPoints(id)
 	why, wayOut := s.unreadable(id)
 	for _, r := range admin.RecoveryHealth(string(id), s.lastCheck(id), why, wayOut).Reasons {
 		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: s.node.Name + " reports: " + r.Text, Hint: r.Hint})

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/netmux"
+)
+
+// A node stops at a command that it does not know. So a command of a later command set (see
+// catalog.CommandSet) is proposed only when every member has that set. Members state their set in
+// their greeting. Once all have stated it, a document records the fact, so that it stays known
+// while a member is away.
+const (
+	commandSetKind = "cluster"
+	commandSetName = "command-set"
+)
+
+// recordedCommandSet returns the command set that all members are known to have.
+func recordedCommandSet(c *catalog.Catalog) int {
+	set, _ := strconv.Atoi(string(c.Document(commandSetKind, commandSetName).Body)) // if it is unknown, the members are asked
+	return set
+}
+
+// requireCommandSet fails unless all members have the command set.
+func (n *Node) requireCommandSet(ctx context.Context, set int) error {
+	if set == 0 || recordedCommandSet(n.catalog) >= set {
+		return nil
+	}
+	addrs, err := n.otherMembers()
+	if err != nil {
+		return err
+	}
+	for id, addr := range addrs {
+		g, err := n.greet(ctx, netmux.At(id, addr))
+		if err != nil {
+			return fmt.Errorf("the version of node %s is unknown (%v): %w", id, err, redoubt.ErrUnavailable)
+		}
+		if g.CommandSet < set {
+			return fmt.Errorf("node %s runs an older version: %w", id, redoubt.ErrUnavailable)
+		}
+	}
+	return nil
+}
+
+// RecordUpgrade records in the catalog that all members have this program's command set, if they
+// do. It returns at once if that is recorded already, or if this node is not the leader.
+func (n *Node) RecordUpgrade(ctx context.Context) error {
+	if !n.IsLeader() || recordedCommandSet(n.catalog) >= catalog.NewestCommandSet {
+		return nil
+	}
+	doc := n.catalog.Document(commandSetKind, commandSetName)
+	if err := n.requireCommandSet(ctx, catalog.NewestCommandSet); err != nil {
+		return err
+	}
+	doc.Body = []byte(strconv.Itoa(catalog.NewestCommandSet))
+	_, err := n.Propose(ctx, catalog.PutDocuments{Documents: []catalog.Document{doc}})
+	return err
+}
+
+// otherMembers returns the addresses of the other nodes that receive the log.
+func (n *Node) otherMembers() (map[redoubt.NodeID]string, error) {
+	servers, _, err := n.servers()
+	if err != nil {
+		return nil, err
+	}
+	addrs := map[redoubt.NodeID]string{}
+	for _, s := range servers {
+		addrs[redoubt.NodeID(s.ID)] = string(s.Address)
+	}
+	for _, m := range n.catalog.Nodes() {
+		addrs[m.ID] = m.Addr
+	}
+	delete(addrs, n.o.ID)
+	return addrs, nil
+}

@@ -1,0 +1,31 @@
+package cluster
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+)
+
+// A node that is away may be of an older version, unless its upgrade was recorded.
+func TestNewCommandsWaitForAllNodes(t *testing.T) {
+	s := newSite(t, 3)
+	s.eventually(func() bool { return s.leader().node.Catalog().Cluster() != "" }, "an identity")
+	propose := func(want error) {
+		t.Helper()
+		if _, err := s.leader().node.Propose(t.Context(), catalog.RevealEpoch{Group: "g", Epoch: 1}); !errors.Is(err, want) {
+			t.Fatalf("got %v, want %v", err, want)
+		}
+	}
+	away := s.follower()
+	away.kill()
+	propose(redoubt.ErrUnavailable)
+	away.start()
+	s.eventually(func() bool {
+		n := s.leader().node
+		return n.RecordUpgrade(t.Context()) == nil && recordedCommandSet(n.Catalog()) == catalog.NewestCommandSet
+	}, "the record of the upgrade")
+	s.follower().kill()
+	propose(redoubt.ErrNotFound) // the catalog's verdict
+}
