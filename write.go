@@ -39,7 +39,7 @@ const (
 	// KindBookmark names a point: Data is the name, Extent is empty.
 	KindBookmark Kind = 6
 	// KindResize says that the disk has Extent.Off bytes from here on, Extent.Len
-	// is 0. A disk only grows; what it grows by reads as zeros.
+	// is 0. A disk only grows; what it grows by reads as zeros until later records fill it.
 	KindResize Kind = 7
 	// KindJoin says that the disk, of Extent.Off bytes, belongs to the group's points
 	// from here on: what was written and copied of it before makes it whole.

@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -38,11 +39,38 @@ func (g *Group) resizer(id redoubt.DiskID) (resizer, error) {
 	return nil, &redoubt.Error{Op: "grow disk", Object: d.info.Name, Err: redoubt.ErrState, Hint: "only disks at the source grow"}
 }
 
-// Grow makes a disk larger: a resize and zeros over what is new enter the order
-// together and become durable; then done is called, and only if it returns nil
-// clients may use the new bytes. So whoever finds after a crash that done has not
-// happened may do it all again. Nobody else may grow the disk meanwhile.
+// Grow makes a disk larger and discards what its backing holds in the new range: a resize
+// and a trim enter the order together and become durable; then done is called, and only
+// if it returns nil clients may use the new bytes. So whoever finds after a crash that done
+// has not happened may do it all again. Nobody else may grow the disk meanwhile.
 func (g *Group) Grow(ctx context.Context, id redoubt.DiskID, from, to uint64, done func() error) error {
+	return g.grow(ctx, id, from, to, true, done)
+}
+
+// Extend is Grow, but the new range keeps what the backing holds there. No record describes
+// that content: done finds it with BackingData and sees to it that it is replicated.
+func (g *Group) Extend(ctx context.Context, id redoubt.DiskID, from, to uint64, done func() error) error {
+	return g.grow(ctx, id, from, to, false, done)
+}
+
+func (g *Group) grow(ctx context.Context, id redoubt.DiskID, from, to uint64, discard bool, done func() error) error {
+	return g.Resize(id, from, to, func() error {
+		ws := []redoubt.Write{{Disk: id, Kind: redoubt.KindResize, Extent: redoubt.Extent{Off: to}}}
+		if discard && to > from {
+			ws = append(ws, redoubt.Write{Disk: id, Kind: redoubt.KindTrim, Extent: redoubt.Extent{Off: from, Len: to - from}})
+		}
+		if err := g.submit(submission{ws: ws, control: true, ctx: ctx}); err != nil {
+			return err
+		}
+		if err := g.j.Sync(ctx, ws[len(ws)-1].LSN); err != nil {
+			return err
+		}
+		return done()
+	})
+}
+
+// Resize is Extend without a record, for a size that the other site already knows.
+func (g *Group) Resize(id redoubt.DiskID, from, to uint64, done func() error) error {
 	r, err := g.resizer(id)
 	if err != nil {
 		return err
@@ -54,21 +82,51 @@ func (g *Group) Grow(ctx context.Context, id redoubt.DiskID, from, to uint64, do
 	if err := r.Resize(to); err != nil {
 		return err
 	}
-	ws := []redoubt.Write{{Disk: id, Kind: redoubt.KindResize, Extent: redoubt.Extent{Off: to}}}
-	if to > from {
-		ws = append(ws, redoubt.Write{Disk: id, Kind: redoubt.KindZero, Extent: redoubt.Extent{Off: from, Len: to - from}})
-	}
-	if err := g.submit(submission{ws: ws, control: true, ctx: ctx}); err != nil {
-		return err
-	}
-	if err := g.j.Sync(ctx, ws[len(ws)-1].LSN); err != nil {
-		return err
-	}
 	if err := done(); err != nil {
 		return err
 	}
 	d.size.Store(max(to, d.size.Load()))
 	return nil
+}
+
+// scanBudget is how many bytes BackingData reads to find out whether they are zeros.
+const scanBudget = 64 << 20
+
+// BackingData returns the parts of e in which a disk's backing may hold anything but zeros,
+// and makes them durable. The range may lie beyond the size that clients see. The first
+// 64 MiB that are not holes are read; all others count as data.
+func (g *Group) BackingData(id redoubt.DiskID, e redoubt.Extent) (data []redoubt.Extent, err error) {
+	d, err := g.disk("scan disk", id, redoubt.Extent{})
+	if err != nil {
+		return nil, err
+	}
+	buf := make([]byte, len(zeroPage))
+	for at, read := e.Off, uint64(0); at < e.End(); {
+		next, more := redoubt.Extent{Off: at, Len: e.End() - at}, true
+		if d.holes != nil {
+			next, more = d.holes.NextData(at)
+		}
+		if next = next.Intersect(e); !more || next.Empty() {
+			break
+		}
+		zeros := false
+		if read < scanBudget {
+			next.Len = min(next.Len, uint64(len(buf)))
+			if err := d.backing.ReadAt(buf[:next.Len], next.Off); err != nil {
+				return nil, err
+			}
+			read, zeros = read+next.Len, bytes.Equal(buf[:next.Len], zeroPage[:next.Len])
+		}
+		if at = next.End(); !zeros {
+			data = append(data, next)
+		}
+	}
+	// The new size of a file, and what another program wrote there, may be in the page cache only.
+	if err := d.backing.Sync(); err != nil {
+		g.fail("sync disk "+d.info.Name, err)
+		return nil, err
+	}
+	return data, nil
 }
 
 // Blank makes a disk read as zeros from an offset on, beside the journal: for

@@ -74,7 +74,7 @@ func TestGrow(t *testing.T) {
 		t.Fatal(err)
 	}
 	ws := records(t, j, 0)
-	kinds := []redoubt.Kind{redoubt.KindResize, redoubt.KindZero, redoubt.KindResize, redoubt.KindZero, redoubt.KindWrite}
+	kinds := []redoubt.Kind{redoubt.KindResize, redoubt.KindTrim, redoubt.KindResize, redoubt.KindTrim, redoubt.KindWrite}
 	for i, k := range kinds {
 		if len(ws) != len(kinds) || ws[i].Kind != k || k == redoubt.KindResize && ws[i].Extent != (redoubt.Extent{Off: large}) {
 			t.Fatalf("journaled %v", ws)

@@ -17,6 +17,9 @@ func (s *Sender) add(b *Builder, w *redoubt.Write, reverse bool) (redoubt.LSN, e
 		if s.o.SkipCopies {
 			return w.LSN, b.Advance(w.LSN, w.Time)
 		}
+		if clears(w) && !reverse {
+			return w.LSN, addClear(b, w)
+		}
 		return s.addCopy(b, w, reverse)
 	case redoubt.KindBaseline:
 		if s.o.SkipCopies {

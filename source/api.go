@@ -46,10 +46,11 @@ func (g *Group) Users(disk string) (u blockdev.Users, unfrozen bool) {
 }
 
 // Grow makes a disk larger, to size bytes or, if size is 0, to what its image
-// or device has by now. What is new reads as zeros, on both sites; points of
-// before keep the old size. Clients see the new size when they connect again.
+// or device has by now. What the image holds in the new range is kept and replicated;
+// earlier points keep the old size. Clients see the new size when they connect again.
 func (g *Group) Grow(ctx context.Context, name string, size uint64) (before, after redoubt.Disk, err error) {
-	return g.growth.grow(ctx, name, size)
+	out, err := g.GrowWith(ctx, name, GrowOptions{Size: size})
+	return out.Before, out.After, err
 }
 
 // RemoveDisk takes a disk out of the group: its clients are sent away, what they

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // A copier puts the disks' present content, or what of it differs from the
@@ -39,7 +40,12 @@ type copyState struct {
 	Baseline redoubt.LSN    `json:"baseline,omitempty"`
 	Epoch    redoubt.Epoch  `json:"epoch,omitempty"` // in which a disk is added
 	Told     redoubt.LSN    `json:"told,omitempty"`  // where it was said to have joined
-	Zeros    bool           `json:"zeros,omitempty"` // holes are copied too: the history beneath may hold data there
+	Zeros    bool           `json:"zeros,omitempty"` // holes must arrive as zeros: the history beneath may hold data there
+	// With Zeros, Sparse says that the disks are cleared at the secondary first and holes are
+	// then skipped, and Cleared that the journal has those records. A copy that an earlier
+	// version began has neither, and reads the holes.
+	Sparse  bool `json:"sparse,omitempty"`
+	Cleared bool `json:"cleared,omitempty"`
 	// Deferred says that the first copy waits and has never begun: no write was shipped.
 	Deferred bool `json:"deferred,omitempty"`
 	// Resync, if not nil, says that only what differs from its base is copied.
@@ -93,9 +99,9 @@ func (c *copier) restart(zeros bool) error {
 // initial is the state of a copy that has not begun.
 func (c *copier) initial(zeros bool) copyState {
 	disks := c.lineup()
-	st := copyState{Zeros: zeros}
+	st := copyState{Zeros: zeros, Sparse: zeros}
 	for _, d := range disks {
-		for e, more := c.next(d, 0, zeros); more; e, more = c.next(d, e.End(), zeros) {
+		for e, more := c.disks.NextData(d.ID, 0); more; e, more = c.disks.NextData(d.ID, e.End()) {
 			st.Total += e.Len
 		}
 	}
@@ -106,8 +112,8 @@ func (c *copier) initial(zeros bool) copyState {
 }
 
 // next returns what is to be copied next of a disk, from an offset on.
-func (c *copier) next(d redoubt.Disk, from uint64, zeros bool) (redoubt.Extent, bool) {
-	if zeros {
+func (c *copier) next(d redoubt.Disk, from uint64, holes bool) (redoubt.Extent, bool) {
+	if holes {
 		return redoubt.Extent{Off: from, Len: d.Size - from}, from < d.Size
 	}
 	return c.disks.NextData(d.ID, from)
@@ -254,8 +260,39 @@ func (c *copier) run(ctx context.Context) error {
 	return c.save()
 }
 
+// clear has the secondary forget what it holds of the disks, so that holes need not be read.
+// That is durable before any data is announced, and never repeated: a copy that resumes after
+// a crash may already have ended at the secondary, and its recovery points would be wiped.
+func (c *copier) clear() error {
+	for _, d := range c.lineup() {
+		if err := c.disks.AppendControl([]redoubt.Write{ship.ClearRecord(d)}); err != nil {
+			return err
+		}
+	}
+	if err := c.flush(c.journal.Head().LSN); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	st := c.state
+	c.mu.Unlock()
+	st.Cleared = true
+	if err := c.putState(c.key, st); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	c.state.Cleared = true
+	c.mu.Unlock()
+	return nil
+}
+
 // everything announces all that the disks hold.
 func (c *copier) everything(ctx context.Context, st copyState, q *queue) error {
+	if st.Sparse && !st.Cleared {
+		if err := c.clear(); err != nil {
+			return err
+		}
+	}
+	holes := st.Zeros && !st.Sparse
 	for _, d := range c.lineup() {
 		if d.ID < st.Disk {
 			continue
@@ -264,7 +301,7 @@ func (c *copier) everything(ctx context.Context, st copyState, q *queue) error {
 		if d.ID == st.Disk {
 			from = st.Next
 		}
-		for e, more := c.next(d, from, st.Zeros); more; e, more = c.next(d, from, st.Zeros) {
+		for e, more := c.next(d, from, holes); more; e, more = c.next(d, from, holes) {
 			if err := c.await(ctx); err != nil {
 				return err
 			}

@@ -61,7 +61,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.bookmarks = &bookmarks{core: c, authority: a, exports: g.exports, copy: g.copy}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = &verifier{core: c, authority: a, contact: g.contact, copy: g.copy}
-	g.growth = &growth{core: c, authority: a}
+	g.growth = &growth{core: c, authority: a, senderTurn: make(chan struct{}, 1)}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, obey: g.obey}

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/crashpoint"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -15,81 +17,178 @@ import (
 const sizesKey = "sizes"
 
 // growth makes disks larger while they are used.
+//
+// The new range keeps what the image holds there. Usually that is nothing, and a resize
+// record is all that the secondary needs. Otherwise the resize record is given up, as if the
+// journal had overflowed, and the data is marked dirty. The catch-up then copies it, resumes
+// after a crash, and ends with a baseline, so no recovery point has the new size without
+// the data. The sender is stopped meanwhile, or it could ship the resize record first.
+//
+// The order of steps is: the identity, so that the image is opened with the new size; the
+// resize record; the dirty map; sizesKey; and only then may clients use the range. If
+// sizesKey is behind the identity, the steps are repeated.
 type growth struct {
 	*core
 	authority *authority
 	declared  sync.Map   // DiskID to declaration: the sizes that the stream has told
 	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one
+	// senderTurn is full while the sender runs or is kept from running. It is taken before step.
+	senderTurn chan struct{}
 }
 
-// grow does Group.Grow. The order of steps: the identity, so that the image is opened with the new
-// size; the journal, in the one order of writes; what the journal has told; and
-// only then may clients use it.
-func (gr *growth) grow(ctx context.Context, name string, size uint64) (before, after redoubt.Disk, err error) {
+// GrowOptions says how a disk grows.
+type GrowOptions struct {
+	Size uint64 // in bytes; 0 means what the image or device has by now
+	Zero bool   // discard what the image holds in the new range
+}
+
+// Grown is the result of Group.GrowWith.
+type Grown struct {
+	Before, After redoubt.Disk
+	// CopyBytes is how much of the new range is copied to the secondary. The group has no
+	// new recovery points until that is done.
+	CopyBytes uint64
+}
+
+// GrowWith is Grow with options.
+func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out Grown, err error) {
+	for stopped := false; !stopped; {
+		if end := g.roster.endStream.Load(); end != nil {
+			(*end)()
+		}
+		select {
+		case g.growth.senderTurn <- struct{}{}:
+			stopped = true
+		case <-time.After(ackPoll): // the next sender came first
+		case <-ctx.Done():
+			return out, ctx.Err()
+		}
+	}
+	defer func() { <-g.growth.senderTurn }()
+	return g.growth.grow(ctx, name, o)
+}
+
+// runSender runs s unless a disk is being grown, in which case it waits for that first.
+func (gr *growth) runSender(ctx context.Context, s *ship.Sender) error {
+	select {
+	case gr.senderTurn <- struct{}{}:
+		defer func() { <-gr.senderTurn }()
+		return s.Run(ctx)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Grown, err error) {
 	gr.authority.step.Lock()
 	defer gr.authority.step.Unlock()
-	fail := func(err error, hint string) (redoubt.Disk, redoubt.Disk, error) {
-		return before, after, &redoubt.Error{Op: "grow disk", Object: name, Err: err, Hint: hint}
+	fail := func(err error, hint string) (Grown, error) {
+		return out, &redoubt.Error{Op: "grow disk", Object: name, Err: err, Hint: hint}
 	}
-	disks := slices.Clone(gr.authority.identity().Disks)
-	i := slices.IndexFunc(disks, func(d redoubt.Disk) bool { return d.Name == name })
-	if i < 0 {
+	d, ok := gr.authority.identity().disk(name)
+	if !ok {
 		return fail(redoubt.ErrNotFound, "`redoubt disk list` names the disks")
 	}
-	before, after = disks[i], disks[i]
+	out.Before, out.After = d, d
 	if err := gr.authority.onlyWriter("grow disk", name, "grow it when the group is back here"); err != nil {
-		return before, after, err
+		return out, err
 	}
-	if gr.authority.identity().joins(before.ID) {
+	if _, stopped := gr.authority.stopped(); stopped {
+		return fail(obstacle("a failover is under way"), "wait for it, or cancel it")
+	}
+	if gr.authority.identity().joins(d.ID) {
 		return fail(fmt.Errorf("it is being added: %w", redoubt.ErrState), "wait until it is a part of the group's points; `redoubt status` shows it")
 	}
-	room, err := gr.disks.Room(before.ID)
+	room, err := gr.disks.Room(d.ID)
 	if err != nil {
-		return before, after, err
+		return out, err
 	}
-	sector := uint64(max(redoubt.SectorSize, before.Sector))
+	sector, size := uint64(max(redoubt.SectorSize, d.Sector)), o.Size
 	if size == 0 {
 		size = room - room%sector
 	}
+	if v, ok := gr.disks.Volume(name); ok {
+		out.Before.Size = v.Disk().Size // less than d.Size if an earlier attempt failed halfway
+	}
 	switch {
-	case size == before.Size:
-		return before, before, nil
-	case size < before.Size:
-		return fail(fmt.Errorf("it has %d bytes and would have %d: %w", before.Size, size, redoubt.ErrInvalid), "a protected disk does not shrink; protect a smaller one beside it")
+	case size < d.Size:
+		return fail(fmt.Errorf("it has %d bytes and would have %d: %w", d.Size, size, redoubt.ErrInvalid), "a protected disk does not shrink; protect a smaller one beside it")
+	case size == out.Before.Size:
+		return out, nil
 	case size > room:
 		return fail(fmt.Errorf("its image has %d bytes only: %w", room, redoubt.ErrInvalid), "enlarge the image or device first, for example with truncate or lvextend")
 	case size > redoubt.MaxDiskSize || size%sector != 0:
 		return fail(fmt.Errorf("%d bytes: %w", size, redoubt.ErrInvalid), fmt.Sprintf("a size is a multiple of %d, up to %d", sector, uint64(redoubt.MaxDiskSize)))
 	}
-	if err := gr.noteSize(before); err != nil {
-		return before, after, err
+	if err := gr.noteSize(d); err != nil {
+		return out, err
 	}
-	after.Size = size
-	disks[i] = after
-	gr.sizing.Lock()
-	err = gr.authority.changeIdentity(func(id *identity) { id.Disks = disks })
-	gr.sizing.Unlock()
-	if err != nil {
-		return before, after, err
+	out.After.Size = size
+	if err := gr.setSize(out.After); err != nil {
+		return out, err
 	}
-	if err := gr.enlarge(ctx, before.Size, after); err != nil {
-		return before, after, err
+	crashpoint.Here("source.grow.identity")
+	if out.CopyBytes, err = gr.enlarge(ctx, out.Before.Size, out.After, o.Zero); err != nil {
+		return out, err
 	}
-	gr.log.Info("disk grown", "disk", name, "from", before.Size, "to", after.Size)
-	return before, after, nil
+	gr.log.Info("disk grown", "disk", name, "from", out.Before.Size, "to", size, "bytes_to_copy", out.CopyBytes)
+	return out, nil
 }
 
-// enlarge journals that d has grown from so many bytes, and lets clients use it.
-func (gr *growth) enlarge(ctx context.Context, from uint64, d redoubt.Disk) error {
-	return gr.disks.Grow(ctx, d.ID, from, d.Size, func() error {
-		told, err := gr.told()
-		if err != nil {
+// setSize stores the size of d in the identity.
+func (gr *growth) setSize(d redoubt.Disk) error {
+	gr.sizing.Lock()
+	defer gr.sizing.Unlock()
+	return gr.authority.changeIdentity(func(id *identity) {
+		id.Disks = slices.Clone(id.Disks)
+		id.Disks[slices.IndexFunc(id.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })] = d
+	})
+}
+
+// enlarge journals that d has grown from so many bytes, and lets clients use it. It returns
+// how many bytes will be copied. No sender may be running.
+func (gr *growth) enlarge(ctx context.Context, from uint64, d redoubt.Disk, zero bool) (copied uint64, err error) {
+	done := func() error {
+		gr.note(d)
+		return gr.markTold(d)
+	}
+	if zero {
+		return 0, gr.disks.Grow(ctx, d.ID, from, d.Size, done)
+	}
+	err = gr.disks.Extend(ctx, d.ID, from, d.Size, func() (err error) {
+		crashpoint.Here("source.grow.journaled")
+		if copied, err = gr.scheduleCopy(d.ID, redoubt.Extent{Off: from, Len: d.Size - from}); err != nil {
 			return err
 		}
-		told[d.ID] = d.Size
-		gr.note(d)
-		return gr.putState(sizesKey, told)
+		return done()
 	})
+	return copied, err
+}
+
+// scheduleCopy has the catch-up copy the data that the image holds in a new range.
+func (gr *growth) scheduleCopy(d redoubt.DiskID, added redoubt.Extent) (bytes uint64, err error) {
+	data, err := gr.disks.BackingData(d, added)
+	cursor := gr.secondary()
+	if err != nil || len(data) == 0 || cursor == nil { // protecting the group again copies everything
+		return 0, err
+	}
+	for _, e := range data {
+		bytes += e.Len
+	}
+	if err := gr.custody.GiveUp(cursor, gr.journal.Head().LSN); err != nil {
+		return 0, err
+	}
+	return bytes, gr.journal.MarkDirty(d, data)
+}
+
+// markTold stores that the growth of d is complete.
+func (gr *growth) markTold(d redoubt.Disk) error {
+	told, err := gr.told()
+	if err != nil {
+		return err
+	}
+	told[d.ID] = d.Size
+	return gr.putState(sizesKey, told)
 }
 
 // noteSize remembers the size of a disk that has not grown yet.
@@ -127,7 +226,7 @@ func (gr *growth) finish() error {
 		case first && !known:
 			told[d.ID] = d.Size
 		case known && from < d.Size:
-			if err := gr.enlarge(context.Background(), from, d); err != nil {
+			if _, err := gr.enlarge(context.Background(), from, d, false); err != nil {
 				return err
 			}
 		}
@@ -160,6 +259,9 @@ func (gr *growth) declare(w ship.Welcome) error {
 		told, _ := gr.declared.Load(d.ID)
 		if i < 0 || w.Disks[i].Size >= d.Size || told == (declaration{w.Epoch, d.Size}) {
 			continue
+		}
+		if v, ok := gr.disks.Volume(d.Name); ok && v.Disk().Size < d.Size {
+			continue // its growth failed halfway, and its data may not be marked dirty yet
 		}
 		ws := []redoubt.Write{{Disk: d.ID, Kind: redoubt.KindResize, Extent: redoubt.Extent{Off: d.Size}}}
 		if err := gr.disks.AppendControl(ws); err != nil {

@@ -85,7 +85,5 @@ func TestAJoinAfterAResyncCopiesHoles(t *testing.T) {
 	}
 	defer g.writer().runCopies(t.Context())()
 	eventually(t, "the join", func() bool { return g.journal.Head().LSN > 1 })
-	if _, total, _ := g.roster.adds.Progress(); total != 1<<20 {
-		t.Errorf("%d bytes are copied", total)
-	}
+	eventually(t, "copy records for the whole disk", func() bool { return announcedBytes(t, g) == 1<<20 })
 }

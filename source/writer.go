@@ -57,7 +57,7 @@ func (m writer) ship(ctx context.Context) {
 		m.contact.setSender(s)
 		stream, end := context.WithCancel(ctx)
 		m.roster.endStream.Store(&end)
-		err := s.Run(stream)
+		err := m.growth.runSender(stream, s)
 		again := stream.Err() != nil
 		end()
 		m.contact.setSender(nil)

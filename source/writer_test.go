@@ -98,6 +98,8 @@ func TestCopyRestsForAnew(t *testing.T) {
 	end := map[redoubt.DiskID]uint64{}
 	err := g.journal.Replay(at+1, func(w *redoubt.Write) error {
 		switch {
+		case w.Extent.Len > copyExtent: // clears the disk at the secondary
+			return nil
 		case w.Kind == redoubt.KindBaseline:
 			t.Errorf("LSN %d says that the copy is complete, after %d bytes", w.LSN, end[2])
 		case w.Kind == redoubt.KindCopy && w.Extent.Off != end[w.Disk]:

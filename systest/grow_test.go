@@ -2,6 +2,7 @@ package systest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -82,7 +83,16 @@ func TestDiskGrows(t *testing.T) {
 	mark := redoubt.Position{Epoch: redoubt.Epoch(g.Epoch), LSN: redoubt.LSN(g.Head.Lsn)}
 	const largest = 44 << 20
 	b.must(os.Truncate(path, largest))
+	// This time the new range holds data, as after an offline resize2fs.
+	image, err := os.OpenFile(path, os.O_WRONLY, 0)
+	b.must(err)
+	_, err = image.WriteAt(tail, larger+1<<20)
+	b.must(errors.Join(err, image.Close()))
 	b.must(b.site.Call(b.ctx, src, r, "disk", "grow", groupName, "a", "--size", "44MiB"))
+	if r.CopyBytes == 0 {
+		t.Error("the data in the new range is not copied")
+	}
+	b.inStateAt(src, "Protected")
 	b.put(b.source("a"), tail, largest-4096)
 	b.equalSites(tgt)
 	b.must(b.site.Call(b.ctx, tgt, fo, "failover", "unplanned", groupName, "--at", mark.String()))

@@ -28,6 +28,7 @@ type GrowDiskRequest struct {
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Disk          string                 `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`
 	Size          uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"` // bytes; 0: what the image or device has by now
+	Zero          bool                   `protobuf:"varint,4,opt,name=zero,proto3" json:"zero,omitempty"` // discard what the image or device holds in the new range
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -83,11 +84,19 @@ func (x *GrowDiskRequest) GetSize() uint64 {
 	return 0
 }
 
+func (x *GrowDiskRequest) GetZero() bool {
+	if x != nil {
+		return x.Zero
+	}
+	return false
+}
+
 type GrowDiskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"` // bytes
 	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
-	Clients       uint32                 `protobuf:"varint,3,opt,name=clients,proto3" json:"clients,omitempty"` // connected with the old size: they see the new one when they connect again
+	Clients       uint32                 `protobuf:"varint,3,opt,name=clients,proto3" json:"clients,omitempty"`                      // connected with the old size: they see the new one when they connect again
+	CopyBytes     uint64                 `protobuf:"varint,4,opt,name=copy_bytes,json=copyBytes,proto3" json:"copy_bytes,omitempty"` // of the new range; there are no new recovery points until they are at the secondary
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +148,13 @@ func (x *GrowDiskResponse) GetAfter() uint64 {
 func (x *GrowDiskResponse) GetClients() uint32 {
 	if x != nil {
 		return x.Clients
+	}
+	return 0
+}
+
+func (x *GrowDiskResponse) GetCopyBytes() uint64 {
+	if x != nil {
+		return x.CopyBytes
 	}
 	return 0
 }
@@ -381,15 +397,18 @@ var File_admin_v1_disks_proto protoreflect.FileDescriptor
 
 const file_admin_v1_disks_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/disks.proto\x12\x10redoubt.admin.v1\"O\n" +
+	"\x14admin/v1/disks.proto\x12\x10redoubt.admin.v1\"c\n" +
 	"\x0fGrowDiskRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x12\n" +
-	"\x04size\x18\x03 \x01(\x04R\x04size\"Z\n" +
+	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
+	"\x04zero\x18\x04 \x01(\bR\x04zero\"y\n" +
 	"\x10GrowDiskResponse\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x18\n" +
-	"\aclients\x18\x03 \x01(\rR\aclients\"=\n" +
+	"\aclients\x18\x03 \x01(\rR\aclients\x12\x1d\n" +
+	"\n" +
+	"copy_bytes\x18\x04 \x01(\x04R\tcopyBytes\"=\n" +
 	"\x11RemoveDiskRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\"V\n" +

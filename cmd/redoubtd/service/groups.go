@@ -110,11 +110,11 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 	if err != nil {
 		return nil, err
 	}
-	before, after, err := g.Grow(ctx, r.GetDisk(), r.GetSize())
+	o, err := g.GrowWith(ctx, r.GetDisk(), source.GrowOptions{Size: r.GetSize(), Zero: r.GetZero()})
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.GrowDiskResponse{Before: before.Size, After: after.Size, Clients: uint32(g.Status().Clients[after.Name])}, nil
+	return &adminv1.GrowDiskResponse{Before: o.Before.Size, After: o.After.Size, CopyBytes: o.CopyBytes, Clients: uint32(g.Status().Clients[o.After.Name])}, nil
 }
 
 // RemoveDisk takes a disk out of its group.
