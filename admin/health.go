@@ -110,21 +110,10 @@ func (h *health) broken() {
 	if h.g.GetError() != "" {
 		h.add(true, "failed", h.g.GetHint(), "%s", h.g.GetError())
 	}
-	if v := h.g.GetVerify().GetLast(); v.GetDifferingBlocks() > 0 && !h.compares() {
-		hint := "redoubt verify " + h.g.Id + " lists what differs, redoubt resync " + h.g.Id + " ships it if the source is right"
-		if s := h.g.GetState(); s == "FailoverCommitPending" || s == "FailedOver" || s == "ReverseReplicating" || s == "Fenced" || s == "Replica" {
-			hint = "reverse replication overwrites what differs at the old primary: after redoubt reverse " + h.g.Id + " --wait, redoubt verify " + h.g.Id + " ends this"
-		}
-		h.add(true, "differs", hint, "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
-	}
+	h.verification()
 	if r := h.g.GetRetention(); r.GetStopped() != "" {
 		h.add(false, "retention", "redoubt retention show "+h.g.Id, "old points are not pruned: %s", r.GetStopped())
 	}
-}
-
-// compares reports whether a difference is being mended, or looked for again.
-func (h *health) compares() bool {
-	return h.g.GetState() == "Resyncing" || h.g.GetVerify().GetRunning()
 }
 
 // state: what the group is, is a reason by itself.

@@ -185,6 +185,9 @@ func (g *Group) waitFull(giveUp <-chan time.Time, quit <-chan struct{}) bool {
 
 // insert lays a journaled write over its disk. The caller holds g.mu.
 func (g *Group) insert(w *redoubt.Write, r *record) {
+	if g.o.OnRecord != nil {
+		g.o.OnRecord(w)
+	}
 	g.head = w.LSN
 	g.recent.add(w)
 	if g.since.active == 0 {

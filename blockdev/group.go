@@ -49,6 +49,9 @@ type GroupOptions struct {
 	// OnFull, if not nil, is called when a write finds the journal full, with the
 	// order held: it must not block. The write waits all the same.
 	OnFull func()
+	// OnRecord, if not nil, is called for each record that enters the journal, before a read
+	// can see it and with the order held: it must not block or keep w.
+	OnRecord func(w *redoubt.Write)
 	// ReadOnly, if not nil, is what clients' writes fail with from the start.
 	ReadOnly error
 	// Gone are disks whose records the journal may still have, but that were

@@ -17,12 +17,14 @@ import (
 type Client struct {
 	conn net.Conn
 	r    wire.Reader
-	zero Sum
 	end  context.CancelFunc
 	stop func() bool
 	wg   sync.WaitGroup
 	wmu  sync.Mutex
 
+	direct *direct // in place of all the above, for a store in this process
+
+	revision  int    // of the server's protocol, known after Open
 	hashBytes uint64 // of answers so far
 }
 
@@ -30,7 +32,7 @@ type Client struct {
 // fails. The end of ctx ends the connection.
 func NewClient(ctx context.Context, conn net.Conn) (*Client, error) {
 	ctx, end := context.WithCancel(ctx)
-	c := &Client{conn: conn, end: end, zero: newHasher().zero.Sum}
+	c := &Client{conn: conn, end: end}
 	c.r = wire.Reader{R: wire.IdleReader{Conn: conn, Timeout: silence, Done: ctx.Done()}, Max: maxAnswer}
 	c.stop = context.AfterFunc(ctx, func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(openTimeout))
@@ -49,6 +51,10 @@ func NewClient(ctx context.Context, conn net.Conn) (*Client, error) {
 
 // Close ends the connection.
 func (c *Client) Close() {
+	if c.direct != nil {
+		c.direct.server.close()
+		return
+	}
 	c.end()
 	c.stop()
 	c.conn.Close()
@@ -60,6 +66,9 @@ func (c *Client) lost(err error) error {
 }
 
 func (c *Client) write(typ uint8, body []byte) error {
+	if c.direct != nil {
+		return c.direct.write(typ, body)
+	}
 	c.wmu.Lock()
 	defer c.wmu.Unlock()
 	_ = c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -71,6 +80,9 @@ func (c *Client) write(typ uint8, body []byte) error {
 
 // take returns the body of the next answer, which must be of type typ.
 func (c *Client) take(want uint8) ([]byte, error) {
+	if c.direct != nil {
+		return c.direct.take(want)
+	}
 	for {
 		typ, b, err := c.r.Next()
 		switch {
@@ -100,10 +112,12 @@ func (c *Client) Open(a Ask) (Opened, error) {
 	if b, err = c.take(frameOpened); err != nil {
 		return Opened{}, err
 	}
-	return wire.DecodeJSON[Opened](b)
+	o, err := wire.DecodeJSON[Opened](b)
+	c.revision = o.Revision
+	return o, err
 }
 
-// AskSums asks for the sums of count chunks of a disk, at most WindowChunks.
+// AskSums asks for the sums of count chunks of a disk. Every server answers for WindowChunks.
 func (c *Client) AskSums(slot int, d redoubt.DiskID, first uint64, count int) error {
 	return c.write(frameSums, sumsAsked{uint8(slot), d, first, uint32(count)}.encode())
 }
@@ -115,7 +129,7 @@ func (c *Client) TakeSums(out []Sum) error {
 	if err != nil {
 		return err
 	}
-	return decodeRuns(b, c.zero, out)
+	return decodeRuns(b, ZeroSum(), out)
 }
 
 // Differ returns which leaves of chunks differ from those of trees: the answer

@@ -17,7 +17,7 @@ type Differ struct {
 	Disks  Disks
 	Rate   int64 // bytes a second that are read here at most; 0: no limit
 
-	l     *local
+	l     *scanner
 	there []redoubt.Disk
 }
 
@@ -26,7 +26,7 @@ func (f *Differ) Open() error { return f.OpenAt(redoubt.Position{}) }
 
 // OpenAt opens a recovery point instead, unless at is zero. redoubt.ErrNotFound: it is none.
 func (f *Differ) OpenAt(at redoubt.Position) error {
-	f.l = newLocal(f.Disks, f.Rate)
+	f.l = scanDisks(f.Disks, f.Rate)
 	o, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero()})
 	f.there = o.Disks
 	return err
@@ -63,8 +63,8 @@ func (f *Differ) window(ctx context.Context, d redoubt.Disk, from, to uint64) ([
 	if err := f.Client.AskSums(slotBase, d.ID, from, int(to-from)); err != nil {
 		return nil, err
 	}
-	trees, err := f.l.trees(ctx, d, from, to)
-	if err != nil {
+	var trees []*Tree
+	if err := f.l.each(ctx, d, from, to, func(_ uint64, _ Sum, t *Tree) { trees = append(trees, t) }); err != nil {
 		return nil, err
 	}
 	sums := make([]Sum, to-from)

@@ -11,10 +11,9 @@ func Root(ctx context.Context, im Image, now func() time.Time, progress func(don
 	for _, d := range im.Disks() {
 		r.Blocks += blocks(d.Size)
 	}
-	roots, h := NewRoots(), newHasher()
+	roots, s := NewRoots(), scanImage(im, false)
 	done := uint64(0)
 	for _, d := range im.Disks() {
-		o := &opened{image: im, trees: map[uint64]*Tree{}}
 		roots.Disk(d)
 		all := chunks(d.Size)
 		for from := uint64(0); from < all; from += WindowChunks {
@@ -22,7 +21,7 @@ func Root(ctx context.Context, im Image, now func() time.Time, progress func(don
 			if err := ctx.Err(); err != nil {
 				return r, err
 			}
-			if err := o.each(ctx, h, d, from, to, func(c uint64, t *Tree) { roots.Chunk(c, t.Sum) }); err != nil {
+			if err := s.each(ctx, d, from, to, func(c uint64, sum Sum, _ *Tree) { roots.Chunk(c, sum) }); err != nil {
 				return r, err
 			}
 			done = min(r.Blocks, done+(to-from)*chunkLeafs)

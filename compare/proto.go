@@ -23,11 +23,22 @@ const (
 	frameAlive    uint8 = 8 // both: nothing
 	frameReport   uint8 = 9 // c: Record as JSON
 	frameNoted    uint8 = 10
+
+	// Since revision 1.
+	frameStanding uint8 = 11 // c: Standing as JSON; answered by frameNoted
+	frameSave     uint8 = 12 // c: saveRequest as JSON; answered by frameNoted with a name
+	frameRead     uint8 = 13 // c: readRequest as JSON
+	frameData     uint8 = 14 // s: the bytes
 )
+
+// revision counts the additions to the protocol. A server states it in Opened.
+const revision = 1
 
 const (
 	// WindowChunks is the most chunks of one question.
 	WindowChunks = 64
+	// wideWindow is the most chunks of a request for sums since revision 1.
+	wideWindow = 4096
 	// slots is how many positions one connection has open.
 	slots = 2
 	// shortLen is the length of a node's or leaf's sum on the wire: half of a
@@ -61,12 +72,16 @@ type Ask struct {
 	// Torn allows a position that is no recovery point: what was stored up to
 	// there, perhaps a mixture. It serves to find out what is missing.
 	Torn bool `json:"torn,omitempty"`
+	// Stored lets the server answer with stored sums instead of reading the data again.
+	Stored bool `json:"stored,omitempty"`
 }
 
 // Opened answers an Ask.
 type Opened struct {
 	At    redoubt.Position `json:"at"`
 	Disks []redoubt.Disk   `json:"disks"`
+	// Revision of the protocol that the server speaks.
+	Revision int `json:"revision,omitempty"`
 }
 
 // want asks for the sums inside of one chunk: those of its nodes if nodes is 0,
@@ -95,7 +110,7 @@ func decodeSums(b []byte) (q sumsAsked, err error) {
 		return q, wire.BadFrame("a question of %d bytes", len(b))
 	}
 	q = sumsAsked{slot: b[0], disk: redoubt.DiskID(binary.LittleEndian.Uint16(b[1:])), first: binary.LittleEndian.Uint64(b[3:]), count: binary.LittleEndian.Uint32(b[11:])}
-	if q.slot >= slots || q.count == 0 || q.count > WindowChunks || q.first > redoubt.MaxDiskSize/ChunkSize {
+	if q.slot >= slots || q.count == 0 || q.count > wideWindow || q.first > redoubt.MaxDiskSize/ChunkSize {
 		return q, wire.BadFrame("%d chunks from %d on", q.count, q.first)
 	}
 	return q, nil

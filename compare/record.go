@@ -8,8 +8,8 @@ import (
 
 // Record says what a comparison found. Times are Unix nanoseconds.
 type Record struct {
-	At       redoubt.Position `json:"at"` // of Root
-	Root     Sum              `json:"root"`
+	At       redoubt.Position `json:"at"`
+	Root     Sum              `json:"root"` // of the point At; zero if the disks were compared in parts
 	Started  int64            `json:"started"`
 	Finished int64            `json:"finished"`
 	// Compared is false if nothing was compared, and only the root computed.
@@ -22,6 +22,10 @@ type Record struct {
 	Unsettled uint64 `json:"unsettled"`
 	Differing uint64 `json:"differing"`
 	Passes    uint32 `json:"passes"`
+	// Of the blocks that differ: those in chunks that have changed at the client, and at the
+	// server, since both sides last agreed on them. For the rest it is not known.
+	ChangedLocally  uint64 `json:"changed_locally,omitempty"`
+	ChangedRemotely uint64 `json:"changed_remotely,omitempty"`
 	// Extents lists what differs, merged, at most MaxExtents of it.
 	Extents   []DiskExtent `json:"extents,omitempty"`
 	HashBytes uint64       `json:"hash_bytes"` // that came over the link
@@ -40,13 +44,18 @@ type DiskExtent struct {
 // differ adds one block to the list, which is in order.
 func (r *Record) differ(d redoubt.DiskID, e redoubt.Extent) {
 	r.Differing++
-	if n := len(r.Extents); n > 0 && r.Extents[n-1].Disk == d && r.Extents[n-1].Extent.End() == e.Off {
-		r.Extents[n-1].Extent.Len += e.Len
-		return
+	r.Extents = AppendExtent(r.Extents, DiskExtent{d, e}, MaxExtents)
+}
+
+// AppendExtent adds x to a list, or extends the last element if x follows it. It adds no element
+// to a list that already has limit elements.
+func AppendExtent(list []DiskExtent, x DiskExtent, limit int) []DiskExtent {
+	if n := len(list); n > 0 && list[n-1].Disk == x.Disk && list[n-1].Extent.End() == x.Extent.Off {
+		list[n-1].Extent.Len += x.Extent.Len
+	} else if n < limit {
+		list = append(list, x)
 	}
-	if len(r.Extents) < MaxExtents {
-		r.Extents = append(r.Extents, DiskExtent{d, e})
-	}
+	return list
 }
 
 // encode returns the JSON form in at most limit bytes, without the last extents

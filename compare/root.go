@@ -20,7 +20,7 @@ type Roots struct {
 
 // NewRoots returns an empty computation.
 func NewRoots() *Roots {
-	r := &Roots{all: sha256.New(), zero: newHasher().zero.Sum}
+	r := &Roots{all: sha256.New(), zero: ZeroSum()}
 	r.all.Write([]byte{ofAll})
 	return r
 }

@@ -81,7 +81,7 @@ func (s *Server) Close() error {
 
 func (s *Server) serve(c net.Conn, peer pki.Identity) {
 	defer c.Close()
-	p := &asked{s: s, conn: c, peer: peer, h: newHasher()}
+	p := &asked{s: s, store: s.store, conn: c, peer: peer}
 	p.ctx, p.end = context.WithCancel(s.ctx)
 	defer context.AfterFunc(p.ctx, func() { c.Close() })()
 	defer p.end()
@@ -101,14 +101,16 @@ func (s *Server) serve(c net.Conn, peer pki.Identity) {
 // asked is one connection at the server.
 type asked struct {
 	s     *Server
+	store Store
 	conn  net.Conn
 	peer  pki.Identity
 	group redoubt.GroupID
 	ctx   context.Context
 	end   context.CancelFunc
 	wmu   sync.Mutex
-	h     *hasher
 	slot  [slots]*opened
+
+	toSave []DiskExtent // of a Save that takes several requests
 }
 
 func (p *asked) close() {
@@ -224,9 +226,17 @@ func (p *asked) answer(typ uint8, b []byte) (uint8, []byte, error) {
 	case frameReport:
 		r, err := wire.DecodeJSON[Record](b)
 		if err == nil {
-			err = p.s.store.Note(p.ctx, p.peer, p.group, r)
+			err = p.store.Note(p.ctx, p.peer, p.group, r)
 		}
 		return frameNoted, nil, err
+	case frameStanding:
+		return frameNoted, nil, p.noteStanding(b)
+	case frameSave:
+		b, err := p.save(b)
+		return frameNoted, b, err
+	case frameRead:
+		b, err := p.read(b)
+		return frameData, b, err
 	}
 	return 0, nil, wire.BadFrame("unexpected type %d", typ)
 }

@@ -39,6 +39,35 @@ type Options struct {
 	Now    func() time.Time
 	// Progress, if set, is told how many of all blocks were looked at.
 	Progress func(done, all uint64)
+
+	// Digests, if set, supplies stored sums of the disks here and gets those that are computed.
+	Digests Digests
+	// Stored lets the server use its stored sums.
+	Stored bool
+	// Witness, if set, attributes differences to a side.
+	Witness Witness
+	// HoleStride: one in so many chunks that NextData reports as holes is read all the same. 0: none.
+	HoleStride uint64
+	// Common limits the comparison to the disks and lengths that both sides have. Otherwise
+	// different disks are an error.
+	Common bool
+	// OnDiffer, if set, is called for each block that differs.
+	OnDiffer func(DiskExtent)
+}
+
+// Place is where a comparison in parts continues. The zero value is the beginning.
+type Place struct {
+	Disk  redoubt.DiskID `json:"disk"`
+	Chunk uint64         `json:"chunk"`
+}
+
+// Part is the result of VerifyPart.
+type Part struct {
+	Record        // Blocks counts all disks; the other figures count this part
+	Next   Place  // where to continue, unless Done
+	Done   bool   // the part reaches to the end of the last disk
+	Passed uint64 // blocks before Next
+	Cost   uint64 // bytes that were read here, with holes at a discount
 }
 
 const (
@@ -75,7 +104,7 @@ const (
 type verification struct {
 	o     Options
 	c     *Client
-	l     *local
+	l     *scanner
 	base  Opened
 	rec   Record
 	roots *Roots
@@ -84,7 +113,9 @@ type verification struct {
 	dirty map[redoubt.DiskID]*stirred        // chunks written to since base
 	later map[redoubt.DiskID]map[uint64]Mask // blocks to be looked at again
 	kept  int                                // chunks in later
-	done  uint64
+	done  uint64                             // blocks
+
+	budget uint64 // of the scanner's cost; 0: none
 
 	renewed time.Time // when slotFresh was opened last
 }
@@ -92,22 +123,62 @@ type verification struct {
 // Verify compares the disks here with what the server has, while they are
 // written to, and reports the result to the server. Differences are no error.
 func Verify(ctx context.Context, c *Client, o Options) (Record, error) {
-	v := &verification{o: o, c: c, l: newLocal(o.Disks, o.Rate), roots: NewRoots(), dirty: map[redoubt.DiskID]*stirred{}, later: map[redoubt.DiskID]map[uint64]Mask{}}
+	p, err := VerifyPart(ctx, c, o, Place{}, 0)
+	if err != nil {
+		return p.Record, err
+	}
+	return p.Record, c.Report(p.Record)
+}
+
+// VerifyPart is like Verify, but begins at from, stops after it has read about budget bytes
+// (0: at the end), and reports nothing to the server.
+func VerifyPart(ctx context.Context, c *Client, o Options, from Place, budget uint64) (Part, error) {
+	v := &verification{o: o, c: c, l: scanDisks(o.Disks, o.Rate), budget: budget, roots: NewRoots(), dirty: map[redoubt.DiskID]*stirred{}, later: map[redoubt.DiskID]map[uint64]Mask{}}
+	v.l.digests, v.l.useStored, v.l.holeStride = o.Digests, o.Digests != nil, o.HoleStride
 	v.rec.Started, v.rec.Compared, v.rec.Passes = o.Now().UnixNano(), true, 1
 	if err := v.begin(ctx); err != nil {
-		return v.rec, err
+		return Part{Record: v.rec}, err
 	}
+	next, done, err := v.disks(ctx, from)
+	if err == nil {
+		err = v.again(ctx)
+	}
+	if err != nil {
+		return Part{Record: v.rec}, err
+	}
+	if done && from == (Place{}) {
+		v.rec.Root = v.roots.Sum()
+	}
+	v.rec.Finished, v.rec.HashBytes, v.rec.ReadBytes = o.Now().UnixNano(), c.HashBytes(), v.l.dataBytes
+	return Part{Record: v.rec, Next: next, Done: done, Passed: v.done, Cost: v.l.cost()}, nil
+}
+
+// disks compares window after window until the budget is spent or the last disk ends.
+func (v *verification) disks(ctx context.Context, from Place) (next Place, done bool, err error) {
+	before := uint64(0) // blocks of the earlier disks
 	for _, d := range v.base.Disks {
-		if err := v.disk(ctx, d); err != nil {
-			return v.rec, err
+		v.roots.Disk(d)
+		c := uint64(0)
+		if d.ID < from.Disk {
+			c = chunks(d.Size)
+		} else if d.ID == from.Disk {
+			c = from.Chunk
 		}
+		for c < chunks(d.Size) {
+			if v.budget > 0 && v.l.cost() >= v.budget {
+				return Place{d.ID, c}, false, nil
+			}
+			if c, err = v.window(ctx, d, c); err != nil {
+				return next, false, err
+			}
+			v.done = before + min(blocks(d.Size), c*chunkLeafs)
+			if v.o.Progress != nil {
+				v.o.Progress(v.done, v.rec.Blocks)
+			}
+		}
+		before += blocks(d.Size)
 	}
-	if err := v.again(ctx); err != nil {
-		return v.rec, err
-	}
-	v.rec.Root, v.rec.Finished = v.roots.Sum(), o.Now().UnixNano()
-	v.rec.HashBytes, v.rec.ReadBytes = c.HashBytes(), v.l.read
-	return v.rec, c.Report(v.rec)
+	return next, true, nil
 }
 
 // begin opens the position from which on everything is looked at: one with the
@@ -116,6 +187,10 @@ func (v *verification) begin(ctx context.Context) error {
 	for waited := time.Duration(0); ; waited += settlePause {
 		if err := v.first(); err != nil {
 			return err
+		}
+		if v.o.Common {
+			v.base.Disks = commonDisks(v.base.Disks, v.o.Names())
+			break
 		}
 		err := sameDisks(v.base.Disks, v.o.Names())
 		if err == nil {
@@ -155,7 +230,7 @@ func (v *verification) first() (err error) {
 // renew opens the newest position in slotFresh and lets the writes before it go.
 func (v *verification) renew() (redoubt.LSN, error) {
 	o, err := v.open(slotFresh)
-	if err == nil {
+	if err == nil && !v.o.Common {
 		err = sameEnds(v.base.Disks, o.Disks)
 	}
 	if err == nil {
@@ -171,12 +246,23 @@ func (v *verification) renew() (redoubt.LSN, error) {
 // open opens the newest position that both sides know.
 func (v *verification) open(slot int) (Opened, error) {
 	here := v.o.Writes.Newest()
-	o, err := v.c.Open(Ask{Group: v.o.Group, UUID: v.o.UUID, Slot: slot, Most: here.LSN})
+	o, err := v.c.Open(Ask{Group: v.o.Group, UUID: v.o.UUID, Slot: slot, Most: here.LSN, Stored: v.o.Stored})
 	if err == nil && o.At.Epoch != here.Epoch {
 		err = &redoubt.Error{Op: "compare group", Object: string(v.o.Group), Err: fmt.Errorf("this side is in epoch %d, the newest point is %s: %w", here.Epoch, o.At, redoubt.ErrState),
 			Hint: "wait until something was shipped in this epoch, then verify again"}
 	}
 	return o, err
+}
+
+// commonDisks returns the disks that both sides have, each with the smaller size.
+func commonDisks(there, here []redoubt.Disk) (common []redoubt.Disk) {
+	for _, d := range here {
+		if i := slices.IndexFunc(there, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 {
+			d.Size = min(d.Size, there[i].Size)
+			common = append(common, d)
+		}
+	}
+	return common
 }
 
 func sameDisks(there, here []redoubt.Disk) error {
@@ -210,69 +296,70 @@ func sameEnds(began, now []redoubt.Disk) error {
 // blocks is the number of blocks of a disk.
 func blocks(size uint64) uint64 { return (size + LeafSize - 1) / LeafSize }
 
-// disk compares one disk, window by window. The server hashes the next window
-// while this side reads one.
-func (v *verification) disk(ctx context.Context, d redoubt.Disk) error {
-	v.roots.Disk(d)
-	all := chunks(d.Size)
-	window := func(from uint64) int { return int(min(WindowChunks, all-from)) }
-	if err := v.c.AskSums(slotBase, d.ID, 0, window(0)); err != nil {
-		return err
+// windowEnd returns where the window ends that begins at from. A window has at most WindowChunks
+// chunks of data here, but may span many more chunks of holes.
+func (v *verification) windowEnd(d redoubt.Disk, from uint64) (uint64, error) {
+	span, data := uint64(WindowChunks), uint64(WindowChunks)
+	if v.c.revision >= 1 {
+		span = wideWindow
 	}
-	for from := uint64(0); from < all; {
-		n := window(from)
-		next := from + uint64(n)
-		trees, err := v.l.trees(ctx, d, from, next)
+	if v.budget > 0 {
+		data = min(data, chunks(v.budget))
+		if v.l.holeStride > 0 {
+			span = min(span, data*holeDiscount*v.l.holeStride)
+		}
+	}
+	return v.l.window(d, from, min(chunks(d.Size), from+span), data)
+}
+
+// window compares the next chunks of a disk and returns where they end. Both sides hash them at
+// the same time.
+func (v *verification) window(ctx context.Context, d redoubt.Disk, from uint64) (to uint64, err error) {
+	if to, err = v.windowEnd(d, from); err != nil {
+		return 0, err
+	}
+	if err := v.c.AskSums(slotBase, d.ID, from, int(to-from)); err != nil {
+		return 0, err
+	}
+	here, there := make([]Sum, to-from), make([]Sum, to-from)
+	if err := v.l.each(ctx, d, from, to, func(c uint64, sum Sum, _ *Tree) { here[c-from] = sum }); err != nil {
+		return 0, err
+	}
+	if err := v.c.TakeSums(there); err != nil {
+		return 0, err
+	}
+	if v.o.Now().Sub(v.renewed) > renewEvery {
+		_, err = v.renew()
+	} else {
+		err = v.catchUp()
+	}
+	if err != nil {
+		return 0, err
+	}
+	var todo []Suspect
+	for i, sum := range there {
+		c := from + uint64(i)
+		v.roots.Chunk(c, sum)
+		if sum != here[i] || v.dirty[d.ID].has(c) {
+			todo = append(todo, Suspect{Chunk: c, Mask: whole(d.Size, c)})
+		} else if v.o.Witness != nil && sum != ZeroSum() {
+			v.o.Witness.Agree(d, c, sum)
+		}
+	}
+	for some := range slices.Chunk(todo, WindowChunks) {
+		left, err := v.settle(ctx, d, some, attempts)
 		if err != nil {
-			return err
-		}
-		sums := make([]Sum, n)
-		if err := v.c.TakeSums(sums); err != nil {
-			return err
-		}
-		if v.o.Now().Sub(v.renewed) > renewEvery {
-			_, err = v.renew()
-		} else {
-			err = v.catchUp()
-		}
-		if err != nil {
-			return err
-		}
-		var todo []Suspect
-		for i, s := range sums {
-			c := from + uint64(i)
-			v.roots.Chunk(c, s)
-			if s != trees[i].Sum || v.dirty[d.ID].has(c) {
-				todo = append(todo, Suspect{Chunk: c, Mask: whole(d.Size, c)})
-			}
-		}
-		left, err := v.settle(ctx, d, todo, attempts)
-		if err != nil {
-			return err
+			return 0, err
 		}
 		v.keep(d, left)
-		if next < all {
-			if err := v.c.AskSums(slotBase, d.ID, next, window(next)); err != nil {
-				return err
-			}
-		}
-		from = next
-		v.progress(uint64(n) * chunkLeafs)
 	}
-	return nil
+	return to, nil
 }
 
 // whole means all blocks of a chunk that the disk has.
 func whole(size, c uint64) (m Mask) {
 	m.first(int(min(chunkLeafs, blocks(size)-c*chunkLeafs)))
 	return m
-}
-
-func (v *verification) progress(n uint64) {
-	v.done = min(v.rec.Blocks, v.done+n)
-	if v.o.Progress != nil {
-		v.o.Progress(v.done, v.rec.Blocks)
-	}
 }
 
 // catchUp notes which chunks were written to.
@@ -283,88 +370,4 @@ func (v *verification) catchUp() (err error) {
 		}
 	})
 	return err
-}
-
-// settle compares the blocks of at most WindowChunks chunks with the newest
-// position, several times if they are written to just then. It returns those
-// that still are.
-func (v *verification) settle(ctx context.Context, d redoubt.Disk, todo []Suspect, tries int) ([]Suspect, error) {
-	for range tries {
-		if len(todo) == 0 {
-			return nil, nil
-		}
-		at, err := v.renew()
-		if err != nil {
-			return nil, err
-		}
-		if todo, err = v.look(ctx, d, todo, at); err != nil {
-			return nil, err
-		}
-	}
-	return todo, nil
-}
-
-// look compares blocks with the position in slotFresh. It returns those that
-// were written to since.
-func (v *verification) look(ctx context.Context, d redoubt.Disk, todo []Suspect, at redoubt.LSN) ([]Suspect, error) {
-	place := map[uint64]int{}
-	for i := range todo {
-		trees, err := v.l.plant(ctx, d, todo[i].Chunk, todo[i].Chunk+1)
-		if err != nil {
-			return nil, err
-		}
-		todo[i].Tree = trees[0]
-		place[todo[i].Chunk] = i
-	}
-	moving := make([]Mask, len(todo))
-	_, err := v.o.Writes.Since(at, func(disk redoubt.DiskID, e redoubt.Extent) {
-		if disk != d.ID {
-			return
-		}
-		for c := e.Off / ChunkSize; c*ChunkSize < e.End(); c++ {
-			if i, ok := place[c]; ok {
-				moving[i].setRange(max(e.Off, c*ChunkSize)-c*ChunkSize, min(e.End()-c*ChunkSize, ChunkSize))
-			}
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	var left []Suspect
-	for i := range todo {
-		l := Suspect{Chunk: todo[i].Chunk}
-		for k := range l.Mask {
-			l.Mask[k] = todo[i].Mask[k] & moving[i][k]
-			todo[i].Mask[k] &^= moving[i][k]
-		}
-		if !l.Mask.Empty() {
-			left = append(left, l)
-		}
-	}
-	masks, err := v.c.Differ(slotFresh, d.ID, todo)
-	if err != nil {
-		return nil, err
-	}
-	for i, m := range masks {
-		for l := range chunkLeafs {
-			if m.Has(l) {
-				off := todo[i].Chunk*ChunkSize + uint64(l)*LeafSize
-				v.rec.differ(d.ID, redoubt.Extent{Off: off, Len: min(LeafSize, d.Size-off)})
-			}
-		}
-	}
-	return left, nil
-}
-
-// keep puts blocks off to the end.
-func (v *verification) keep(d redoubt.Disk, left []Suspect) {
-	for _, s := range left {
-		v.rec.Moved += s.Mask.Count()
-		if v.kept >= maxLater {
-			v.rec.Unsettled += s.Mask.Count()
-			continue
-		}
-		v.later[d.ID][s.Chunk] = s.Mask
-		v.kept++
-	}
 }

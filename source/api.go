@@ -100,7 +100,15 @@ func (g *Group) BarrierAbort(set redoubt.SetID) freeze.Report { return g.joint.a
 
 // StartVerify begins to compare the disks with what the secondary has, if that
 // is not under way. VerifyStatus tells what comes of it.
-func (g *Group) StartVerify() error { return g.verify.start() }
+func (g *Group) StartVerify() error { return g.verify.request(passRequested) }
+
+// StartQuickVerify is like StartVerify, but reads only the chunks that were written, or have come
+// into doubt, since they were last read.
+func (g *Group) StartQuickVerify() error { return g.verify.request(passRequestedQuick) }
+
+// StartRepair begins to rewrite the blocks that differ with what the secondary has, after it has
+// saved them as a branch. It ends with a comparison, of which VerifyStatus tells.
+func (g *Group) StartRepair() error { return g.verify.requestRepair() }
 
 // StopVerify gives a comparison up and waits for its end.
 func (g *Group) StopVerify() { g.verify.stop() }

@@ -20,7 +20,7 @@ import (
 // Branch is a tail of writes that only this side had when the secondary took
 // over. It is kept until it is dropped.
 type Branch struct {
-	ID string `json:"id"` // EPOCH-after-LSN
+	ID string `json:"id"` // EPOCH-after-LSN, and -differing-N if a comparison found its blocks
 	journal.BranchInfo
 }
 
@@ -35,7 +35,7 @@ const (
 	droppedMark  = ".dropped" // on a folder that is being deleted
 )
 
-var branchID = regexp.MustCompile(`^[0-9]+-after-[0-9]+$`)
+var branchID = regexp.MustCompile(`^[0-9]+-after-[0-9]+(-differing-[0-9]+)?$`)
 
 func branchName(e redoubt.Epoch, fork redoubt.LSN) string { return fmt.Sprintf("%d-after-%d", e, fork) }
 

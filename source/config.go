@@ -64,6 +64,8 @@ type Config struct {
 	naming    *sync.Mutex // held while the folder of groups gets its ID; set by Open
 	reserving *sync.Mutex // held while a journal takes room that it has found free; set by Open
 
+	verifying *verifyLimits // of all groups; set by Open
+
 	complaints *complaint.Causes // of all groups' senders; set by Open
 }
 
@@ -83,7 +85,7 @@ type GroupConfig struct {
 	ReadMemory  int64         // bytes of buffers for slow NBD reads; 0 is the default
 	ShipRate    int64         // bytes a second; 0 is unlimited
 	CompareRate int64         // bytes a second that comparisons read at most; 0 is unlimited
-	VerifyEvery time.Duration // from the end of a comparison to the next; 0: only when asked
+	VerifyEvery time.Duration // the period of background verification; 0: only when asked, or after a suspicion
 	Disks       []DiskConfig
 	Hooks       Hooks
 	Link        LinkConfig

@@ -60,8 +60,8 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.copy = newCopier(a, g.contact, g.leaves)
 	g.bookmarks = &bookmarks{core: c, authority: a, exports: g.exports, copy: g.copy}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
-	g.verify = &verifier{core: c, authority: a, contact: g.contact, copy: g.copy}
 	g.growth = &growth{core: c, authority: a, senderTurn: make(chan struct{}, 1)}
+	g.verify = newVerifier(g)
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, obey: g.obey}
@@ -95,12 +95,15 @@ func (g *Group) run(ctx context.Context) {
 			case <-mctx.Done():
 			}
 		}()
+		var verifying sync.WaitGroup
+		verifying.Go(func() { g.verify.run(mctx) })
 		if role.Mode == ModeWriter {
 			g.writer().run(mctx)
 		} else {
 			g.follower().run(mctx)
 		}
 		cancel()
+		verifying.Wait()
 	}
 }
 
@@ -109,7 +112,6 @@ func (g *Group) close() error {
 	if g.bookmarks.freezer != nil { // first: thawing may need the disks
 		err = g.bookmarks.freezer.Close()
 	}
-	g.verify.close()
 	if g.exports.server != nil {
 		err = errors.Join(err, g.exports.server.Close())
 	}
@@ -117,6 +119,7 @@ func (g *Group) close() error {
 		err = errors.Join(err, g.disks.Close())
 	}
 	if g.journal != nil {
+		g.verify.close()
 		err = errors.Join(err, g.journal.Close())
 	}
 	return err

@@ -39,7 +39,7 @@ func Open(cfg Config) (*Host, error) {
 	if err := os.MkdirAll(cfg.RunDir, 0o700); err != nil {
 		return nil, err
 	}
-	cfg.room = &copyRoom{}
+	cfg.room, cfg.verifying = &copyRoom{}, newVerifyLimits()
 	cfg.naming, cfg.reserving = &sync.Mutex{}, &sync.Mutex{}
 	cfg.complaints = &complaint.Causes{}
 	h := &Host{cfg: cfg}

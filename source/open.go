@@ -88,6 +88,9 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.openJournal(); err != nil {
 		return err
 	}
+	if err := g.verify.load(); err != nil {
+		return err
+	}
 	if err := o.checkImages(); err != nil {
 		return err
 	}
@@ -103,7 +106,7 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.roster.adds.load(); err != nil {
 		return err
 	}
-	if err := g.verify.load(); err != nil {
+	if err := g.verify.distrustUnwatched(); err != nil {
 		return err
 	}
 	if err := g.exports.prepare(); err != nil {
@@ -252,7 +255,7 @@ func (g *Group) openDisks(o *opening) (err error) {
 	// A writer with a lease waits for its first contact: while the host was down the
 	// secondary may have taken over.
 	g.authority.expire(g.cfg.Lease > 0)
-	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, ReadOnly: g.authority.mayWrite(), Gone: g.authority.identity().goneIDs()}
+	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, OnRecord: g.verify.digests.Note, ReadOnly: g.authority.mayWrite(), Gone: g.authority.identity().goneIDs()}
 	if g.disks, err = blockdev.OpenGroup(g.journal, members, opts); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -36,8 +37,9 @@ const (
 type planned struct {
 	*stopper
 	obey    func(ship.Welcome) (changed bool) // what names a later epoch
-	report  *ship.JobReport                   // what the next probe says
-	job     uint64                            // that is being shipped for, and since when
+	verify  *verifier
+	report  *ship.JobReport // what the next probe says
+	job     uint64          // that is being shipped for, and since when
 	since   time.Time
 	leaving uint64 // the job for which the tenant was asked to leave
 	warned  time.Time
@@ -133,6 +135,8 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 			"the source goes on; see where the job stood, and try again with a longer --stop-limit")
 	case !held && p.authority.identity().added() != "":
 		return p.refuse(o.ID, "disk "+p.authority.identity().added()+" is being added: the secondary does not have all of it", "wait until `redoubt status` shows it as a part of the group, or remove it")
+	case !held && p.unverified() != "":
+		return p.refuse(o.ID, p.unverified(), "redoubt verify "+string(p.cfg.Name)+" shows whether the sites differ, and what to do")
 	case o.Step == "ship":
 		return p.catchUp(ctx, o)
 	case o.Step == "quiesce":
@@ -141,6 +145,17 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 		return p.refuse(o.ID, "the source has lost that its writers were stopped", "begin the failover again")
 	}
 	return stopPoll
+}
+
+// unverified returns why a planned failover might not arrive with what the disks hold, or "".
+func (p *planned) unverified() string {
+	switch st := p.verify.status(); {
+	case st.Suspicion != "":
+		return "the disks are not yet verified: " + st.Suspicion
+	case st.Last != nil && st.Last.Differing > 0:
+		return fmt.Sprintf("%d blocks of 4 KiB differ between the sites", st.Last.Differing)
+	}
+	return ""
 }
 
 // refuse asks for the end of the job. It is said with the next probe, and again

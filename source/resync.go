@@ -62,8 +62,7 @@ func (m writer) forgetRecords() error {
 // compared. A crash before the journal's reset leaves everything to be done
 // again; one after it is mended by finishResync.
 func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
-	m.verify.close()
-	defer m.verify.open()
+	defer m.verify.suspend()()
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)

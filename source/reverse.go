@@ -1,13 +1,13 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -91,6 +91,11 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 			return err
 		}
 	}
+	for _, d := range g.authority.identity().Disks {
+		if i := slices.IndexFunc(r.disks, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 && d.Size > r.disks[i].Size {
+			g.verify.digests.Invalidate(d.ID, redoubt.Extent{Off: r.disks[i].Size, Len: d.Size - r.disks[i].Size})
+		}
+	}
 	if err := g.disks.Reset(context.Background(), redoubt.Position{Epoch: r.epoch, LSN: start - 1}); err != nil {
 		return err
 	}
@@ -169,7 +174,8 @@ func (r *reverse) acknowledge() {
 			}
 		}
 		last := waiting[len(waiting)-1].last
-		err := r.group.flush(last)
+		// An acknowledgement invites a failback, so none is sent once the images have failed.
+		err := cmp.Or(r.group.flush(last), r.group.disks.Err())
 		if err == nil {
 			// Nothing holds the journal back, though the secondary may not have stored it: see saveTail.
 			err = r.group.secondary().Ack(last)
@@ -193,58 +199,4 @@ func (r *reverse) end() {
 		r.ended = true
 		close(r.acks)
 	}
-}
-
-// Comparisons is what a compare.Server asks for reverse replication: the disks that
-// are to follow the secondary.
-func (h *Host) Comparisons() compare.Store { return followers{h} }
-
-type followers struct{ h *Host }
-
-// OpenImage opens the disks of a group that this host does not write, as they
-// are and will be, for the master target that does.
-func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.Ask) (compare.Image, error) {
-	deny := func(err error, hint string) (compare.Image, error) {
-		return nil, &redoubt.Error{Op: "compare group", Object: string(a.Group), Err: err, Hint: hint}
-	}
-	if peer.Role != pki.RoleTarget {
-		return deny(redoubt.ErrDenied, "only a master target compares the disks of a source")
-	}
-	if err := f.h.Belongs(ctx, peer.Name); err != nil {
-		return nil, err
-	}
-	g, err := f.h.Group(a.Group)
-	if err != nil {
-		return nil, err
-	}
-	if a.UUID != g.authority.uuid() {
-		return deny(fmt.Errorf("it has another identity here: %w", redoubt.ErrInvalid), "")
-	}
-	if g.authority.Role().Mode == ModeWriter {
-		return deny(redoubt.ErrState, "this host is the writer: it compares its disks itself")
-	}
-	return liveImage{g}, nil
-}
-
-// Note refuses: what is found is of use to the one who asked only.
-func (f followers) Note(context.Context, pki.Identity, redoubt.GroupID, compare.Record) error {
-	return &redoubt.Error{Op: "note comparison", Err: redoubt.ErrInvalid}
-}
-
-// liveImage is the disks as they are when they are read.
-type liveImage struct{ g *Group }
-
-func (i liveImage) Position() redoubt.Position { return i.g.journal.Head() }
-func (i liveImage) Disks() []redoubt.Disk      { return i.g.authority.identity().Disks }
-func (i liveImage) Close() error               { return nil }
-
-// NextData asks the disk.
-func (i liveImage) NextData(d redoubt.DiskID, from uint64) (redoubt.Extent, bool, error) {
-	e, ok := i.g.disks.NextData(d, from)
-	return e, ok, nil
-}
-
-// Read reads the disk.
-func (i liveImage) Read(_ context.Context, d redoubt.DiskID, p []byte, off uint64) error {
-	return i.g.disks.ReadCurrent(d, p, off)
 }

@@ -155,6 +155,36 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 	return r.group.branches.saveBlocks(ctx, id, at, r.shared(), changed)
 }
 
+// saveDiffering keeps what the disks hold in the extents as a new branch on the point at, before a
+// repair overwrites it. It returns the branch's ID, which is empty if the operator wants none.
+func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, extents []compare.DiskExtent) (string, error) {
+	word := filepath.Join(br.folder(), noBranchFile)
+	if os.Remove(word) == nil {
+		br.log.Warn("the blocks that differ are overwritten without a branch", "because", word)
+		return "", nil
+	}
+	changed := map[redoubt.DiskID][]redoubt.Extent{}
+	for _, x := range extents {
+		changed[x.Disk] = append(changed[x.Disk], x.Extent)
+	}
+	id := br.unusedID(at)
+	if err := br.saveBlocks(ctx, id, at, br.authority.identity().Disks, changed); err != nil {
+		return "", &redoubt.Error{Op: "save the blocks that differ as branch", Object: br.dir(id), Err: err,
+			Hint: "nothing is overwritten. To go on without a copy of these blocks, on " + br.host.Name + ": " + touch(word)}
+	}
+	return id, nil
+}
+
+// unusedID returns an ID for a branch of differing blocks on the point at.
+func (br *branches) unusedID(at redoubt.Position) string {
+	for n := 1; ; n++ {
+		id := fmt.Sprintf("%s-differing-%d", branchName(at.Epoch, at.LSN), n)
+		if _, err := os.Stat(br.dir(id)); err != nil {
+			return id
+		}
+	}
+}
+
 // branchReserve is what a branch of blocks leaves free of its file system, in bytes:
 // nothing but the disks bounds its size, and other groups write there.
 const branchReserve = 128 << 20

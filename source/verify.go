@@ -1,233 +1,350 @@
 package source
 
+// Verification.
+//
+// The two sites count as equal only after their content has been compared. A verifier runs one
+// pass over a group's disks at a time, as the writer or as a replica. Every chunk that a pass reads
+// gets a stored sum (package digest), stamped with the current generation. A pass names the oldest
+// generation that it trusts and reads every chunk that has no such sum:
+//
+//   - A full pass starts a new generation, and so reads everything. The schedule runs one in each
+//     period, in small parts with pauses; an operator can ask for one at full rate.
+//   - A quick pass trusts verifyState.Trusted, and so reads what the daemon has written since.
+//   - A suspicion or a crash moves Trusted to a new generation and owes a quick pass, which
+//     therefore reads everything. Metadata thus only decides when to read; content decides the result.
+//
+// The state is durable, so passes and suspicions survive a restart. A suspicion ends only when a
+// pass finishes that trusted nothing from before it.
+
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/internal/digest"
 )
 
-// verifyCursor is the journal's cursor of a comparison: it keeps what was
-// written after the position that the comparison looks at.
-const verifyCursor = "verify"
-
-// verifyKey is where the journal's state has the last comparison.
-const verifyKey = "verify"
-
-// verifyingKey is where the journal's state has when the comparison began that
-// has not ended: a restart that finds it has ended it.
-const verifyingKey = "verifying"
-
-// verifyTries is how often a comparison is begun again from the start when the
-// connection was lost, or when a disk has joined or left.
-const verifyTries = 5
-
-// verifySettle is how long it is waited for a point with the disks that there are
-// here: for the commit after one has joined, for all that was written before one left.
-const verifySettle = 30 * time.Second
+// Keys of the journal's state.
+const (
+	verifyKey      = "verify"       // the compare.Record of the last pass
+	verifyStateKey = "verification" // the verifyState
+)
 
 // VerifyStatus says how a comparison with the secondary goes, or went.
 type VerifyStatus struct {
-	Running   bool
-	Started   time.Time // of the one that runs
-	Done, All uint64    // blocks that were looked at, of all
-	Last      *compare.Record
-	Err       error // why the last one came to no result
+	Running    bool      // a pass runs at full rate
+	Background bool      // a scheduled pass runs in parts
+	Started    time.Time // of the one that runs
+	Done, All  uint64    // blocks that were looked at, of all
+	Last       *compare.Record
+	Err        error // why the last one that an operator asked for came to no result
+
+	Full      time.Time // when a pass last read all data; zero: never
+	Overdue   time.Time // when the next such pass is overdue; zero: there is no schedule
+	Suspicion string    // why the disks may have changed behind the daemon's back
+	Obstacle  error     // why an automatic pass cannot finish at present
+	Repaired  Repair    // what the last repair since the start did
 }
 
-// verifier compares a group's disks with the secondary, one comparison at a time.
+// generation names the sums that were read from a moment on.
+type generation struct {
+	Number uint32 `json:"number"`
+	Began  int64  `json:"began"` // Unix nanoseconds, as all times in verifyState
+}
+
+// verifyState is the durable state of a verifier.
+type verifyState struct {
+	Since   int64      `json:"since"`   // when it was created
+	Current generation `json:"current"` // of the sums that are read now
+	Trusted generation `json:"trusted"` // older sums are in doubt
+
+	Owed      bool   `json:"owed,omitempty"` // a quick pass is due
+	Suspicion string `json:"suspicion,omitempty"`
+
+	// The last pass that read all data trusted FullSince and ended at FullFinished.
+	FullSince    generation `json:"full_since"`
+	FullFinished int64      `json:"full_finished,omitempty"`
+
+	Pass *pass `json:"pass,omitempty"` // the one under way
+}
+
+func (s *verifyState) newGeneration(now time.Time) generation {
+	s.Current = generation{s.Current.Number + 1, now.UnixNano()}
+	return s.Current
+}
+
+// overdue returns when a full pass is overdue, or the zero time without a schedule.
+func (s *verifyState) overdue(every time.Duration) time.Time {
+	if every == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, max(s.Since, s.FullFinished)).Add(2 * every)
+}
+
+// verifier compares a group's disks with the secondary.
 type verifier struct {
 	*core
 	authority *authority
 	contact   *contact
 	copy      *copier
-	openedAt  time.Time
+	branches  *branches
+	digests   *digest.Tracker
 
-	mu     sync.Mutex
-	st     VerifyStatus
-	end    context.CancelFunc // of the one that runs
-	closed bool
-	wg     sync.WaitGroup
+	wake chan struct{} // holds one when the loop should look at the state again
+	news chan struct{} // holds one when the secondary should be told the standing
+
+	mu        sync.Mutex
+	state     verifyState
+	st        VerifyStatus // Done, All, Last, Err, Obstacle and Repaired
+	attempt   *attempt     // nil unless the loop works on state.Pass
+	suspended bool
+	notBefore time.Time // automatic passes wait until then
 }
 
-// load reads how the last comparison went.
-func (v *verifier) load() error {
-	v.openedAt = v.host.Now()
-	// One that a crash has ended keeps nothing in the journal.
-	if err := v.journal.RemoveCursor(verifyCursor); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
+func newVerifier(g *Group) *verifier {
+	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, branches: g.branches,
+		wake: make(chan struct{}, 1), news: make(chan struct{}, 1)}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// load reads the state and the stored sums. The journal is open, and the disks are not yet.
+func (v *verifier) load() (err error) {
+	// Released versions kept a cursor and a state key while they compared.
+	if err := v.journal.RemoveCursor("verify"); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 		return err
 	}
-	if began, ok, err := loadState[int64](v.core, verifyingKey); err != nil {
-		return err
-	} else if ok {
-		v.st.Err = &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Hint: "redoubt verify " + string(v.cfg.Name) + " begins it again",
-			Err: fmt.Errorf("a restart of this host ended the comparison that began at %s: %w", time.Unix(0, began).UTC().Format(time.RFC3339), redoubt.ErrUnavailable)}
+	if _, ok, _ := v.journal.State("verifying"); ok {
+		if err := v.journal.PutState("verifying", nil); err != nil {
+			return err
+		}
 	}
-	b, ok, err := v.journal.State(verifyKey)
-	if err != nil || !ok {
+	last, ok, err := loadState[compare.Record](v.core, verifyKey)
+	if err != nil {
 		return err
 	}
-	v.st.Last = new(compare.Record)
-	if err := json.Unmarshal(b, v.st.Last); err != nil {
-		return &redoubt.Error{Op: "read the last comparison", Object: string(v.cfg.Name), Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+	if ok {
+		v.st.Last = &last
+	}
+	if v.state, ok, err = loadState[verifyState](v.core, verifyStateKey); err != nil {
+		return err
+	}
+	if !ok { // stored with the first change
+		v.state.Since = v.host.Now().UnixNano()
+	}
+	// Err takes the lock under which a record becomes visible.
+	v.digests, err = digest.OpenTracker(filepath.Join(v.folder(), "digests"), v.stamp(), func() { _ = v.disks.Err() })
+	if err == nil {
+		v.digests.SetGeneration(v.state.Current.Number)
+	}
+	return err
+}
+
+// stamp changes with every write to the disks.
+func (v *verifier) stamp() string { return v.journal.ID() + " " + v.journal.Head().String() }
+
+// distrustUnwatched discards the trust in stored sums if the images may have changed unnoticed.
+func (v *verifier) distrustUnwatched() error {
+	if v.authority.Role().Replaced {
+		return v.distrust(true, "")
+	}
+	for _, mark := range v.authority.identity().Images {
+		if mark.Inode != 0 {
+			continue
+		}
+		return v.distrust(false, "") // a block device shows no trace of writes while the daemon was stopped
 	}
 	return nil
 }
 
-// start does Group.StartVerify.
-func (v *verifier) start() error {
-	switch r := v.authority.Role(); {
-	case v.host.DialCompare == nil:
-		return v.cannot("this host cannot reach the secondary for it")
-	case r.Mode == ModeFenced:
-		return v.cannot("another host is the writer; reverse replicate first")
-	case !r.Whole(v.journal.Head().LSN):
-		return v.cannot("the copy from the secondary is not complete")
-	}
-	if _, _, complete := v.copy.Progress(); !complete && v.authority.Role().Mode == ModeWriter {
-		return v.cannot("the copy to the secondary is not complete")
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.st.Running || v.closed {
-		return nil
-	}
-	began := v.host.Now()
-	if err := v.putState(verifyingKey, began.UnixNano()); err != nil {
-		return err
-	}
-	ctx, end := context.WithCancel(context.Background())
-	v.end = end
-	v.st.Running, v.st.Started, v.st.Done, v.st.All, v.st.Err = true, began, 0, 0, nil
-	v.wg.Go(func() { v.run(ctx) })
-	return nil
-}
-
-// mended compares once more, after a resynchronisation or a failback, if the last
-// comparison was before its epoch and found a difference: so that it is known
-// whether that is gone.
-func (v *verifier) mended(resynced redoubt.Epoch) {
-	if last := v.status().Last; last == nil || last.Differing == 0 || last.At.Epoch >= resynced {
+// close saves the stored sums. No mode runs, and the disks are closed.
+func (v *verifier) close() {
+	if v.digests == nil || v.disks == nil || v.disks.Err() != nil {
 		return
 	}
-	if err := v.start(); err != nil {
-		v.log.Warn("what was mended is not verified", "err", err, "hint", redoubt.Hint(err))
+	if err := v.digests.Save(v.stamp()); err != nil {
+		v.log.Warn("cannot save the chunk digests; the next proof will read all data", "err", err)
 	}
 }
 
-func (v *verifier) cannot(hint string) error {
+// changeLocked makes a change of the state durable and then effective.
+func (v *verifier) changeLocked(change func(*verifyState)) error {
+	next := v.state
+	change(&next)
+	if err := v.putState(verifyStateKey, next); err != nil {
+		return err
+	}
+	if next.Pass != v.state.Pass {
+		v.st.Done, v.st.All, v.st.Obstacle = 0, 0, nil
+	}
+	v.state = next
+	v.digests.SetGeneration(next.Current.Number)
+	return nil
+}
+
+// suspect records that the disks may have been changed behind the daemon's back. Health shows the
+// cause at both sites until a pass has read all data again.
+func (v *verifier) suspect(cause string) error {
+	v.log.Warn("the disks may differ from the secondary and will be verified", "cause", cause)
+	return v.distrust(true, cause)
+}
+
+// hurry has all data read again soon, without a warning. It is for a start after a crash.
+func (v *verifier) hurry() error { return v.distrust(v.settings().VerifyEvery > 0, "") }
+
+func (v *verifier) distrust(owed bool, suspicion string) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	// A pass at full rate goes on, or repeated signals would keep it from ever finding anything.
+	replace := owed && v.state.Pass != nil && v.state.Pass.Kind == passScheduled
+	err := v.changeLocked(func(s *verifyState) {
+		s.Trusted, s.Owed = s.newGeneration(v.host.Now()), s.Owed || owed
+		if suspicion != "" {
+			s.Suspicion = suspicion
+		}
+		if replace {
+			s.Pass = nil
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if replace {
+		v.attempt.interrupt()
+	}
+	v.notBefore = time.Time{}
+	signal(v.wake)
+	signal(v.news)
+	return nil
+}
+
+// recheck owes a quick pass if the last one found a difference, which may have been repaired.
+func (v *verifier) recheck() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	running := v.state.Pass != nil && v.state.Pass.Kind != passScheduled
+	if !running && (v.st.Last == nil || v.st.Last.Differing == 0) {
+		return nil
+	}
+	defer signal(v.wake)
+	return v.changeLocked(func(s *verifyState) { s.Owed = true })
+}
+
+// trustedDigests returns the stored sums that are not in doubt.
+func (v *verifier) trustedDigests() compare.Digests {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.digests.Since(v.state.Trusted.Number)
+}
+
+// cannotCompare returns why the disks cannot be compared in the present mode, or nil.
+func (v *verifier) cannotCompare() error {
+	hint := ""
+	_, _, copied := v.copy.Progress()
+	switch r := v.authority.Role(); {
+	case v.host.DialCompare == nil:
+		hint = "this host cannot reach the secondary for it"
+	case r.Mode == ModeFenced:
+		hint = "another host is the writer; reverse replicate first"
+	case !r.Whole(v.journal.Head().LSN):
+		hint = "the copy from the secondary is not complete"
+	case r.Mode == ModeWriter && !copied:
+		hint = "the copy to the secondary is not complete"
+	default:
+		return nil
+	}
 	return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: redoubt.ErrState, Hint: hint}
 }
 
-// stop gives a comparison up and waits for its end.
+// request begins a pass that an operator asks for, in place of an automatic one.
+func (v *verifier) request(kind passKind) error {
+	if err := v.cannotCompare(); err != nil {
+		return err
+	}
+	epoch := v.authority.Role().Epoch
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if p := v.state.Pass; p != nil && p.Kind == kind {
+		return nil
+	} else if p != nil && p.Kind == passRepair {
+		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("a repair is running: %w", redoubt.ErrState), Hint: "it ends with a verification"}
+	}
+	if err := v.beginLocked(kind, epoch); err != nil {
+		return err
+	}
+	v.st.Err, v.st.Repaired = nil, Repair{}
+	v.attempt.interrupt()
+	signal(v.wake)
+	return nil
+}
+
+// stopPause is how long automatic passes wait after an operator has stopped a pass.
+const stopPause = time.Hour
+
+// stop ends a requested pass, postpones an automatic one, and waits until nothing is read any more.
 func (v *verifier) stop() {
 	v.mu.Lock()
-	if v.end != nil {
-		v.end()
+	if p := v.state.Pass; p != nil && p.Kind.requested() {
+		v.abandonLocked(&redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: context.Canceled})
+	} else if p != nil {
+		v.notBefore = v.host.Now().Add(stopPause)
 	}
+	a := v.attempt
 	v.mu.Unlock()
-	v.wg.Wait()
+	a.stop()
 }
 
-func (v *verifier) close() {
-	v.mu.Lock()
-	v.closed = true
-	v.mu.Unlock()
-	v.stop()
-}
-
-func (v *verifier) open() {
-	v.mu.Lock()
-	v.closed = false
-	v.mu.Unlock()
-	v.over()
-}
-
-// over forgets that a comparison has begun.
-func (v *verifier) over() {
-	if err := v.journal.PutState(verifyingKey, nil); err != nil {
-		v.log.Warn("the next start will say that it has ended a comparison", "err", err)
+// abandonLocked ends the pass under way without a result.
+func (v *verifier) abandonLocked(cause error) {
+	if v.state.Pass.Kind.requested() {
+		v.st.Err = cause
+		v.log.Error("the comparison with the secondary failed", "err", cause, "hint", redoubt.Hint(cause))
+	}
+	if err := v.changeLocked(func(s *verifyState) { s.Pass = nil }); err != nil {
+		v.state.Pass = nil // the next start runs it again, which does no harm
 	}
 }
 
-// status tells about the comparison that runs, or ran last.
+// suspend keeps passes from running until resume is called.
+func (v *verifier) suspend() (resume func()) {
+	v.mu.Lock()
+	v.suspended = true
+	a := v.attempt
+	v.mu.Unlock()
+	a.stop()
+	return func() {
+		v.mu.Lock()
+		v.suspended = false
+		v.mu.Unlock()
+		signal(v.wake)
+	}
+}
+
+// status tells about the pass that runs and the one that ran last.
 func (v *verifier) status() VerifyStatus {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.st
-}
-
-func (v *verifier) run(ctx context.Context) {
-	var r compare.Record
-	err := redoubt.ErrUnavailable
-	var names []redoubt.Disk
-	// A disk that joins or leaves meanwhile is in one of the two positions only.
-	again := func() bool {
-		return errors.Is(err, redoubt.ErrUnavailable) || err != nil && !slices.Equal(names, v.authority.identity().members())
+	st := v.st
+	if p := v.state.Pass; p != nil {
+		st.Started, st.Background = time.Unix(0, p.Started), p.Kind == passScheduled
+		st.Running = p.Kind.requested() || !st.Background && v.attempt != nil
 	}
-	for try := 0; try < verifyTries && ctx.Err() == nil && again(); try++ {
-		names = v.authority.identity().members()
-		if try > 0 {
-			v.log.Warn("the comparison with the secondary begins again", "err", err, "hint", redoubt.Hint(err))
-			pause(ctx, retryAfter)
-		}
-		r, err = v.once(ctx)
+	if v.state.FullFinished != 0 {
+		st.Full = time.Unix(0, v.state.FullFinished)
 	}
-	if rerr := v.journal.RemoveCursor(verifyCursor); rerr != nil && !errors.Is(rerr, redoubt.ErrNotFound) {
-		v.log.Warn("the journal keeps records for a comparison that is over", "err", rerr)
-	}
-	if err == nil {
-		err = v.remember(&r)
-	}
-	if err == nil && r.Differing == 0 && r.Unsettled == 0 {
-		v.authority.step.Lock()
-		err = v.authority.trustDisks()
-		v.authority.step.Unlock()
-	}
-	switch {
-	case err != nil:
-		v.log.Error("the comparison with the secondary failed", "err", err, "hint", redoubt.Hint(err))
-	case r.Differing > 0:
-		v.log.Error("the disks differ from what the secondary has", "position", r.At.String(), "blocks", r.Differing, "of", r.Blocks)
-	default:
-		v.log.Info("the disks are what the secondary has", "position", r.At.String(), "blocks", r.Blocks, "unsettled", r.Unsettled, "root", r.Root.String())
-	}
-	v.mu.Lock()
-	closed := v.closed
-	v.mu.Unlock()
-	if err == nil || !closed { // or it is said after the restart
-		v.over()
-	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.st.Running, v.st.Err, v.end = false, err, nil
-	if err == nil {
-		v.st.Last = &r
-	}
-}
-
-// once compares everything over one connection.
-func (v *verifier) once(ctx context.Context) (compare.Record, error) {
-	c, err := v.contact.dialCompare(ctx)
-	if err != nil {
-		return compare.Record{}, err
-	}
-	defer c.Close()
-	return compare.Verify(ctx, c, compare.Options{
-		Group: v.cfg.Name, UUID: v.authority.uuid(), Names: func() []redoubt.Disk { return v.authority.identity().members() }, Settle: verifySettle, Disks: v.disks, Writes: &heldWrites{v.journal}, Rate: v.settings().CompareRate, Now: v.host.Now,
-		Progress: func(done, all uint64) {
-			v.mu.Lock()
-			v.st.Done, v.st.All = done, all
-			v.mu.Unlock()
-		},
-	})
+	st.Overdue, st.Suspicion = v.state.overdue(v.settings().VerifyEvery), v.state.Suspicion
+	return st
 }
 
 // remember makes the result durable, with no more extents than fit.
@@ -241,65 +358,4 @@ func (v *verifier) remember(r *compare.Record) error {
 		return err
 	}
 	return v.journal.PutState(verifyKey, b)
-}
-
-// heldWrites is a group's journal as compare.Writes.
-type heldWrites struct{ journal *journal.Journal }
-
-// Hold keeps the records after lsn in the journal.
-func (h *heldWrites) Hold(lsn redoubt.LSN) error {
-	c, err := h.journal.Cursor(verifyCursor, lsn)
-	if err != nil {
-		return err
-	}
-	return c.Ack(lsn)
-}
-
-// Since tells what was written, and copied, after lsn.
-func (h *heldWrites) Since(lsn redoubt.LSN, fn func(redoubt.DiskID, redoubt.Extent)) (redoubt.LSN, error) {
-	return h.journal.Extents(lsn, func(w redoubt.Write) {
-		if w.Kind == redoubt.KindWrite || w.Kind == redoubt.KindCopy || w.Kind.Zeroes() {
-			fn(w.Disk, w.Extent)
-		}
-	})
-}
-
-// Newest returns the journal's head.
-func (h *heldWrites) Newest() redoubt.Position { return h.journal.Head() }
-
-// verifyRetry is the pause after a scheduled comparison that came to no result.
-const verifyRetry = 10 * time.Minute
-
-// schedule begins a comparison whenever one is due, until ctx is done.
-func (v *verifier) schedule(ctx context.Context) {
-	whileSet(ctx, v.core, func(s *settings) time.Duration { return s.VerifyEvery }, v.repeat)
-}
-
-func (v *verifier) repeat(ctx context.Context, every time.Duration) {
-	for ctx.Err() == nil {
-		if wait := verifyDue(v.status(), every, v.openedAt, v.host.Now()); wait > 0 {
-			pause(ctx, min(wait, time.Minute))
-			continue
-		}
-		if err := v.start(); err != nil {
-			v.log.Info("a comparison with the secondary is due and cannot be made now", "err", err)
-		}
-		for v.status().Running && ctx.Err() == nil {
-			pause(ctx, time.Second)
-		}
-		if st := v.status(); st.Err != nil || st.Last == nil {
-			pause(ctx, verifyRetry)
-		}
-	}
-}
-
-// verifyDue returns how long to wait for the next comparison. Where none was
-// made yet the daemon's start counts, so that not all hosts of a site that
-// comes back begin at once.
-func verifyDue(st VerifyStatus, every time.Duration, opened, now time.Time) time.Duration {
-	last := opened
-	if st.Last != nil {
-		last = time.Unix(0, st.Last.Finished)
-	}
-	return last.Add(every).Sub(now)
 }

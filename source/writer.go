@@ -42,8 +42,7 @@ func (m writer) ship(ctx context.Context) {
 	defer cancel()
 	stopCopy := m.runCopies(ctx)
 	defer stopCopy()
-	wg.Go(func() { m.verify.schedule(ctx) })
-	wg.Go(func() { (&planned{stopper: m.stopper, obey: m.obey}).run(ctx) })
+	wg.Go(func() { (&planned{stopper: m.stopper, obey: m.obey, verify: m.verify}).run(ctx) })
 	wg.Go(func() { m.overflow.track(ctx) })
 	wg.Go(func() { m.overflow.entrust(ctx) })
 	wg.Go(func() { m.bookmarks.run(ctx) })
@@ -94,7 +93,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 		for ; ctx.Err() == nil; pause(ctx, retryAfter) {
 			err := m.copy.run(ctx)
 			if err == nil {
-				m.verify.mended(m.authority.Role().Epoch)
+				signal(m.verify.wake)
 				return
 			}
 			if ctx.Err() == nil {
@@ -118,6 +117,7 @@ func (m writer) onWelcome(w ship.Welcome) {
 	if w.Refused() {
 		return
 	}
+	signal(m.verify.news) // the secondary may have been restored
 	if w.Hold != nil && w.Epoch == m.authority.Role().Epoch {
 		m.adoptHold(w.Hold)
 	}

@@ -49,7 +49,10 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	if a.Torn && s.catalog.Redundancy(g.ID).Lost > 0 {
 		return lossyImage{pacedImage{v, s.comparing}}, nil
 	}
-	return pacedImage{v, s.comparing}, nil
+	if a.Torn {
+		return pacedImage{v, s.comparing}, nil
+	}
+	return pointImage{pacedImage{v, s.comparing}, s.Digests(a.Group, v)}, nil
 }
 
 // comparedBy returns the group if peer is its source.
@@ -96,6 +99,15 @@ func (i pacedImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off ui
 	return i.ReadThrough(d, p, off)
 }
 
+// pointImage is a recovery point whose chunk sums are stored.
+type pointImage struct {
+	pacedImage
+	digests compare.Digests
+}
+
+// Digests returns the stored sums.
+func (i pointImage) Digests() compare.Digests { return i.digests }
+
 // lossyImage is what a resynchronisation compares with when segments are lost. Only its
 // hashes leave the node.
 type lossyImage struct{ pacedImage }
@@ -122,6 +134,9 @@ func (s *Store) Root(ctx context.Context, id redoubt.GroupID, at redoubt.Positio
 	}
 	defer v.Close()
 	r, err := compare.Root(ctx, pacedImage{v, s.comparing}, s.o.Now, progress)
+	if err == nil { // first, because the root may push the last comparison out of the catalog's list
+		err = s.changeStanding(ctx, id, func(*compare.Standing) {})
+	}
 	if err == nil {
 		_, err = s.node.Propose(ctx, catalog.RecordVerification{Group: id, Verification: verification(r, catalog.TargetWriter(s.o.ID))})
 	}

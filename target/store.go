@@ -115,6 +115,7 @@ func Open(o Options) (*Store, error) {
 	s.run(s.garbage.Loop)
 	s.run(s.peers.Probe)
 	s.run(s.tryPoints)
+	s.run(s.sweepDigests)
 	s.run(s.finishUpgrade)
 	return s, nil
 }

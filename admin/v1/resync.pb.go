@@ -84,6 +84,7 @@ type ResynchroniseResponse struct {
 	FromEpoch     uint64                 `protobuf:"varint,2,opt,name=from_epoch,json=fromEpoch,proto3" json:"from_epoch,omitempty"` // of the position that the disks are compared with
 	FromLsn       uint64                 `protobuf:"varint,3,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
 	State         string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	Warnings      []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"` // that damage at the source is about to be shipped
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +147,13 @@ func (x *ResynchroniseResponse) GetState() string {
 	return ""
 }
 
+func (x *ResynchroniseResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_admin_v1_resync_proto protoreflect.FileDescriptor
 
 const file_admin_v1_resync_proto_rawDesc = "" +
@@ -153,13 +161,14 @@ const file_admin_v1_resync_proto_rawDesc = "" +
 	"\x15admin/v1/resync.proto\x12\x10redoubt.admin.v1\"@\n" +
 	"\x14ResynchroniseRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\tR\x04host\"}\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\"\x99\x01\n" +
 	"\x15ResynchroniseResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1d\n" +
 	"\n" +
 	"from_epoch\x18\x02 \x01(\x04R\tfromEpoch\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x14\n" +
-	"\x05state\x18\x04 \x01(\tR\x05stateB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x05state\x18\x04 \x01(\tR\x05state\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarningsB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_resync_proto_rawDescOnce sync.Once

@@ -29,8 +29,10 @@ const (
 type VerifyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`      // a point as operators write it: its root hash is computed (target); empty: the sites are compared
-	Stop          bool                   `protobuf:"varint,3,opt,name=stop,proto3" json:"stop,omitempty"` // give up what is under way instead
+	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`            // a point as operators write it: its root hash is computed (target); empty: the sites are compared
+	Stop          bool                   `protobuf:"varint,3,opt,name=stop,proto3" json:"stop,omitempty"`       // give up what is under way instead
+	Changed       bool                   `protobuf:"varint,4,opt,name=changed,proto3" json:"changed,omitempty"` // read only what was written, or has come into doubt, since it was last read
+	Repair        bool                   `protobuf:"varint,5,opt,name=repair,proto3" json:"repair,omitempty"`   // first rewrite the source's blocks that differ with the secondary's content
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -82,6 +84,20 @@ func (x *VerifyRequest) GetAt() string {
 func (x *VerifyRequest) GetStop() bool {
 	if x != nil {
 		return x.Stop
+	}
+	return false
+}
+
+func (x *VerifyRequest) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *VerifyRequest) GetRepair() bool {
+	if x != nil {
+		return x.Repair
 	}
 	return false
 }
@@ -237,14 +253,22 @@ func (x *GetVerifyResponse) GetHistory() []*Verification {
 // VerifyStatus says how far a verification is, and what the last one found.
 type VerifyStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Running       bool                   `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"`
+	Running       bool                   `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"` // a pass runs at full rate
 	Started       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=started,proto3" json:"started,omitempty"`
 	DoneBlocks    uint64                 `protobuf:"varint,3,opt,name=done_blocks,json=doneBlocks,proto3" json:"done_blocks,omitempty"`
 	AllBlocks     uint64                 `protobuf:"varint,4,opt,name=all_blocks,json=allBlocks,proto3" json:"all_blocks,omitempty"`
 	Last          *Verification          `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`   // unset: there was none
 	Error         string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // why the last one came to no result
 	Hint          string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
-	EarlierRoot   string                 `protobuf:"bytes,8,opt,name=earlier_root,json=earlierRoot,proto3" json:"earlier_root,omitempty"` // of the same point, by an earlier verification; empty: there was none
+	EarlierRoot   string                 `protobuf:"bytes,8,opt,name=earlier_root,json=earlierRoot,proto3" json:"earlier_root,omitempty"`     // of the same point, by an earlier verification; empty: there was none
+	Background    bool                   `protobuf:"varint,9,opt,name=background,proto3" json:"background,omitempty"`                         // a scheduled pass is under way, with pauses
+	FullFinished  *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=full_finished,json=fullFinished,proto3" json:"full_finished,omitempty"` // when a pass last read all data; unset: never
+	OverdueAt     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"`          // unset: there is no schedule
+	Overdue       bool                   `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	Suspicion     string                 `protobuf:"bytes,13,opt,name=suspicion,proto3" json:"suspicion,omitempty"`                               // why the disks may have changed behind the daemon's back
+	Obstacle      string                 `protobuf:"bytes,14,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                 // why an automatic pass cannot finish at present (source)
+	RepairedBytes uint64                 `protobuf:"varint,15,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"` // by the last repair since the daemon's start (source)
+	RepairBranch  string                 `protobuf:"bytes,16,opt,name=repair_branch,json=repairBranch,proto3" json:"repair_branch,omitempty"`     // has what these bytes were before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,12 +359,68 @@ func (x *VerifyStatus) GetEarlierRoot() string {
 	return ""
 }
 
+func (x *VerifyStatus) GetBackground() bool {
+	if x != nil {
+		return x.Background
+	}
+	return false
+}
+
+func (x *VerifyStatus) GetFullFinished() *timestamppb.Timestamp {
+	if x != nil {
+		return x.FullFinished
+	}
+	return nil
+}
+
+func (x *VerifyStatus) GetOverdueAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.OverdueAt
+	}
+	return nil
+}
+
+func (x *VerifyStatus) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *VerifyStatus) GetSuspicion() string {
+	if x != nil {
+		return x.Suspicion
+	}
+	return ""
+}
+
+func (x *VerifyStatus) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *VerifyStatus) GetRepairedBytes() uint64 {
+	if x != nil {
+		return x.RepairedBytes
+	}
+	return 0
+}
+
+func (x *VerifyStatus) GetRepairBranch() string {
+	if x != nil {
+		return x.RepairBranch
+	}
+	return ""
+}
+
 // Verification is what a comparison found. Blocks have 4 KiB.
 type Verification struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Epoch           uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"` // of the point whose root this is
 	Lsn             uint64                 `protobuf:"varint,2,opt,name=lsn,proto3" json:"lsn,omitempty"`
-	Root            string                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"` // SHA-256 in hexadecimal digits
+	Root            string                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"` // SHA-256 in hexadecimal digits; empty if the disks were compared in parts
 	Started         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=started,proto3" json:"started,omitempty"`
 	Finished        *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=finished,proto3" json:"finished,omitempty"`
 	Compared        bool                   `protobuf:"varint,6,opt,name=compared,proto3" json:"compared,omitempty"` // false: the root was computed at the secondary, and nothing compared
@@ -353,8 +433,12 @@ type Verification struct {
 	Extents         []*DifferingExtent     `protobuf:"bytes,13,rep,name=extents,proto3" json:"extents,omitempty"`                       // the first of what differs
 	HashBytes       uint64                 `protobuf:"varint,14,opt,name=hash_bytes,json=hashBytes,proto3" json:"hash_bytes,omitempty"` // that came over the link; 0 where it is not known
 	ReadBytes       uint64                 `protobuf:"varint,15,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"` // that were read at the source; 0 where it is not known
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Of the blocks that differ: those that have changed at the source, and at the secondary, since
+	// the sites last agreed on them. For the rest it is not known.
+	ChangedAtSourceBlocks    uint64 `protobuf:"varint,16,opt,name=changed_at_source_blocks,json=changedAtSourceBlocks,proto3" json:"changed_at_source_blocks,omitempty"`
+	ChangedAtSecondaryBlocks uint64 `protobuf:"varint,17,opt,name=changed_at_secondary_blocks,json=changedAtSecondaryBlocks,proto3" json:"changed_at_secondary_blocks,omitempty"`
+	unknownFields            protoimpl.UnknownFields
+	sizeCache                protoimpl.SizeCache
 }
 
 func (x *Verification) Reset() {
@@ -492,6 +576,121 @@ func (x *Verification) GetReadBytes() uint64 {
 	return 0
 }
 
+func (x *Verification) GetChangedAtSourceBlocks() uint64 {
+	if x != nil {
+		return x.ChangedAtSourceBlocks
+	}
+	return 0
+}
+
+func (x *Verification) GetChangedAtSecondaryBlocks() uint64 {
+	if x != nil {
+		return x.ChangedAtSecondaryBlocks
+	}
+	return 0
+}
+
+// Proof says whether the old primary is proven equal to production and to the stored history.
+type Proof struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Proven            *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=proven,proto3" json:"proven,omitempty"`                            // unset: it is not
+	DoneBlocks        uint64                 `protobuf:"varint,2,opt,name=done_blocks,json=doneBlocks,proto3" json:"done_blocks,omitempty"` // of the comparison that runs
+	AllBlocks         uint64                 `protobuf:"varint,3,opt,name=all_blocks,json=allBlocks,proto3" json:"all_blocks,omitempty"`
+	RepairedBytes     uint64                 `protobuf:"varint,4,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"` // that differed unexpectedly and were shipped
+	Branch            string                 `protobuf:"bytes,5,opt,name=branch,proto3" json:"branch,omitempty"`                                     // at the old primary, with what these bytes were before
+	Error             string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`                                       // why the last attempt failed
+	Hint              string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
+	ProductionDamaged bool                   `protobuf:"varint,8,opt,name=production_damaged,json=productionDamaged,proto3" json:"production_damaged,omitempty"` // production differs from its own stored history
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Proof) Reset() {
+	*x = Proof{}
+	mi := &file_admin_v1_verify_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Proof) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Proof) ProtoMessage() {}
+
+func (x *Proof) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_verify_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Proof.ProtoReflect.Descriptor instead.
+func (*Proof) Descriptor() ([]byte, []int) {
+	return file_admin_v1_verify_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Proof) GetProven() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Proven
+	}
+	return nil
+}
+
+func (x *Proof) GetDoneBlocks() uint64 {
+	if x != nil {
+		return x.DoneBlocks
+	}
+	return 0
+}
+
+func (x *Proof) GetAllBlocks() uint64 {
+	if x != nil {
+		return x.AllBlocks
+	}
+	return 0
+}
+
+func (x *Proof) GetRepairedBytes() uint64 {
+	if x != nil {
+		return x.RepairedBytes
+	}
+	return 0
+}
+
+func (x *Proof) GetBranch() string {
+	if x != nil {
+		return x.Branch
+	}
+	return ""
+}
+
+func (x *Proof) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Proof) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
+func (x *Proof) GetProductionDamaged() bool {
+	if x != nil {
+		return x.ProductionDamaged
+	}
+	return false
+}
+
 type DifferingExtent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Disk          uint32                 `protobuf:"varint,1,opt,name=disk,proto3" json:"disk,omitempty"`
@@ -504,7 +703,7 @@ type DifferingExtent struct {
 
 func (x *DifferingExtent) Reset() {
 	*x = DifferingExtent{}
-	mi := &file_admin_v1_verify_proto_msgTypes[6]
+	mi := &file_admin_v1_verify_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +715,7 @@ func (x *DifferingExtent) String() string {
 func (*DifferingExtent) ProtoMessage() {}
 
 func (x *DifferingExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_verify_proto_msgTypes[6]
+	mi := &file_admin_v1_verify_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +728,7 @@ func (x *DifferingExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DifferingExtent.ProtoReflect.Descriptor instead.
 func (*DifferingExtent) Descriptor() ([]byte, []int) {
-	return file_admin_v1_verify_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_verify_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DifferingExtent) GetDisk() uint32 {
@@ -564,11 +763,13 @@ var File_admin_v1_verify_proto protoreflect.FileDescriptor
 
 const file_admin_v1_verify_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/verify.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"I\n" +
+	"\x15admin/v1/verify.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"{\n" +
 	"\rVerifyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\tR\x02at\x12\x12\n" +
-	"\x04stop\x18\x03 \x01(\bR\x04stop\"H\n" +
+	"\x04stop\x18\x03 \x01(\bR\x04stop\x12\x18\n" +
+	"\achanged\x18\x04 \x01(\bR\achanged\x12\x16\n" +
+	"\x06repair\x18\x05 \x01(\bR\x06repair\"H\n" +
 	"\x0eVerifyResponse\x126\n" +
 	"\x06status\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06status\"8\n" +
 	"\x10GetVerifyRequest\x12\x14\n" +
@@ -576,7 +777,7 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\tR\x02at\"\x85\x01\n" +
 	"\x11GetVerifyResponse\x126\n" +
 	"\x06status\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06status\x128\n" +
-	"\ahistory\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.VerificationR\ahistory\"\x9f\x02\n" +
+	"\ahistory\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.VerificationR\ahistory\"\xdb\x04\n" +
 	"\fVerifyStatus\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x124\n" +
 	"\astarted\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12\x1f\n" +
@@ -587,7 +788,19 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\v2\x1e.redoubt.admin.v1.VerificationR\x04last\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\tR\x05error\x12\x12\n" +
 	"\x04hint\x18\a \x01(\tR\x04hint\x12!\n" +
-	"\fearlier_root\x18\b \x01(\tR\vearlierRoot\"\x88\x04\n" +
+	"\fearlier_root\x18\b \x01(\tR\vearlierRoot\x12\x1e\n" +
+	"\n" +
+	"background\x18\t \x01(\bR\n" +
+	"background\x12?\n" +
+	"\rfull_finished\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\ffullFinished\x129\n" +
+	"\n" +
+	"overdue_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\toverdueAt\x12\x18\n" +
+	"\aoverdue\x18\f \x01(\bR\aoverdue\x12\x1c\n" +
+	"\tsuspicion\x18\r \x01(\tR\tsuspicion\x12\x1a\n" +
+	"\bobstacle\x18\x0e \x01(\tR\bobstacle\x12%\n" +
+	"\x0erepaired_bytes\x18\x0f \x01(\x04R\rrepairedBytes\x12#\n" +
+	"\rrepair_branch\x18\x10 \x01(\tR\frepairBranch\"\x80\x05\n" +
 	"\fVerification\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\x12\x12\n" +
@@ -606,7 +819,20 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\n" +
 	"hash_bytes\x18\x0e \x01(\x04R\thashBytes\x12\x1d\n" +
 	"\n" +
-	"read_bytes\x18\x0f \x01(\x04R\treadBytes\"]\n" +
+	"read_bytes\x18\x0f \x01(\x04R\treadBytes\x127\n" +
+	"\x18changed_at_source_blocks\x18\x10 \x01(\x04R\x15changedAtSourceBlocks\x12=\n" +
+	"\x1bchanged_at_secondary_blocks\x18\x11 \x01(\x04R\x18changedAtSecondaryBlocks\"\x93\x02\n" +
+	"\x05Proof\x122\n" +
+	"\x06proven\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06proven\x12\x1f\n" +
+	"\vdone_blocks\x18\x02 \x01(\x04R\n" +
+	"doneBlocks\x12\x1d\n" +
+	"\n" +
+	"all_blocks\x18\x03 \x01(\x04R\tallBlocks\x12%\n" +
+	"\x0erepaired_bytes\x18\x04 \x01(\x04R\rrepairedBytes\x12\x16\n" +
+	"\x06branch\x18\x05 \x01(\tR\x06branch\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\x12\x12\n" +
+	"\x04hint\x18\a \x01(\tR\x04hint\x12-\n" +
+	"\x12production_damaged\x18\b \x01(\bR\x11productionDamaged\"]\n" +
 	"\x0fDifferingExtent\x12\x12\n" +
 	"\x04disk\x18\x01 \x01(\rR\x04disk\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -625,7 +851,7 @@ func file_admin_v1_verify_proto_rawDescGZIP() []byte {
 	return file_admin_v1_verify_proto_rawDescData
 }
 
-var file_admin_v1_verify_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_admin_v1_verify_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_admin_v1_verify_proto_goTypes = []any{
 	(*VerifyRequest)(nil),         // 0: redoubt.admin.v1.VerifyRequest
 	(*VerifyResponse)(nil),        // 1: redoubt.admin.v1.VerifyResponse
@@ -633,23 +859,27 @@ var file_admin_v1_verify_proto_goTypes = []any{
 	(*GetVerifyResponse)(nil),     // 3: redoubt.admin.v1.GetVerifyResponse
 	(*VerifyStatus)(nil),          // 4: redoubt.admin.v1.VerifyStatus
 	(*Verification)(nil),          // 5: redoubt.admin.v1.Verification
-	(*DifferingExtent)(nil),       // 6: redoubt.admin.v1.DifferingExtent
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*Proof)(nil),                 // 6: redoubt.admin.v1.Proof
+	(*DifferingExtent)(nil),       // 7: redoubt.admin.v1.DifferingExtent
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_admin_v1_verify_proto_depIdxs = []int32{
-	4, // 0: redoubt.admin.v1.VerifyResponse.status:type_name -> redoubt.admin.v1.VerifyStatus
-	4, // 1: redoubt.admin.v1.GetVerifyResponse.status:type_name -> redoubt.admin.v1.VerifyStatus
-	5, // 2: redoubt.admin.v1.GetVerifyResponse.history:type_name -> redoubt.admin.v1.Verification
-	7, // 3: redoubt.admin.v1.VerifyStatus.started:type_name -> google.protobuf.Timestamp
-	5, // 4: redoubt.admin.v1.VerifyStatus.last:type_name -> redoubt.admin.v1.Verification
-	7, // 5: redoubt.admin.v1.Verification.started:type_name -> google.protobuf.Timestamp
-	7, // 6: redoubt.admin.v1.Verification.finished:type_name -> google.protobuf.Timestamp
-	6, // 7: redoubt.admin.v1.Verification.extents:type_name -> redoubt.admin.v1.DifferingExtent
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	4,  // 0: redoubt.admin.v1.VerifyResponse.status:type_name -> redoubt.admin.v1.VerifyStatus
+	4,  // 1: redoubt.admin.v1.GetVerifyResponse.status:type_name -> redoubt.admin.v1.VerifyStatus
+	5,  // 2: redoubt.admin.v1.GetVerifyResponse.history:type_name -> redoubt.admin.v1.Verification
+	8,  // 3: redoubt.admin.v1.VerifyStatus.started:type_name -> google.protobuf.Timestamp
+	5,  // 4: redoubt.admin.v1.VerifyStatus.last:type_name -> redoubt.admin.v1.Verification
+	8,  // 5: redoubt.admin.v1.VerifyStatus.full_finished:type_name -> google.protobuf.Timestamp
+	8,  // 6: redoubt.admin.v1.VerifyStatus.overdue_at:type_name -> google.protobuf.Timestamp
+	8,  // 7: redoubt.admin.v1.Verification.started:type_name -> google.protobuf.Timestamp
+	8,  // 8: redoubt.admin.v1.Verification.finished:type_name -> google.protobuf.Timestamp
+	7,  // 9: redoubt.admin.v1.Verification.extents:type_name -> redoubt.admin.v1.DifferingExtent
+	8,  // 10: redoubt.admin.v1.Proof.proven:type_name -> google.protobuf.Timestamp
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_verify_proto_init() }
@@ -663,7 +893,7 @@ func file_admin_v1_verify_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_verify_proto_rawDesc), len(file_admin_v1_verify_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

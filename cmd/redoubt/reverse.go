@@ -37,7 +37,7 @@ func reverseCommand(a *app) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "return when the old primary has everything")
+	c.Flags().BoolVar(&wait, "wait", false, "return when the old primary has everything and is proven equal")
 	return c
 }
 
@@ -78,6 +78,8 @@ func (a *app) waitInSync(ctx context.Context, group string) error {
 		switch {
 		case r.GetInSync():
 			return nil
+		case r.GetProof().GetProductionDamaged():
+			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s: %w", r.Proof.Error, redoubt.ErrCorrupt), Hint: r.Proof.Hint}
 		case r != nil:
 			heard = time.Now()
 		case g.State != "ReverseReplicating":

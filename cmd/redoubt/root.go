@@ -45,7 +45,7 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 		{"Day by day:", []*cobra.Command{statusCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a)}},
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
-		{"Both sites compared:", []*cobra.Command{verifyCommand(a), resyncCommand(a)}},
+		{"Both sites compared:", []*cobra.Command{verifyCommand(a), repairCommand(a), resyncCommand(a)}},
 		{"The link between the sites:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},
 		{"Files of a node, without its daemon:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a), spoolCommand(a)}},
 		{setUp, []*cobra.Command{siteCommand(a), joinCommand(a), tokenCommand(a), renewCommand(a), caCommand(a), configCommand(a), demoCommand(a), crashtestCommand(a), crashtestWorkerCommand(a), manCommand(a), versionCommand(a)}},

@@ -164,6 +164,11 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	}
 	if v := g.GetVerify(); v.GetRunning() || v.GetError() != "" || v.GetLast().GetDifferingBlocks() > 0 {
 		add("verification: %s", verifyNote(v, n.GetNow().AsTime()))
+	} else if v.GetLast() != nil {
+		add("verified %s ago", span(n.GetNow().AsTime().Sub(v.Last.Finished.AsTime())))
+	}
+	if note := proofNote(g.GetReverse()); note != "" {
+		add("%s", note)
 	}
 	return out
 }

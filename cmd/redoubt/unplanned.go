@@ -38,6 +38,7 @@ opens what is stored, and that is final.`,
 			l.follow(ctx, r.Export)
 			return l.end(a.show(r, func(w io.Writer) {
 				printPromotion(w, r.Promotion, r.Export, r.TookMs)
+				fmt.Fprintf(w, "\n%s\n", lastProof(r.Verify, r.Promotion.GetPromoted().AsTime()))
 				next := "failover commit|change|cancel"
 				if r.Promotion.GetCommitted() {
 					next = "reverse"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -15,17 +16,18 @@ import (
 
 func verifyCommand(a *app) *cobra.Command {
 	var at string
-	var stop, start bool
+	var stop, start, changed bool
 	c := &cobra.Command{
 		Use: "verify GROUP", Short: "compare source and secondary by hashes of blocks", Args: args("GROUP"),
 		Long: `Compares the disks at the source with what the secondary has, while they are
 written to, and waits for the result. Blocks that are written to just then are
-compared at a later position. It exits with 7 if any block differs.
+compared at a later position. It exits with 7 if any block differs. The daemon
+does the same in the background, every week unless verify.every says otherwise.
 
 With --at nothing is compared: the root hash of that point is computed at the
 secondary, and must be what an earlier verification found for the same point.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			req := &adminv1.VerifyRequest{Group: args[0], At: at, Stop: stop}
+			req := &adminv1.VerifyRequest{Group: args[0], At: at, Stop: stop, Changed: changed}
 			if at != "" {
 				p, err := a.fixPoint(c.Context(), args[0], at)
 				if err != nil {
@@ -45,6 +47,7 @@ secondary, and must be what an earlier verification found for the same point.`,
 	}
 	f := c.Flags()
 	f.StringVar(&at, "at", "", "compute the root hash of this point instead")
+	f.BoolVar(&changed, "changed", false, "read only what was written, or has come into doubt, since it was last read")
 	f.BoolVar(&start, "no-wait", false, "do not wait for the result: redoubt status shows it")
 	f.BoolVar(&stop, "stop", false, "give up what is under way")
 	return c
@@ -83,7 +86,8 @@ func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began
 			return err
 		}
 		st := r.GetStatus()
-		if !st.GetRunning() {
+		superseded := st.GetStarted().AsTime().After(began) && !st.GetLast().GetStarted().AsTime().Before(began)
+		if !st.GetRunning() || superseded {
 			w.end()
 			return a.verified(req.Group, st, began)
 		}
@@ -117,14 +121,18 @@ func (a *app) verified(group string, st *adminv1.VerifyStatus, began time.Time) 
 		}
 		return &redoubt.Error{Op: "verify", Object: group, Err: cause, Hint: st.GetHint()}
 	}
-	if err := a.show(st, func(w io.Writer) { printVerification(w, group, v) }); err != nil {
+	if err := a.show(st, func(w io.Writer) {
+		if st.RepairedBytes > 0 {
+			fmt.Fprintf(w, "rewrote %s from the secondary; the earlier content is in branch %s\n\n", iec(st.RepairedBytes), cmp.Or(st.RepairBranch, "(none)"))
+		}
+		printVerification(w, group, v)
+	}); err != nil {
 		return err
 	}
 	switch {
 	case v.DifferingBlocks > 0:
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
-			Hint: "what the source's clients read is not what would be recovered: look for writers that go past Redoubt, and at the disks of the source. " +
-				"If the source is right, redoubt resync " + group + " ships what differs; if its disk is damaged, fail over to a point of before"}
+			Hint: admin.DifferenceHint(group, v)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
 		return &redoubt.Error{Op: "verify point of", Object: group, Err: fmt.Errorf("its root was %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
 			Hint: "the point is not what it was; look at `redoubt node scrub`, and choose another point"}
@@ -175,10 +183,42 @@ func verifyNote(st *adminv1.VerifyStatus, now time.Time) string {
 		return "verifying, " + percent(st.DoneBlocks, st.AllBlocks)
 	case st.GetError() != "":
 		return "the last verification failed: " + st.Error
+	case v == nil && st.GetBackground():
+		return "not yet; the first pass has reached " + percent(st.DoneBlocks, st.AllBlocks)
 	case v == nil:
 		return ""
 	case v.DifferingBlocks > 0:
 		return fmt.Sprintf("%d blocks (%s) DIFFER at %d:%d, found %s ago", v.DifferingBlocks, iec(v.DifferingBlocks*verifyBlock), v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
 	}
 	return fmt.Sprintf("equal at %d:%d, %s ago", v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
+}
+
+// lastProof says how well the content of a recovery point was proven at the time now.
+func lastProof(st *adminv1.VerifyStatus, now time.Time) string {
+	v := st.GetLast()
+	if v == nil {
+		return "last proof: none; the source's disks were never compared with the secondary"
+	}
+	text := "last proof: " + verifyNote(&adminv1.VerifyStatus{Last: v}, now)
+	if st.GetSuspicion() != "" {
+		text += "; since then: " + st.Suspicion
+	}
+	return text
+}
+
+// proofNote says how far the proof before a failback is, or "" if it has not begun.
+func proofNote(r *adminv1.Reverse) string {
+	p, note := r.GetProof(), ""
+	switch {
+	case p.GetProven() != nil:
+		note = "the old primary is proven equal"
+	case p.GetAllBlocks() > 0:
+		note = "proving that the old primary is equal: " + percent(p.DoneBlocks, p.AllBlocks)
+	case p.GetError() != "":
+		note = "the old primary is not proven equal: " + p.Error
+	}
+	if note != "" && p.GetRepairedBytes() > 0 {
+		note += fmt.Sprintf("; %s differed and were repaired, earlier content in branch %s", iec(p.RepairedBytes), cmp.Or(p.Branch, "(none)"))
+	}
+	return note
 }

@@ -168,6 +168,9 @@ func groupActivity(g *adminv1.Group) string {
 	}
 	if r := g.GetReverse(); r != nil && !r.InSync {
 		parts = append(parts, "copied to "+r.Peer+": "+bytesOf(r.BytesCopied, r.BytesToCopy))
+		if note := proofNote(r); note != "" {
+			parts = append(parts, note)
+		}
 	}
 	if c := g.GetCopy(); c != nil && !c.Complete && c.TotalBytes > 0 {
 		parts = append(parts, "copied: "+bytesOf(c.DoneBytes, c.TotalBytes))

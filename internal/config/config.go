@@ -107,7 +107,7 @@ type NBD struct {
 // Verify says how often and how fast a group's disks are compared with the
 // secondary.
 type Verify struct {
-	Every Duration `yaml:"every"` // from the end of a comparison to the next; 0: only when asked
+	Every Duration `yaml:"every"` // the period of background verification; 0: none
 	Rate  Size     `yaml:"rate"`  // bytes a second that are read at most
 }
 

@@ -32,6 +32,7 @@ func (g *Group) preset() {
 	g.Memory = 256 * MiB
 	g.NBD.ReadMemory = 256 * MiB
 	g.Verify.Rate = 64 * MiB
+	g.Verify.Every = Duration(7 * 24 * time.Hour)
 	g.Hooks = Hooks{Time: Duration(30 * time.Second), Hold: Duration(time.Minute)}
 }
 

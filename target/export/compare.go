@@ -19,30 +19,6 @@ const reverseKey = "reverse"
 // compareAhead bounds the bytes that are announced and not at the old primary.
 const compareAhead = 32 << 20
 
-// unknown reports whether nobody knows what differs at the old primary: it
-// holds a part of a copy, or its journal is not the one that wrote the history.
-func (r *reverse) unknown(w *ship.Welcome) bool {
-	known := r.p.m.o.Node.Catalog().Binding(r.p.Group).Journal
-	return w.Unknown || known != "" && w.Journal != known
-}
-
-// proved reports whether the old primary's journal is known to be the one that wrote the history.
-func (r *reverse) proved(w *ship.Welcome) bool {
-	return w.Journal != "" && w.Journal == r.p.m.o.Node.Catalog().Binding(r.p.Group).Journal
-}
-
-// doubt makes a comparison due for an old primary that takes its disks for equal.
-func (r *reverse) doubt(w *ship.Welcome) {
-	resync := Resync{Peer: r.peer, Start: w.Committed.LSN + 1, OldHead: w.Committed, Journal: w.Journal, Hashed: true}
-	r.p.log.Warn("reverse replication begins with a comparison of the disks", "old_head", resync.OldHead.String(), "journal", w.Journal)
-	if err := r.saveResync(&resync); err != nil {
-		r.p.log.Error("the comparison will not go on after a restart", "err", err)
-	}
-	r.mu.Lock()
-	r.resync = &resync
-	r.mu.Unlock()
-}
-
 // resyncByHashes begins a resynchronisation whose copy records are announced as
 // the comparison finds them.
 func (r *reverse) resyncByHashes(w *ship.Welcome) (Resync, error) {
@@ -141,13 +117,7 @@ func (c *comparison) complete() error {
 
 func (c *comparison) run() error {
 	r, p := c.r, c.r.p
-	ctx, cancel := context.WithTimeout(c.ctx, compareDial)
-	conn, err := p.dialCompare(ctx, r.address())
-	cancel()
-	if err != nil {
-		return err
-	}
-	client, err := compare.NewClient(c.ctx, conn)
+	client, err := r.connectToCompare(c.ctx)
 	if err != nil {
 		return err
 	}

@@ -31,13 +31,35 @@ const (
 )
 
 // Failback moves the writer back to the old primary without losing a write: it
-// waits until the primary is whole and close behind, freezes the disks here,
+// waits until the primary is proven equal (see proof.go) and close behind, freezes the disks here,
 // ships what is left to the primary and into the history, and raises the epoch
 // with the primary as its writer. If the rest cannot be shipped in time, the
 // disks here are writable again and nothing has changed.
 //
 // It is a job: when ctx ends it goes on, and another call waits for the same one.
 func (m *Manager) Failback(ctx context.Context, id redoubt.GroupID) (Failback, error) {
+	return m.failback(ctx, id, true)
+}
+
+// FailbackUnproven is Failback without the proof. It also releases a failback that waits for one.
+func (m *Manager) FailbackUnproven(ctx context.Context, id redoubt.GroupID) (Failback, error) {
+	return m.failback(ctx, id, false)
+}
+
+// requireProof sets whether the failback of the group needs a new proof or goes without.
+func (m *Manager) requireProof(g catalog.Group, proof bool) error {
+	p, err := m.production(g.ID)
+	if err != nil {
+		return err
+	}
+	r, err := p.startReverse(g)
+	if err == nil {
+		r.prover.require(proof)
+	}
+	return err
+}
+
+func (m *Manager) failback(ctx context.Context, id redoubt.GroupID, proof bool) (Failback, error) {
 	g, err := m.group(ctx, id)
 	if err != nil {
 		return Failback{}, err
@@ -52,10 +74,14 @@ func (m *Manager) Failback(ctx context.Context, id redoubt.GroupID) (Failback, e
 		if g.State != catalog.StateReverseReplicating {
 			return Failback{}, refused("failback", g)
 		}
-		if _, err := m.production(id); err != nil {
+		if err := m.requireProof(g, proof); err != nil {
 			return Failback{}, err
 		}
 		if r, _, err = m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobFailback, Limit: int64(drainTimeout), Fixed: true}); err != nil {
+			return Failback{}, err
+		}
+	} else if !proof && g.State == catalog.StateReverseReplicating {
+		if err := m.requireProof(g, false); err != nil {
 			return Failback{}, err
 		}
 	}
@@ -99,7 +125,13 @@ func (m *Manager) caughtUp(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
-	return done{note: "the old primary has a complete copy and is close behind"}, p.catchUp(ctx)
+	if err := p.catchUp(ctx, catchUpTimeout); err != nil {
+		return done{}, err
+	}
+	if p.reverseStatus().Proof.Proven.IsZero() {
+		return done{note: "the old primary has a complete copy and is close behind; it is not proven equal"}, nil
+	}
+	return done{note: "the old primary is proven equal and is close behind"}, nil
 }
 
 // awaitProduction returns the group's production: after a restart it takes a
@@ -139,7 +171,7 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
-	if err := p.catchUp(ctx); err != nil {
+	if err := p.catchUp(ctx, catchUpTimeout); err != nil {
 		return done{}, err
 	}
 	if err := m.shutDownMachine(ctx, p.Instance); err != nil {
@@ -150,7 +182,7 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
-	if err := p.undamaged(); err != nil { // found meanwhile
+	if err := p.catchUp(ctx, drainTimeout); err != nil { // the proof may have lapsed meanwhile
 		return done{}, err
 	}
 	now := m.o.Now().UnixNano()
@@ -174,30 +206,51 @@ func (m *Manager) written(ctx context.Context, g catalog.Group) (done, error) {
 	return out, nil
 }
 
-// catchUp waits until the old primary has the baseline and is less than a
+// catchUp waits until the old primary has the baseline, is proven equal, and is less than a
 // second's worth of writes behind.
-func (p *production) catchUp(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+func (p *production) catchUp(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		s := p.reverseStatus()
-		if s != nil && s.Connected && s.InSync {
+		if s != nil && s.mayFailBack {
 			return nil
 		}
 		if err := p.parted(); err != nil {
 			return err
 		}
-		if err := uptime.Sleep(ctx, poll); err != nil {
-			if err := p.undamaged(); err != nil && s != nil && s.Connected {
-				return err
-			}
-			hint := "reverse replication is not running; `redoubt reverse` starts it"
-			if s != nil {
-				hint = fmt.Sprintf("the old primary is not in sync: connected %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)
-			}
-			return &redoubt.Error{Op: "fail back", Object: string(p.Group), Err: redoubt.ErrUnavailable, Hint: hint}
+		if err := s.lastingObstacle(); err != nil {
+			return err
+		}
+		if uptime.Sleep(ctx, poll) != nil {
+			return &redoubt.Error{Op: "fail back", Object: string(p.Group), Err: redoubt.ErrUnavailable, Hint: s.whyNotReady(p.Group)}
 		}
 	}
+}
+
+// lastingObstacle returns what keeps a failback from succeeding until an operator acts, or nil.
+func (s *ReverseStatus) lastingObstacle() error {
+	switch {
+	case s == nil:
+	case !s.Connected && errors.Is(s.LastError, redoubt.ErrFailed):
+		return s.LastError
+	case errors.Is(s.Proof.Err, redoubt.ErrFailed), s.proofRequired && errors.Is(s.Proof.Err, ErrProductionDiffers):
+		return s.Proof.Err
+	}
+	return nil
+}
+
+func (s *ReverseStatus) whyNotReady(id redoubt.GroupID) string {
+	advice := fmt.Sprintf("; fail back when `redoubt reverse %s --wait` has returned, or without the proof by adding --unproven", id)
+	switch {
+	case s == nil:
+		return "reverse replication is not running; `redoubt reverse` starts it"
+	case !s.Connected || !s.resynced || !s.Mending:
+		return fmt.Sprintf("the old primary is not in sync: connected %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)
+	case s.Proof.Err != nil:
+		return "the old primary cannot be proven equal: " + s.Proof.Err.Error() + advice
+	}
+	return fmt.Sprintf("the old primary is not yet proven equal: %d of %d blocks are compared", s.Proof.Done, s.Proof.All) + advice
 }
 
 // drain freezes the disks and ships all that is left to both sides.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/digest"
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/target/view"
@@ -72,6 +73,7 @@ type Instance struct {
 	journal  *journal.Journal
 	disks    *blockdev.Group
 	server   *blockdev.Server
+	digests  *digest.Tracker // of what a proof has read since the instance was opened
 }
 
 // viewDisk is one disk of a View.
@@ -119,8 +121,13 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 	if err := vet(in); err != nil {
 		return nil, err
 	}
-	in.loose = nil // OpenGroup owns them, also when it fails
-	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log}); err != nil {
+	sums := filepath.Join(dir, "digests")
+	if err := os.RemoveAll(sums); err != nil {
+		return nil, err
+	}
+	in.digests = digest.NewTracker(sums, func() { _ = in.disks.Err() }) // Err takes the lock under which a record becomes visible
+	in.loose = nil                                                      // OpenGroup owns them, also when it fails
+	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, OnRecord: in.digests.Note}); err != nil {
 		return nil, err
 	}
 	if err := in.serve(listen, log); err != nil {

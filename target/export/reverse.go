@@ -28,6 +28,7 @@ type reverse struct {
 	wg     sync.WaitGroup
 	begun  chan struct{} // closed when the stream's start is known
 	once   sync.Once
+	prover prover
 
 	mu     sync.Mutex
 	sender *ship.Sender
@@ -163,13 +164,14 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 		return nil, err
 	}
 	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: "source/" + g.Source}
+	r.prover.wake = make(chan struct{}, 1)
 	if r.resync, err = p.loadResync(); err != nil {
 		return nil, err
 	}
 	ctx, end := context.WithCancel(p.ctx)
 	r.ctx, r.end = ctx, end
 	r.wg.Go(func() { r.run(ctx) })
-	r.wg.Go(r.mendOn)
+	r.wg.Go(r.keepProven)
 	p.reverse = r
 	return r, nil
 }
@@ -212,10 +214,8 @@ func (r *reverse) run(ctx context.Context) {
 }
 
 func (r *reverse) onWelcome(w ship.Welcome) {
+	r.prover.lapse() // anything may have happened to the old primary meanwhile
 	if !w.Resync && !w.Fenced && w.Redirect == "" {
-		if w.State == "fenced" && !r.proved(&w) { // equal positions of two journals prove nothing
-			r.doubt(&w)
-		}
 		r.once.Do(func() { close(r.begun) })
 		r.compareOn()
 	}
@@ -249,18 +249,15 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 		r.compareOn()
 		return resync.Start, nil
 	}
-	if r.unknown(&w) {
+	parted, related := r.parted(w)
+	if w.Unknown || !related {
 		return byHashes(Resync{})
-	}
-	parted, err := r.parted(w)
-	if err != nil {
-		return 0, err
 	}
 	if parted.Orphans > 0 {
 		r.keepBranch(ctx, &parted, w.DirtyAfter)
 	}
 	// A replica is of a node that is lost, and may have been an older copy that used LSNs twice.
-	if w.State == "replica" || !r.proved(&w) {
+	if w.State == "replica" {
 		return byHashes(parted)
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
@@ -312,17 +309,16 @@ func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.
 }
 
 // parted returns a Resync that says where the histories part, and not yet what differs.
-func (r *reverse) parted(w ship.Welcome) (Resync, error) {
+func (r *reverse) parted(w ship.Welcome) (_ Resync, related bool) {
 	p, old := r.p, w.Committed
 	p.mu.Lock()
 	fork, ok := p.lineage.ForkFrom(old.Epoch)
 	p.mu.Unlock()
 	if !ok {
-		return Resync{}, &redoubt.Error{Op: "reverse replicate", Object: string(p.Group), Err: redoubt.ErrInvalid,
-			Hint: "the old primary's history is not part of this group's"}
+		return Resync{}, false
 	}
 	fork = min(fork, old.LSN)
-	return Resync{Peer: r.peer, Journal: w.Journal, Fork: redoubt.Position{Epoch: old.Epoch, LSN: fork}, OldHead: old, Orphans: uint64(old.LSN - fork)}, nil
+	return Resync{Peer: r.peer, Journal: w.Journal, Fork: redoubt.Position{Epoch: old.Epoch, LSN: fork}, OldHead: old, Orphans: uint64(old.LSN - fork)}, true
 }
 
 // resyncByJournals adds what differs. dirty is what the old primary wrote above dirtyAfter.

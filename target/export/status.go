@@ -14,11 +14,14 @@ type ReverseStatus struct {
 	Plan   Resync
 	Acked  redoubt.LSN // everything up to it is at the old primary
 	Copied uint64      // bytes of the Resync that are at the old primary, about
-	InSync bool        // the old primary is whole and close behind
-	// Mending: a verification found the old primary to differ, and that is not shipped yet.
+	InSync bool        // the old primary is whole, close behind, and proven equal
+	// Mending is true while there is no proof, so more may be found to differ.
 	Mending bool
+	Proof   Proof
 
-	resynced bool // all of Plan is at the old primary
+	resynced      bool // all of Plan is at the old primary
+	proofRequired bool // by a failback
+	mayFailBack   bool // the old primary is whole, close behind, and proven equal if that is required
 }
 
 // Production is a snapshot of a group's production on this node.
@@ -57,10 +60,10 @@ func (p *production) reverseStatus() *ReverseStatus {
 	if r == nil {
 		return nil
 	}
-	mending := p.damage() != nil
+	proof, required := r.prover.status()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := &ReverseStatus{Acked: r.cursor.Acked(), Mending: mending}
+	s := &ReverseStatus{Acked: r.cursor.Acked(), Mending: proof.Proven.IsZero(), Proof: proof, proofRequired: required}
 	if r.sender != nil {
 		s.SenderStatus = r.sender.Status()
 	}
@@ -77,7 +80,8 @@ func (p *production) reverseStatus() *ReverseStatus {
 		}
 	}
 	s.resynced = whole
-	s.InSync = whole && !mending && s.Acked+inSyncLag >= p.journal.Head().LSN
+	caughtUp := whole && s.Acked+inSyncLag >= p.journal.Head().LSN
+	s.InSync, s.mayFailBack = caughtUp && !s.Mending, caughtUp && s.Connected && (!s.Mending || !required)
 	return s
 }
 

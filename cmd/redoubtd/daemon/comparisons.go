@@ -46,6 +46,15 @@ func (c *compared) Note(ctx context.Context, peer pki.Identity, id redoubt.Group
 	return st.Note(ctx, peer, id, r)
 }
 
+// NoteStanding implements compare.StandingStore.
+func (c *compared) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, s compare.Standing) error {
+	st, ok := c.store.(compare.StandingStore)
+	if !ok {
+		return &redoubt.Error{Op: "note the verification of group", Object: string(id), Err: redoubt.ErrState, Hint: "this node is not a master target"}
+	}
+	return st.NoteStanding(ctx, peer, id, s)
+}
+
 func serveComparisons(n *node, c *compared) (stop func() error) {
 	srv := compare.NewServer(c, n.log)
 	l := n.mux.Listener(netmux.ProtoCompare, pki.RoleSource, pki.RoleTarget)

@@ -59,6 +59,11 @@ func groupShelf() shelf[*adminv1.Group] {
 	}
 	s.gauge("verify_running", "1 while source and secondary are compared.", func(g group) (float64, bool) { return truth(g.GetVerify().GetRunning()) })
 	s.gauge("verify_finished_timestamp_seconds", "When source and secondary were compared last.", verified(func(v *adminv1.Verification) float64 { return float64(v.GetFinished().GetSeconds()) }))
+	s.gauge("verify_full_timestamp_seconds", "When a verification last read all data.", func(g group) (float64, bool) {
+		return float64(g.GetVerify().GetFullFinished().GetSeconds()), g.GetVerify().GetFullFinished() != nil
+	})
+	s.gauge("verify_overdue", "1 if no verification has read all data for two periods.", func(g group) (float64, bool) { return truth(g.GetVerify().GetOverdue()) })
+	s.gauge("verify_suspected", "1 if the disks may have been changed behind the daemon's back and are not yet verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
 	s.gauge("verify_differing_blocks", "Blocks of 4 KiB that differed in the last comparison.", verified(func(v *adminv1.Verification) float64 { return float64(v.DifferingBlocks) }))
 	s.gauge("verify_unsettled_blocks", "Blocks of 4 KiB that could not be compared, because clients kept writing to them.", verified(func(v *adminv1.Verification) float64 { return float64(v.UnsettledBlocks) }))
 	s.gauge("overflow_bytes", "Bytes that the source's journal discarded and that are not yet announced to the secondary; absent without an overflow.",

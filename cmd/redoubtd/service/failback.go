@@ -21,8 +21,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 		return nil, err
 	}
 	g, _ := s.target.Node.Catalog().Group(id)
-	now, _ := s.target.Exports.Production(id)
-	compares := p.Hashed && p.Baseline == 0 || now.Reverse != nil && now.Reverse.Mending
+	compares := p.Hashed && p.Baseline == 0 || s.lastVerified(g).GetLast().GetDifferingBlocks() > 0
 	return &adminv1.ReverseReplicateResponse{DirtyBytes: p.Bytes, Fork: admin.FromPosition(p.Fork), OrphanRecords: p.Orphans,
 		Disks: diskExtents(g.Disks, p.Dirty), Peer: p.Peer, Compares: compares}, nil
 }
@@ -40,7 +39,12 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	if !shutsDown {
 		warnings = inUse(s.exports(redoubt.GroupID(r.GetGroup())), "failover", "stop or unmount it first")
 	}
-	f, err := s.target.Exports.Failback(asked(ctx), redoubt.GroupID(r.GetGroup()))
+	failback := s.target.Exports.Failback
+	if r.GetUnproven() {
+		failback = s.target.Exports.FailbackUnproven
+		warnings = append(warnings, "the old primary may not be proven equal to production; run redoubt verify "+r.GetGroup())
+	}
+	f, err := failback(asked(ctx), redoubt.GroupID(r.GetGroup()))
 	if err != nil {
 		return nil, err
 	}
@@ -88,5 +92,9 @@ func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseR
 		return nil, err
 	}
 	f, _ := g.Lineage.Find(g.Epoch)
-	return &adminv1.ResynchroniseResponse{Epoch: uint64(g.Epoch), FromEpoch: uint64(f.Parent), FromLsn: uint64(f.At), State: g.State.String()}, nil
+	var warnings []string
+	if n := s.lastVerified(g).GetLast().GetChangedAtSourceBlocks(); n > 0 {
+		warnings = append(warnings, fmt.Sprintf("%d blocks changed at the source without a write through Redoubt, and now replace the secondary's; point %d:%d keeps their earlier content", n, f.Parent, f.At))
+	}
+	return &adminv1.ResynchroniseResponse{Warnings: warnings, Epoch: uint64(g.Epoch), FromEpoch: uint64(f.Parent), FromLsn: uint64(f.At), State: g.State.String()}, nil
 }

@@ -74,7 +74,8 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.UnplannedFailoverResponse{Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start), Warnings: warnings}, nil
+	g, _ := s.target.Node.Catalog().Group(id)
+	return &adminv1.UnplannedFailoverResponse{Verify: s.lastVerified(g), Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start), Warnings: warnings}, nil
 }
 
 // troubleAtHome warns of a machine whose recovery points do not have all of it.

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -10,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -171,13 +173,17 @@ func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus
 
 // lastVerified is what the group's status says of comparisons at the secondary.
 func (s *secondary) lastVerified(g catalog.Group) *adminv1.VerifyStatus {
-	vs := s.target.Node.Catalog().Verifications(g.ID)
-	for i := len(vs) - 1; i >= 0; i-- {
-		if vs[i].Compared {
-			return briefly(&adminv1.VerifyStatus{Last: remembered(&vs[i], s.target.Node.Catalog().DisksEver(g.ID))})
-		}
+	v, _ := s.target.Store.Verified(&g) // the node's health reports a document that cannot be read
+	if v == (compare.Standing{}) {
+		return nil
 	}
-	return nil
+	out := &adminv1.VerifyStatus{FullFinished: admin.FromNanos(v.Full), OverdueAt: admin.FromNanos(v.Overdue),
+		Overdue: v.Overdue != 0 && time.Now().UnixNano() > v.Overdue, Suspicion: v.Suspicion}
+	if v.Last != nil {
+		out.Last = verification(*v.Last, nil)
+		out.Last.By = catalog.SourceWriter(g.Source)
+	}
+	return out
 }
 
 // standing is what is decided about a group, as the catalog has it.
@@ -203,6 +209,10 @@ func reverseStatus(r *export.ReverseStatus, g catalog.Group) *adminv1.Reverse {
 	out := &adminv1.Reverse{
 		Connected: r.Connected, Peer: "source/" + g.Source, BytesToCopy: r.Plan.Bytes, BytesCopied: r.Copied, WireBytes: r.BytesWire, RawBytes: r.BytesRaw,
 		Figures: shipFigures(r.SenderStatus), InSync: r.InSync, Committed: admin.FromPosition(redoubt.Position{Epoch: g.Epoch, LSN: r.Acked}),
+	}
+	out.Proof = &adminv1.Proof{Proven: stamp(r.Proof.Proven), DoneBlocks: r.Proof.Done, AllBlocks: r.Proof.All, RepairedBytes: r.Proof.Repaired, Branch: r.Proof.Branch}
+	if err := r.Proof.Err; err != nil {
+		out.Proof.Error, out.Proof.Hint, out.Proof.ProductionDamaged = err.Error(), redoubt.Hint(err), errors.Is(err, export.ErrProductionDiffers)
 	}
 	if r.Connected { // the age of what is not acknowledged is known while there is a stream
 		out.LagSeconds = proto.Float64(r.LagTime.Seconds())

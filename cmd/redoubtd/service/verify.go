@@ -34,9 +34,17 @@ func (s *comparisons) Verify(ctx context.Context, r *adminv1.VerifyRequest) (*ad
 	if err != nil {
 		return nil, err
 	}
-	if r.GetStop() {
+	switch {
+	case r.GetStop():
 		g.StopVerify()
-	} else if err := g.StartVerify(); err != nil {
+	case r.GetRepair():
+		err = g.StartRepair()
+	case r.GetChanged():
+		err = g.StartQuickVerify()
+	default:
+		err = g.StartVerify()
+	}
+	if err != nil {
 		return nil, err
 	}
 	return &adminv1.VerifyResponse{Status: verifyStatus(g)}, nil
@@ -75,7 +83,12 @@ func (s *comparisons) GetVerify(ctx context.Context, r *adminv1.GetVerifyRequest
 
 func verifyStatus(g *source.Group) *adminv1.VerifyStatus {
 	st := g.VerifyStatus()
-	out := &adminv1.VerifyStatus{Running: st.Running, Started: stamp(st.Started), DoneBlocks: st.Done, AllBlocks: st.All}
+	out := &adminv1.VerifyStatus{Running: st.Running, Started: stamp(st.Started), DoneBlocks: st.Done, AllBlocks: st.All,
+		Background: st.Background, FullFinished: stamp(st.Full), OverdueAt: stamp(st.Overdue), Overdue: !st.Overdue.IsZero() && time.Now().After(st.Overdue),
+		Suspicion: st.Suspicion, RepairedBytes: st.Repaired.Bytes, RepairBranch: st.Repaired.Branch}
+	if st.Obstacle != nil {
+		out.Obstacle = st.Obstacle.Error()
+	}
 	if st.Err != nil {
 		out.Error, out.Hint = st.Err.Error(), redoubt.Hint(st.Err)
 	}
@@ -88,9 +101,12 @@ func verifyStatus(g *source.Group) *adminv1.VerifyStatus {
 
 func verification(r compare.Record, disks []redoubt.Disk) *adminv1.Verification {
 	out := &adminv1.Verification{
-		Epoch: uint64(r.At.Epoch), Lsn: uint64(r.At.LSN), Root: r.Root.String(), Started: stamp(time.Unix(0, r.Started)), Finished: stamp(time.Unix(0, r.Finished)),
+		Epoch: uint64(r.At.Epoch), Lsn: uint64(r.At.LSN), Started: stamp(time.Unix(0, r.Started)), Finished: stamp(time.Unix(0, r.Finished)),
 		Compared: r.Compared, Blocks: r.Blocks, MovedBlocks: r.Moved, UnsettledBlocks: r.Unsettled, DifferingBlocks: r.Differing, Passes: r.Passes,
-		HashBytes: r.HashBytes, ReadBytes: r.ReadBytes,
+		HashBytes: r.HashBytes, ReadBytes: r.ReadBytes, ChangedAtSourceBlocks: r.ChangedLocally, ChangedAtSecondaryBlocks: r.ChangedRemotely,
+	}
+	if !r.Root.IsZero() {
+		out.Root = r.Root.String()
 	}
 	for _, x := range r.Extents {
 		out.Extents = append(out.Extents, differing(x.Disk, x.Extent, disks))
@@ -139,7 +155,7 @@ func remembered(v *catalog.Verification, disks []redoubt.Disk) *adminv1.Verifica
 // rootBefore returns the root hash that an earlier verification found for the point.
 func rootBefore(vs []catalog.Verification, at redoubt.Position, started int64) string {
 	for i := len(vs) - 1; i >= 0; i-- {
-		if vs[i].At == at && vs[i].Finished <= started {
+		if vs[i].At == at && vs[i].Finished <= started && !compare.Sum(vs[i].Root).IsZero() {
 			return hex.EncodeToString(vs[i].Root[:])
 		}
 	}

@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+// verification adds the reasons that concern the equality of the two sites.
+func (h *health) verification() {
+	id, state, st := h.g.GetId(), h.g.GetState(), h.g.GetVerify()
+	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != "Resyncing" {
+		hint := DifferenceHint(id, v)
+		if slices.Contains([]string{"FailoverCommitPending", "FailedOver", "ReverseReplicating", "Fenced", "Replica"}, state) {
+			hint = "reverse replication saves what differs at the old primary as a branch, and then overwrites it: redoubt reverse " + id + " --wait"
+		}
+		h.add(true, "differs", hint, "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
+	}
+	if p := h.g.GetReverse().GetProof(); p.GetProductionDamaged() {
+		h.add(true, "production-differs", p.Hint, "%s", p.Error)
+	} else if p.GetError() != "" && h.g.GetReverse().GetConnected() {
+		h.add(false, "unproven", p.Hint, "a failback would wait, because the old primary cannot be proven equal: %s", p.Error)
+	}
+	// In the other states the sites are known not to be equal, and that is a reason already.
+	if !slices.Contains([]string{"Protected", "Paused", "ReverseReplicating", "Replica"}, state) {
+		return
+	}
+	hint := "a verification runs by itself and ends this; redoubt verify " + id + " waits for its result"
+	if st.GetObstacle() != "" {
+		hint = "verification cannot continue: " + st.Obstacle
+	}
+	switch {
+	case st.GetSuspicion() != "":
+		h.add(false, "unverified", hint, "the sites may differ: %s", st.Suspicion)
+	case st.GetOverdue():
+		h.add(false, "unverified", hint, "verification is overdue since %s", st.GetOverdueAt().AsTime().Format(time.RFC3339))
+	}
+}
+
+// DifferenceHint says which site has changed according to a verification that found a difference,
+// and what to do about it.
+func DifferenceHint(group string, v *adminv1.Verification) string {
+	repair := "redoubt repair " + group + " restores the source's blocks from the secondary"
+	resync := "redoubt resync " + group + " ships the source's content"
+	switch source, secondary := v.GetChangedAtSourceBlocks(), v.GetChangedAtSecondaryBlocks(); {
+	case source > 0 && secondary == 0:
+		return fmt.Sprintf("%d of them changed at the source without a write through Redoubt. If that is damage, %s; if it was intended, %s", source, repair, resync)
+	case secondary > 0 && source == 0:
+		return fmt.Sprintf("%d of them changed at the secondary, while the source still has the verified content: %s", secondary, resync)
+	}
+	return "look for programs that write to the source's images, and check its disks. If the source is right, " + resync + "; otherwise " + repair
+}

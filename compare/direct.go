@@ -1,0 +1,41 @@
+package compare
+
+import (
+	"context"
+
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/wire"
+)
+
+// direct answers a Client's requests in the caller's goroutine, without a connection.
+type direct struct {
+	server  *asked
+	answers []frame // not yet taken
+}
+
+type frame struct {
+	typ  uint8
+	body []byte
+}
+
+// NewDirectClient returns a client of a store in this process, which sees it as peer.
+func NewDirectClient(ctx context.Context, st Store, peer pki.Identity) *Client {
+	return &Client{direct: &direct{server: &asked{store: st, peer: peer, ctx: ctx}}}
+}
+
+func (d *direct) write(typ uint8, body []byte) error {
+	typ, body, err := d.server.answer(typ, body)
+	if err == nil {
+		d.answers = append(d.answers, frame{typ, body})
+	}
+	return err
+}
+
+func (d *direct) take(want uint8) ([]byte, error) {
+	if len(d.answers) == 0 || d.answers[0].typ != want {
+		return nil, wire.BadFrame("no answer of type %d is pending", want)
+	}
+	body := d.answers[0].body
+	d.answers = d.answers[1:]
+	return body, nil
+}

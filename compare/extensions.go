@@ -1,0 +1,158 @@
+package compare
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/wire"
+)
+
+// This file has both ends of the requests that revision 1 of the protocol added.
+
+const (
+	// MaxRead is the most bytes of one Client.Read.
+	MaxRead = 256 << 10
+	// MaxSaved is the most extents of one Client.Save.
+	MaxSaved = 100_000
+	// savedPerFrame extents fit into one request.
+	savedPerFrame = 500
+	// maxSuspicion bounds the length of Standing.Suspicion.
+	maxSuspicion = 1000
+)
+
+// Standing is what a source knows about the equality of the two sites. It tells the
+// secondary, which shows it in its own health. Times are Unix nanoseconds.
+type Standing struct {
+	Last      *Record `json:"last,omitempty"`      // the last comparison that finished
+	Full      int64   `json:"full,omitempty"`      // when the last pass over all data finished
+	Overdue   int64   `json:"overdue,omitempty"`   // when the next one is overdue; 0: never
+	Suspicion string  `json:"suspicion,omitempty"` // why the disks may have changed since
+}
+
+// StandingStore is a Store that keeps what sources tell it.
+type StandingStore interface {
+	NoteStanding(ctx context.Context, peer pki.Identity, group redoubt.GroupID, s Standing) error
+}
+
+// Saver is an Image whose blocks are about to be overwritten by the client.
+type Saver interface {
+	// Save keeps the present content of the extents durably, and returns a name for it.
+	Save(ctx context.Context, extents []DiskExtent) (name string, err error)
+}
+
+type saveRequest struct {
+	Extents []DiskExtent `json:"extents"`
+	More    bool         `json:"more,omitempty"` // another request continues the list
+}
+
+type readRequest struct {
+	Slot int `json:"slot"`
+	DiskExtent
+}
+
+// call sends a request as JSON and returns the body of its answer.
+func (c *Client) call(typ uint8, request any, answer uint8) ([]byte, error) {
+	if c.revision < 1 {
+		return nil, &redoubt.Error{Op: "compare", Err: fmt.Errorf("the other site runs an older redoubtd: %w", redoubt.ErrVersion), Hint: "upgrade it"}
+	}
+	b, err := json.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.write(typ, b); err != nil {
+		return nil, err
+	}
+	return c.take(answer)
+}
+
+// Tell has the server store s for the group that was opened last. Like Save and Read, it
+// returns redoubt.ErrVersion if the server is too old for it.
+func (c *Client) Tell(s Standing) error {
+	if s.Last != nil {
+		brief := *s.Last
+		brief.Extents, s.Last = nil, &brief
+	}
+	s.Suspicion = redoubt.Clip(s.Suspicion, maxSuspicion/2)
+	_, err := c.call(frameStanding, s, frameNoted)
+	return err
+}
+
+func (p *asked) noteStanding(b []byte) error {
+	s, err := wire.DecodeJSON[Standing](b)
+	if err != nil {
+		return err
+	}
+	store, ok := p.store.(StandingStore)
+	if !ok || len(s.Suspicion) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0 {
+		return wire.BadFrame("unexpected or oversized standing")
+	}
+	return store.NoteStanding(p.ctx, p.peer, p.group, s)
+}
+
+// Save has the server keep the present content of extents of the image that was opened
+// first, and returns the name under which it did.
+func (c *Client) Save(extents []DiskExtent) (name string, err error) {
+	left := len(extents)
+	for some := range slices.Chunk(extents, savedPerFrame) {
+		left -= len(some)
+		b, err := c.call(frameSave, saveRequest{Extents: some, More: left > 0}, frameNoted)
+		if err != nil {
+			return "", err
+		}
+		name = string(b)
+	}
+	return name, nil
+}
+
+func (p *asked) save(b []byte) ([]byte, error) {
+	r, err := wire.DecodeJSON[saveRequest](b)
+	if err != nil {
+		return nil, err
+	}
+	if p.toSave = append(p.toSave, r.Extents...); len(p.toSave) > MaxSaved || p.slot[slotBase] == nil {
+		return nil, wire.BadFrame("cannot save %d extents", len(p.toSave))
+	}
+	saver, ok := p.slot[slotBase].image.(Saver)
+	if !ok {
+		return nil, wire.BadFrame("this side does not save blocks")
+	}
+	if r.More {
+		return nil, nil
+	}
+	name, err := saver.Save(p.ctx, p.toSave)
+	p.toSave = nil
+	return []byte(name), err
+}
+
+// Read returns at most MaxRead bytes of the image in a slot. Only a source may read, and only
+// from an image that it opened without naming a position.
+func (c *Client) Read(slot int, x DiskExtent) ([]byte, error) {
+	b, err := c.call(frameRead, readRequest{Slot: slot, DiskExtent: x}, frameData)
+	if err == nil && uint64(len(b)) != x.Extent.Len {
+		err = wire.BadFrame("%d bytes instead of %d", len(b), x.Extent.Len)
+	}
+	return slices.Clone(b), err
+}
+
+func (p *asked) read(b []byte) ([]byte, error) {
+	r, err := wire.DecodeJSON[readRequest](b)
+	if err != nil {
+		return nil, err
+	}
+	if r.Slot < 0 || r.Slot >= slots {
+		return nil, wire.BadFrame("slot %d", r.Slot)
+	}
+	o, disk, err := p.of(uint8(r.Slot), r.Disk)
+	if err != nil {
+		return nil, err
+	}
+	if !o.readable || r.Extent.Len > MaxRead || !r.Extent.Within(disk.Size) {
+		return nil, wire.BadFrame("cannot read %s of disk %s", r.Extent, disk.Name)
+	}
+	data := make([]byte, r.Extent.Len)
+	return data, o.image.Read(p.ctx, disk.ID, data, r.Extent.Off)
+}

@@ -1,0 +1,203 @@
+package compare
+
+import (
+	"context"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/slab"
+	"github.com/redoubt-dr/redoubt/internal/throttle"
+)
+
+// Disks is what is compared here: disks that are written to all the time.
+type Disks interface {
+	// ReadCurrent fills p with the newest content.
+	ReadCurrent(d redoubt.DiskID, p []byte, off uint64) error
+	// NextData returns the next range that may hold anything but zeros.
+	NextData(d redoubt.DiskID, from uint64) (redoubt.Extent, bool)
+}
+
+const (
+	// readAhead is how many chunks are read at once: it is what a View gives from
+	// one place at most.
+	readAhead = 4
+	// holeDiscount is how many times cheaper it is to read a hole than to read data.
+	holeDiscount = 16
+)
+
+// zeroTree returns the tree of a chunk of zeros. Callers must not change it.
+var zeroTree = sync.OnceValue(func() *Tree { return &newHasher().zero })
+
+// scanner hashes the chunks of one side of a comparison.
+type scanner struct {
+	nextData func(d redoubt.DiskID, from uint64) (redoubt.Extent, bool, error)
+	read     func(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error
+
+	digests    Digests // may be nil
+	useStored  bool    // take sums from digests where it has them
+	holeStride uint64  // read one in so many chunks of holes; 0: none
+
+	rate      int64 // bytes a second; 0: no limit
+	limit     throttle.Limiter
+	dataBytes uint64 // read so far
+	holeBytes uint64
+}
+
+func scanDisks(d Disks, rate int64) *scanner {
+	return &scanner{
+		rate: rate,
+		nextData: func(id redoubt.DiskID, from uint64) (redoubt.Extent, bool, error) {
+			e, ok := d.NextData(id, from)
+			return e, ok, nil
+		},
+		read: func(_ context.Context, id redoubt.DiskID, p []byte, off uint64) error {
+			return d.ReadCurrent(id, p, off)
+		},
+	}
+}
+
+func scanImage(im Image, useStored bool) *scanner {
+	s := &scanner{nextData: im.NextData, read: im.Read}
+	if with, ok := im.(interface{ Digests() Digests }); ok {
+		s.digests, s.useStored = with.Digests(), useStored
+	}
+	return s
+}
+
+// cost is the work done so far, in bytes of data.
+func (s *scanner) cost() uint64 { return s.dataBytes + s.holeBytes/holeDiscount }
+
+// dataChunks returns the first run of chunks in [from, to) that may hold data, or (to, to).
+func (s *scanner) dataChunks(d redoubt.Disk, from, to uint64) (first, end uint64, err error) {
+	e, ok, err := s.nextData(d.ID, from*ChunkSize)
+	if err != nil || !ok {
+		return to, to, err
+	}
+	first = min(to, max(from, e.Off/ChunkSize))
+	return first, min(to, max(first+1, chunks(e.End()))), nil
+}
+
+// window returns the end of a range that begins at from, ends at or before to, and has at
+// most maxData chunks of data.
+func (s *scanner) window(d redoubt.Disk, from, to, maxData uint64) (uint64, error) {
+	for from < to && maxData > 0 {
+		first, end, err := s.dataChunks(d, from, to)
+		if err != nil {
+			return 0, err
+		}
+		n := min(end-first, maxData)
+		from, maxData = first+n, maxData-n
+	}
+	return from, nil
+}
+
+// each calls fn for the chunks [from, to) in order. The tree is nil if the sum is a stored one.
+func (s *scanner) each(ctx context.Context, d redoubt.Disk, from, to uint64, fn func(c uint64, sum Sum, t *Tree)) error {
+	for c := from; c < to; {
+		first, end, err := s.dataChunks(d, c, to)
+		if err != nil {
+			return err
+		}
+		for ; c < first; c++ {
+			t, err := s.hole(ctx, d, c)
+			if err != nil {
+				return err
+			}
+			fn(c, t.Sum, t)
+		}
+		for c < end {
+			if sum, ok := s.stored(d, c); ok {
+				fn(c, sum, nil)
+				c++
+				continue
+			}
+			trees, err := s.hash(ctx, d, c, s.unstored(d, c, min(end, c+readAhead)))
+			if err != nil {
+				return err
+			}
+			for _, t := range trees {
+				fn(c, t.Sum, t)
+				c++
+			}
+		}
+	}
+	return nil
+}
+
+func (s *scanner) stored(d redoubt.Disk, c uint64) (Sum, bool) {
+	if !s.useStored {
+		return Sum{}, false
+	}
+	return s.digests.Sum(d, c)
+}
+
+// unstored returns the first chunk after from that has a stored sum, or to.
+func (s *scanner) unstored(d redoubt.Disk, from, to uint64) uint64 {
+	for c := from + 1; c < to; c++ {
+		if _, ok := s.stored(d, c); ok {
+			return c
+		}
+	}
+	return to
+}
+
+// hole returns the tree of a chunk that is reported to be a hole. Once a sample has shown
+// that such reports are wrong, all holes are read.
+func (s *scanner) hole(ctx context.Context, d redoubt.Disk, c uint64) (*Tree, error) {
+	if s.holeStride == 0 || c%s.holeStride != 0 {
+		return zeroTree(), nil
+	}
+	if err := s.limit.Wait(ctx, ChunkSize/holeDiscount, s.rate); err != nil {
+		return nil, err
+	}
+	trees, err := s.readTrees(ctx, d, c, c+1)
+	if err != nil {
+		return nil, err
+	}
+	s.holeBytes += ChunkSize
+	if trees[0].Sum != ZeroSum() {
+		s.holeStride = 1
+	}
+	return trees[0], nil
+}
+
+// hash reads the chunks [from, to), and records their sums.
+func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64) (trees []*Tree, err error) {
+	n := min(to*ChunkSize, d.Size) - from*ChunkSize
+	if err := s.limit.Wait(ctx, int64(n), s.rate); err != nil {
+		return nil, err
+	}
+	s.dataBytes += n
+	if s.digests == nil {
+		return s.readTrees(ctx, d, from, to)
+	}
+	err = s.digests.Record(ctx, d, from, to, func() (sums []Sum, err error) {
+		trees, err = s.readTrees(ctx, d, from, to)
+		for _, t := range trees {
+			sums = append(sums, t.Sum)
+		}
+		return sums, err
+	})
+	return trees, err
+}
+
+// readTrees reads neighbouring chunks and hashes them on all processors.
+func (s *scanner) readTrees(ctx context.Context, d redoubt.Disk, from, to uint64) ([]*Tree, error) {
+	buf := slab.Get(int(min(to*ChunkSize, d.Size) - from*ChunkSize))
+	defer slab.Put(buf)
+	if err := s.read(ctx, d.ID, buf, from*ChunkSize); err != nil {
+		return nil, err
+	}
+	trees := make([]*Tree, to-from)
+	var g errgroup.Group
+	for i := range trees {
+		g.Go(func() error {
+			trees[i] = new(Tree)
+			newHasher().tree(buf[i*ChunkSize:min(len(buf), (i+1)*ChunkSize)], trees[i])
+			return nil
+		})
+	}
+	return trees, g.Wait()
+}

@@ -1,0 +1,120 @@
+package compare
+
+import (
+	"context"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// settle compares the blocks of at most WindowChunks chunks with the newest
+// position, several times if they are written to just then. It returns those
+// that still are.
+func (v *verification) settle(ctx context.Context, d redoubt.Disk, todo []Suspect, tries int) ([]Suspect, error) {
+	for range tries {
+		if len(todo) == 0 {
+			return nil, nil
+		}
+		at, err := v.renew()
+		if err != nil {
+			return nil, err
+		}
+		if todo, err = v.look(ctx, d, todo, at); err != nil {
+			return nil, err
+		}
+	}
+	return todo, nil
+}
+
+// look compares blocks with the position in slotFresh. It returns those that
+// were written to since.
+func (v *verification) look(ctx context.Context, d redoubt.Disk, todo []Suspect, at redoubt.LSN) ([]Suspect, error) {
+	for i := range todo {
+		trees, err := v.l.hash(ctx, d, todo[i].Chunk, todo[i].Chunk+1)
+		if err != nil {
+			return nil, err
+		}
+		todo[i].Tree = trees[0]
+	}
+	differing, err := v.c.Differ(slotFresh, d.ID, todo)
+	if err != nil {
+		return nil, err
+	}
+	// Ask for the writes only now: a server that is a replica applies them while it hashes.
+	moving, err := v.writtenSince(at, d, todo)
+	if err != nil {
+		return nil, err
+	}
+	var left []Suspect
+	for i, s := range todo {
+		again := Suspect{Chunk: s.Chunk}
+		for k := range s.Mask {
+			again.Mask[k] = s.Mask[k] & moving[i][k]
+			differing[i][k] &^= moving[i][k]
+		}
+		if !again.Mask.Empty() {
+			left = append(left, again)
+		}
+		if !differing[i].Empty() {
+			v.differ(d, s.Chunk, differing[i])
+		} else if v.o.Witness != nil && moving[i].Empty() && s.Mask == whole(d.Size, s.Chunk) {
+			v.o.Witness.Agree(d, s.Chunk, s.Tree.Sum)
+		}
+	}
+	return left, nil
+}
+
+// writtenSince returns, for each chunk of todo, the blocks that were written after at.
+func (v *verification) writtenSince(at redoubt.LSN, d redoubt.Disk, todo []Suspect) ([]Mask, error) {
+	place := map[uint64]int{}
+	for i := range todo {
+		place[todo[i].Chunk] = i
+	}
+	moving := make([]Mask, len(todo))
+	_, err := v.o.Writes.Since(at, func(disk redoubt.DiskID, e redoubt.Extent) {
+		if disk != d.ID {
+			return
+		}
+		for c := e.Off / ChunkSize; c*ChunkSize < e.End(); c++ {
+			if i, ok := place[c]; ok {
+				moving[i].setRange(max(e.Off, c*ChunkSize)-c*ChunkSize, min(e.End()-c*ChunkSize, ChunkSize))
+			}
+		}
+	})
+	return moving, err
+}
+
+// differ records the blocks of a chunk that differ.
+func (v *verification) differ(d redoubt.Disk, chunk uint64, blocks Mask) {
+	if v.o.Witness != nil {
+		switch v.o.Witness.Changed(d, chunk) {
+		case Local:
+			v.rec.ChangedLocally += blocks.Count()
+		case Remote:
+			v.rec.ChangedRemotely += blocks.Count()
+		}
+	}
+	for l := range chunkLeafs {
+		if !blocks.Has(l) {
+			continue
+		}
+		off := chunk*ChunkSize + uint64(l)*LeafSize
+		e := redoubt.Extent{Off: off, Len: min(LeafSize, d.Size-off)}
+		v.rec.differ(d.ID, e)
+		if v.o.OnDiffer != nil {
+			v.o.OnDiffer(DiskExtent{d.ID, e})
+		}
+	}
+}
+
+// keep puts blocks off to the end.
+func (v *verification) keep(d redoubt.Disk, left []Suspect) {
+	for _, s := range left {
+		v.rec.Moved += s.Mask.Count()
+		if v.kept >= maxLater {
+			v.rec.Unsettled += s.Mask.Count()
+			continue
+		}
+		v.later[d.ID][s.Chunk] = s.Mask
+		v.kept++
+	}
+}

@@ -1,0 +1,103 @@
+package digest
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+)
+
+// An entry is a sum, a tag and a CRC-32C. A table is a sparse file with one entry for each chunk.
+const (
+	tagLen   = 12
+	entryLen = len(compare.Sum{}) + tagLen + 4
+	// tableSuffix includes the format version, so that another version reads other files.
+	tableSuffix = ".sums1"
+)
+
+// Tag says under which condition a stored sum holds.
+type Tag [tagLen]byte
+
+type entry struct {
+	sum compare.Sum
+	tag Tag
+}
+
+// errAbsent means that no entry was ever stored for the chunk.
+var errAbsent = errors.New("no stored sum")
+
+// table is the path of the file with the entries of one disk. It is opened for each access, so
+// that a thousand idle groups hold no descriptors.
+type table string
+
+func tableOf(dir string, d redoubt.DiskID) table {
+	return table(filepath.Join(dir, d.String()+tableSuffix))
+}
+
+// checksum covers the chunk's number too, so that a misplaced entry is invalid.
+func checksum(chunk uint64, sumAndTag []byte) uint32 {
+	return redoubt.Checksum(append(binary.LittleEndian.AppendUint64(make([]byte, 0, 8+entryLen), chunk), sumAndTag...))
+}
+
+func (e entry) encode(chunk uint64) []byte {
+	b := append(append(make([]byte, 0, entryLen), e.sum[:]...), e.tag[:]...)
+	return binary.LittleEndian.AppendUint32(b, checksum(chunk, b))
+}
+
+func decodeEntry(chunk uint64, b [entryLen]byte) (e entry, err error) {
+	if b == [entryLen]byte{} {
+		return e, errAbsent
+	}
+	if binary.LittleEndian.Uint32(b[entryLen-4:]) != checksum(chunk, b[:entryLen-4]) {
+		return e, redoubt.ErrCorrupt
+	}
+	copy(e.tag[:], b[copy(e.sum[:], b[:]):])
+	return e, nil
+}
+
+func (t table) get(chunk uint64) (entry, error) {
+	f, err := os.Open(string(t))
+	if errors.Is(err, fs.ErrNotExist) {
+		return entry{}, errAbsent
+	}
+	if err != nil {
+		return entry{}, err
+	}
+	defer f.Close()
+	var b [entryLen]byte
+	if _, err := f.ReadAt(b[:], int64(chunk)*int64(entryLen)); err != nil && !errors.Is(err, io.EOF) {
+		return entry{}, err
+	}
+	return decodeEntry(chunk, b)
+}
+
+// put stores an entry without syncing it.
+func (t table) put(chunk uint64, e entry) error {
+	f, err := os.OpenFile(string(t), os.O_WRONLY|os.O_CREATE, 0o600)
+	if errors.Is(err, fs.ErrNotExist) && os.MkdirAll(filepath.Dir(string(t)), 0o700) == nil {
+		f, err = os.OpenFile(string(t), os.O_WRONLY|os.O_CREATE, 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(e.encode(chunk), int64(chunk)*int64(entryLen))
+	return errors.Join(err, f.Close())
+}
+
+func (t table) sync() error {
+	f, err := os.Open(string(t))
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// extentOf returns the bytes of a disk that a chunk covers.
+func extentOf(d redoubt.Disk, chunk uint64) redoubt.Extent {
+	return redoubt.Extent{Off: chunk * compare.ChunkSize, Len: min(compare.ChunkSize, d.Size-chunk*compare.ChunkSize)}
+}

@@ -1,0 +1,240 @@
+package digest
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+)
+
+// Tracker keeps the sums of a group's live disks. It is a compare.Witness, and Since returns its
+// compare.Digests. Its methods may be called concurrently.
+type Tracker struct {
+	dir        string
+	settle     func()
+	generation atomic.Uint32
+
+	// turn is held while entries are read and written. Otherwise a slow reader could store
+	// its sum over that of a reader who has seen a later write.
+	turn chan struct{}
+
+	mu    sync.Mutex
+	disks map[redoubt.DiskID]*trackedDisk
+	logs  []*WriteLog
+}
+
+// trackedDisk is what the table of a disk does not say.
+type trackedDisk struct {
+	Written bitmap `json:"written,omitempty"` // chunks written since their entries were stored
+	// Complete says that all data has been read, so a chunk without an entry was a hole then.
+	Complete bool `json:"complete,omitempty"`
+	Stored   bool `json:"stored,omitempty"` // the table exists
+}
+
+// agreement is what is known about a chunk since the daemon last wrote to it.
+type agreement byte
+
+const (
+	notCompared agreement = iota
+	agreed                // the other site had the same sum
+	changed               // the sum has changed although the daemon wrote nothing
+)
+
+// observation is the decoded form of a Tracker's entry.
+type observation struct {
+	sum        compare.Sum
+	generation uint32
+	length     uint32 // of the chunk, which grows with the disk if it is the last
+	agreement  agreement
+}
+
+func (o observation) entry() entry {
+	e := entry{sum: o.sum}
+	binary.LittleEndian.PutUint32(e.tag[0:], o.generation)
+	binary.LittleEndian.PutUint32(e.tag[4:], o.length)
+	e.tag[8] = byte(o.agreement)
+	return e
+}
+
+// NewTracker returns a tracker without sums that keeps its files in dir, which must not exist.
+// settle must return only after every record that was passed to Note is visible to reads.
+func NewTracker(dir string, settle func()) *Tracker {
+	return &Tracker{dir: dir, settle: settle, turn: make(chan struct{}, 1), disks: map[redoubt.DiskID]*trackedDisk{}}
+}
+
+// Note must be called for each record of the journal before a read can see it.
+func (t *Tracker) Note(w *redoubt.Write) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if w.Kind == redoubt.KindWrite || w.Kind.Zeroes() || w.Kind == redoubt.KindCopy && len(w.Data) > 0 {
+		t.markLocked(w.Disk, w.Extent)
+	}
+	for _, l := range t.logs {
+		l.add(w)
+	}
+}
+
+// Invalidate must be called after the daemon has changed a range without a record.
+func (t *Tracker) Invalidate(d redoubt.DiskID, e redoubt.Extent) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.markLocked(d, e)
+}
+
+func (t *Tracker) markLocked(d redoubt.DiskID, e redoubt.Extent) {
+	if !e.Empty() {
+		t.diskLocked(d).Written.setRange(e.Off/compare.ChunkSize, (e.End()-1)/compare.ChunkSize+1)
+	}
+}
+
+func (t *Tracker) diskLocked(d redoubt.DiskID) *trackedDisk {
+	k := t.disks[d]
+	if k == nil {
+		k = &trackedDisk{}
+		t.disks[d] = k
+	}
+	return k
+}
+
+// withDisk calls fn with t.mu held.
+func (t *Tracker) withDisk(d redoubt.DiskID, fn func(*trackedDisk)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	fn(t.diskLocked(d))
+}
+
+// Written reports whether the daemon has written to the chunk since it was last read.
+func (t *Tracker) Written(d redoubt.DiskID, chunk uint64) (written bool) {
+	t.withDisk(d, func(k *trackedDisk) { written = k.Written.has(chunk) })
+	return written
+}
+
+// SetGeneration sets the generation of the sums that are read from now on. It must not decrease.
+func (t *Tracker) SetGeneration(g uint32) { t.generation.Store(g) }
+
+// Complete notes that a comparison has covered all data of the disks.
+func (t *Tracker) Complete(disks []redoubt.Disk) {
+	for _, d := range disks {
+		t.withDisk(d.ID, func(k *trackedDisk) { k.Complete = true })
+	}
+}
+
+// get returns the entry of a chunk, whether or not it was written since. The caller has the turn.
+func (t *Tracker) get(d redoubt.Disk, chunk uint64) (observation, error) {
+	e, err := tableOf(t.dir, d.ID).get(chunk)
+	o := observation{e.sum, binary.LittleEndian.Uint32(e.tag[0:]), binary.LittleEndian.Uint32(e.tag[4:]), agreement(e.tag[8])}
+	if err == nil && uint64(o.length) != extentOf(d, chunk).Len {
+		err = redoubt.ErrOutOfRange
+	}
+	return o, err
+}
+
+// put stores an entry. If that fails, the old one must not be used. The caller has the turn.
+func (t *Tracker) put(d redoubt.Disk, chunk uint64, o observation) {
+	if err := tableOf(t.dir, d.ID).put(chunk, o.entry()); err != nil {
+		t.Invalidate(d.ID, extentOf(d, chunk))
+		return
+	}
+	t.withDisk(d.ID, func(k *trackedDisk) { k.Stored = true })
+}
+
+// current calls fn with the entry of a chunk if the daemon has not written to it since.
+func (t *Tracker) current(d redoubt.Disk, chunk uint64, fn func(observation)) {
+	t.turn <- struct{}{}
+	defer func() { <-t.turn }()
+	if o, err := t.get(d, chunk); err == nil && !t.Written(d.ID, chunk) {
+		fn(o)
+	}
+}
+
+// Agree implements compare.Witness.
+func (t *Tracker) Agree(d redoubt.Disk, chunk uint64, sum compare.Sum) {
+	t.current(d, chunk, func(o observation) {
+		if o.sum == sum && o.agreement != agreed {
+			o.agreement = agreed
+			t.put(d, chunk, o)
+		}
+	})
+}
+
+// Changed implements compare.Witness.
+func (t *Tracker) Changed(d redoubt.Disk, chunk uint64) (side compare.Side) {
+	t.current(d, chunk, func(o observation) {
+		switch o.agreement {
+		case changed:
+			side = compare.Local
+		case agreed:
+			side = compare.Remote
+		}
+	})
+	return side
+}
+
+// Since returns the digests that were read in the given generation or a later one.
+func (t *Tracker) Since(generation uint32) compare.Digests { return trusted{t, generation} }
+
+type trusted struct {
+	*Tracker
+	oldest uint32
+}
+
+// Sum implements compare.Digests.
+func (t trusted) Sum(d redoubt.Disk, chunk uint64) (sum compare.Sum, ok bool) {
+	t.current(d, chunk, func(o observation) { sum, ok = o.sum, o.generation >= t.oldest })
+	return sum, ok
+}
+
+// Record implements compare.Digests. It clears the chunks' bits before they are read, so a write
+// that the read may have missed leaves its bit set.
+func (t *Tracker) Record(ctx context.Context, d redoubt.Disk, from, to uint64, hash func() ([]compare.Sum, error)) error {
+	select {
+	case t.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-t.turn }()
+	generation, written, complete := t.generation.Load(), make([]bool, to-from), false
+	t.withDisk(d.ID, func(k *trackedDisk) {
+		complete = k.Complete
+		for i := range written {
+			written[i] = k.Written.take(from + uint64(i))
+		}
+	})
+	t.settle()
+	sums, err := hash()
+	for i := range written {
+		chunk := from + uint64(i)
+		if err != nil {
+			if written[i] {
+				t.Invalidate(d.ID, extentOf(d, chunk))
+			}
+			continue
+		}
+		o := observation{sum: sums[i], generation: generation, length: uint32(extentOf(d, chunk).Len)}
+		if !written[i] {
+			o.agreement = t.carryOver(d, chunk, o.sum, complete)
+		}
+		t.put(d, chunk, o)
+	}
+	return err
+}
+
+// carryOver returns the agreement of a chunk that the daemon has not written and that now has
+// this sum. The caller has the turn.
+func (t *Tracker) carryOver(d redoubt.Disk, chunk uint64, sum compare.Sum, complete bool) agreement {
+	before, err := t.get(d, chunk)
+	if errors.Is(err, errAbsent) && complete {
+		before, err = observation{sum: compare.ZeroSum()}, nil
+	}
+	switch {
+	case err != nil:
+		return notCompared
+	case before.sum != sum:
+		return changed
+	}
+	return before.agreement
+}

@@ -1,0 +1,292 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/compare"
+)
+
+// passKind says why a pass runs, and so how.
+type passKind string
+
+const (
+	passScheduled      passKind = "scheduled"       // full, in parts
+	passQuick          passKind = "quick"           // automatic, at full rate
+	passRequested      passKind = "requested"       // full, at full rate
+	passRequestedQuick passKind = "requested-quick" // at full rate
+	passRepair         passKind = "repair"          // repairs what differs, and then is a quick pass
+)
+
+func (k passKind) requested() bool { return k != passScheduled && k != passQuick }
+func (k passKind) full() bool      { return k == passScheduled || k == passRequested }
+
+const (
+	// partBytes is how much a scheduled pass reads over one connection before it pauses.
+	partBytes = 32 << 20
+	// holeSamples is how many chunks of holes are read, at least, by a pass that reads all data.
+	holeSamples = 256
+	// holeRate is the most bytes a second of holes that a scheduled pass reads, over its duration.
+	holeRate = 64 << 20
+	// verifySettle is how long a requested pass waits for a point with the disks that there are
+	// here: for the commit after one has joined, for all that was written before one left.
+	verifySettle = 30 * time.Second
+)
+
+// errDisksChanged marks an attempt during which a disk joined, left or grew.
+var errDisksChanged = errors.New("the group's disks changed meanwhile")
+
+// pass is one comparison of all disks. Only Next and Found change, under verifier.mu.
+type pass struct {
+	Kind    passKind      `json:"kind"`
+	Epoch   redoubt.Epoch `json:"epoch"`
+	Trusts  generation    `json:"trusts"`
+	Started int64         `json:"started"`
+
+	// Where a scheduled pass continues, and the figures of its earlier parts.
+	Next  compare.Place  `json:"next"`
+	Found compare.Record `json:"found"`
+}
+
+// attempt is the work on a pass over one connection.
+type attempt struct {
+	pass   *pass
+	ctx    context.Context
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+// interrupt and stop may be called on a nil attempt.
+func (a *attempt) interrupt() {
+	if a != nil {
+		a.cancel()
+	}
+}
+
+func (a *attempt) stop() {
+	if a != nil {
+		a.cancel()
+		<-a.done
+	}
+}
+
+// beginLocked makes a new pass the one under way.
+func (v *verifier) beginLocked(kind passKind, epoch redoubt.Epoch) error {
+	now := v.host.Now()
+	if v.st.Last == nil {
+		signal(v.news) // the secondary learns when the first proof is overdue
+	}
+	return v.changeLocked(func(s *verifyState) {
+		s.Pass = &pass{Kind: kind, Epoch: epoch, Trusts: s.Trusted, Started: now.UnixNano()}
+		if kind.full() {
+			s.Pass.Trusts = s.newGeneration(now)
+		}
+		if kind == passQuick { // once it is stored as the pass under way, it is no longer owed
+			s.Owed = false
+		}
+	})
+}
+
+func (v *verifier) newAttemptLocked(ctx context.Context) *attempt {
+	a := &attempt{pass: v.state.Pass, done: make(chan struct{})}
+	a.ctx, a.cancel = context.WithCancel(ctx)
+	v.attempt = a
+	return a
+}
+
+// work runs an attempt and returns the pause before the next one. An interruption is no error.
+func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
+	defer func() {
+		if a.ctx.Err() != nil {
+			wait, err = 0, nil
+		}
+		a.cancel()
+		v.mu.Lock()
+		v.attempt = nil
+		v.mu.Unlock()
+		close(a.done)
+	}()
+	disks := v.authority.identity().members()
+	run := func() (err error) {
+		wait, err = v.compareOnce(a)
+		return err
+	}
+	switch a.pass.Kind {
+	case passScheduled:
+		err = v.host.verifying.scheduled.do(a.ctx, run)
+	case passQuick:
+		err = v.host.verifying.quick.do(a.ctx, run)
+	default:
+		err = run()
+	}
+	if unreadable, ok := errors.AsType[readError](err); ok && v.status().Suspicion == "" {
+		err = errors.Join(err, v.suspect("a disk cannot be read: "+unreadable.Error()))
+	}
+	if err != nil && !slices.Equal(disks, v.authority.identity().members()) {
+		err = fmt.Errorf("%w: %w", errDisksChanged, err)
+	}
+	return wait, err
+}
+
+// compareOnce compares one part of a scheduled pass, or all of another.
+func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
+	p := a.pass
+	writes := v.digests.Watch(v.journal)
+	defer writes.Close()
+	c, err := v.contact.dialCompare(a.ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	o := v.compareOptions(p, writes)
+	if p.Kind == passRepair {
+		if err := v.repair(a.ctx, c, o); err != nil {
+			return 0, err
+		}
+	}
+	budget := uint64(0)
+	if p.Kind == passScheduled {
+		budget = partBytes
+	}
+	passedBefore := v.status().Done
+	part, err := compare.VerifyPart(a.ctx, c, o, p.Next, budget)
+	switch {
+	case err != nil:
+		return 0, err
+	case part.Done:
+		return 0, v.finish(a, c, addPart(p, part.Record))
+	case part.Differing > 0: // the rest should not take days
+		return 0, v.suspect(fmt.Sprintf("background verification found %d blocks of 4 KiB that differ", part.Differing))
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.state.Pass != p {
+		return 0, nil
+	}
+	p.Next, p.Found, v.st.Obstacle = part.Next, addPart(p, part.Record), nil
+	every := v.settings().VerifyEvery
+	if v.host.Now().Before(v.state.overdue(every)) {
+		// A pass takes half a period, so that one that was held up still ends in time.
+		share := float64(part.Passed-min(passedBefore, part.Passed)) / float64(part.Blocks)
+		allowed := time.Duration(share*float64(every/2)) - time.Duration(part.Finished-part.Started)
+		wait = v.host.verifying.pause(part.Cost, allowed)
+	}
+	return wait, v.putState(verifyStateKey, v.state)
+}
+
+func (v *verifier) compareOptions(p *pass, writes compare.Writes) compare.Options {
+	o := compare.Options{
+		Group: v.cfg.Name, UUID: v.authority.uuid(), Names: func() []redoubt.Disk { return v.authority.identity().members() },
+		Disks: uncachedDisks{v.disks}, Writes: writes, Rate: v.settings().CompareRate, Now: v.host.Now,
+		Digests: v.digests.Since(p.Trusts.Number), Stored: !p.Kind.full(), Witness: v.digests, HoleStride: v.holeStride(p),
+		// A replica keeps the disks and sizes that it got after the point of the failover.
+		Common: v.authority.Role().Mode == ModeReplica,
+		Progress: func(done, all uint64) {
+			v.mu.Lock()
+			defer v.mu.Unlock()
+			if v.state.Pass == p {
+				v.st.Done, v.st.All = done, all
+			}
+		},
+	}
+	if p.Kind.requested() {
+		o.Settle = verifySettle
+	}
+	return o
+}
+
+// holeStride returns one in how many chunks of holes a pass reads. Only a scheduled pass has the
+// time to read them all. The first one takes samples, so that a new group is soon verified.
+func (v *verifier) holeStride(p *pass) uint64 {
+	v.mu.Lock()
+	lastFull, first := v.state.FullSince, v.state.FullFinished == 0
+	v.mu.Unlock()
+	if p.Trusts.Number <= lastFull.Number {
+		return 0
+	}
+	size := uint64(0)
+	for _, d := range v.authority.identity().members() {
+		size += d.Size
+	}
+	affordable := uint64(holeSamples * compare.ChunkSize)
+	if p.Kind == passScheduled && !first {
+		affordable = max(affordable, uint64(v.settings().VerifyEvery.Seconds()/2)*holeRate)
+	}
+	return (size + affordable - 1) / affordable
+}
+
+// addPart returns the figures of a pass after one more part.
+func addPart(p *pass, r compare.Record) compare.Record {
+	r.Started, r.Finished, r.Passes = p.Started, max(p.Started, r.Finished), max(r.Passes, p.Found.Passes)
+	r.Moved += p.Found.Moved
+	r.Unsettled = min(r.Blocks, r.Unsettled+p.Found.Unsettled)
+	r.HashBytes += p.Found.HashBytes
+	r.ReadBytes += p.Found.ReadBytes
+	return r
+}
+
+// finish records the result of a pass at both sites.
+func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record) error {
+	p := a.pass
+	if role := v.authority.Role(); role.Epoch != p.Epoch || role.Mode == ModeFenced {
+		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("another writer took over meanwhile: %w", redoubt.ErrState)}
+	}
+	if err := c.Report(r); err != nil {
+		return err
+	}
+	if r.Differing > 0 {
+		v.log.Error("the disks differ from what the secondary has", "position", r.At.String(), "blocks", r.Differing, "of", r.Blocks)
+	} else {
+		v.log.Info("the disks are what the secondary has", "position", r.At.String(), "blocks", r.Blocks, "unsettled", r.Unsettled, "root", r.Root.String())
+	}
+	v.digests.Complete(v.authority.identity().members())
+	if r.Differing == 0 && r.Unsettled == 0 {
+		v.authority.step.Lock()
+		err := v.authority.trustDisks()
+		v.authority.step.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if err := v.remember(&r); err != nil {
+		return err
+	}
+	v.st.Last = &r
+	defer signal(v.news)
+	return v.changeLocked(func(s *verifyState) {
+		if s.Pass == p {
+			s.Pass = nil
+		}
+		if p.Trusts.Number > s.FullSince.Number {
+			s.FullSince, s.FullFinished = p.Trusts, r.Finished
+		}
+		if p.Trusts.Number >= s.Trusted.Number {
+			// All sums are now at least that recent. One that is owed may show a repair.
+			s.Trusted, s.Suspicion, s.Owed = p.Trusts, "", s.Owed && r.Differing > 0
+		}
+	})
+}
+
+// uncachedDisks reads a group's disks past the page cache.
+type uncachedDisks struct{ *blockdev.Group }
+
+// readError is the failure to read a disk of this host.
+type readError struct{ error }
+
+func (e readError) Unwrap() error { return e.error }
+
+// ReadCurrent implements compare.Disks.
+func (d uncachedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) error {
+	err := d.ReadUncached(id, p, off)
+	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !errors.Is(err, redoubt.ErrClosed) {
+		return readError{err}
+	}
+	return err
+}

@@ -1,0 +1,226 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+)
+
+const (
+	// requestTries is how often a requested pass is tried when the secondary is unavailable.
+	requestTries = 5
+	// maxVerifyRetry bounds the growing pause between the attempts of an automatic pass.
+	maxVerifyRetry = 30 * time.Second
+	// verifyIdle is the longest sleep of the loop. It bounds the effect of a step of the clock.
+	verifyIdle = time.Minute
+	// spareRate is the bytes a second that the scheduled passes of a host may read together
+	// beyond what their periods require. It lets small disks finish early.
+	spareRate = 2 << 20
+)
+
+// verifyLimits bound what the automatic passes of all groups of a host do at the same time.
+// Together they stay within the four connections that a master target allows a host.
+type verifyLimits struct {
+	scheduled, quick, standing gate
+
+	mu        sync.Mutex
+	spareUsed time.Time // spareRate is used up until then
+}
+
+func newVerifyLimits() *verifyLimits {
+	return &verifyLimits{scheduled: make(gate, 1), quick: make(gate, 2), standing: make(gate, 1)}
+}
+
+// gate is a semaphore.
+type gate chan struct{}
+
+func (g gate) do(ctx context.Context, fn func() error) error {
+	select {
+	case g <- struct{}{}:
+		defer func() { <-g }()
+		return fn()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// pause returns how long a scheduled pass waits after a part that read cost bytes: at most
+// allowed, and less if the host has spare rate.
+func (l *verifyLimits) pause(cost uint64, allowed time.Duration) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	spare := max(0, l.spareUsed.Sub(now)) + time.Duration(float64(cost)/spareRate*float64(time.Second))
+	if spare >= allowed {
+		return allowed
+	}
+	l.spareUsed = now.Add(spare)
+	return spare
+}
+
+// run runs passes when they are due and keeps the secondary informed, until the mode ends.
+func (v *verifier) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { v.tellStandings(ctx) })
+	var failed *pass
+	failures := 0
+	for ctx.Err() == nil {
+		settings := v.settings()
+		a, wait := v.nextAttempt(ctx)
+		if a != nil {
+			if a.pass != failed {
+				failures = 0
+			}
+			var err error
+			if wait, err = v.work(a); err != nil {
+				failed, failures = a.pass, failures+1
+				wait = v.noteFailure(a.pass, err, failures)
+			}
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-timer.C:
+		case <-v.wake:
+		case <-settings.replaced:
+			signal(v.news)
+		case <-ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// nextAttempt begins a pass if one is due. It returns an attempt at the pass under way, or how
+// long to wait before it is asked again.
+func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
+	role, obstacle := v.authority.Role(), v.cannotCompare()
+	replicating := obstacle == nil && v.replicating(role)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.suspended {
+		return nil, verifyIdle
+	}
+	if p := v.state.Pass; p != nil && p.Epoch != role.Epoch {
+		v.abandonLocked(&redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("epoch %d began meanwhile: %w", role.Epoch, redoubt.ErrState), Hint: "verify again"})
+	}
+	if p := v.state.Pass; p != nil && p.Kind.requested() {
+		if obstacle == nil {
+			return v.newAttemptLocked(ctx), 0
+		}
+		v.abandonLocked(obstacle)
+	}
+	kind, wait := v.dueLocked(role.Epoch)
+	switch {
+	case wait > 0:
+		return nil, min(wait, verifyIdle)
+	case !replicating:
+		return nil, retryAfter
+	case v.state.Pass == nil || v.state.Pass.Kind != kind:
+		if err := v.beginLocked(kind, role.Epoch); err != nil {
+			v.st.Obstacle = err
+			return nil, maxVerifyRetry
+		}
+	}
+	return v.newAttemptLocked(ctx), 0
+}
+
+// replicating reports whether the secondary has, or is about to have, what the disks hold.
+// Automatic passes wait for that.
+func (v *verifier) replicating(role Role) bool {
+	if role.Mode != ModeWriter {
+		return true
+	}
+	_, overflowed := v.journal.Gap()
+	sender := v.contact.sending()
+	return sender != nil && sender.Status().Connected && !overflowed && v.authority.identity().added() == ""
+}
+
+// dueLocked returns the kind of the next automatic pass and the time until it is due.
+func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
+	s, last, every, now := &v.state, v.st.Last, v.settings().VerifyEvery, v.host.Now()
+	// A new epoch is a failback, a resynchronisation or a new history: it needs a proof of its own.
+	newEpoch := last != nil && last.At.Epoch != epoch && (every > 0 || last.Differing > 0)
+	switch {
+	case now.Before(v.notBefore):
+		return passQuick, v.notBefore.Sub(now)
+	case s.Owed || newEpoch || s.Pass != nil && s.Pass.Kind == passQuick:
+		return passQuick, 0
+	case every == 0:
+		return passScheduled, verifyIdle
+	case s.Pass != nil || s.FullFinished == 0 || s.FullFinished > now.UnixNano(): // or the clock was set back
+		return passScheduled, 0
+	}
+	due := max(s.FullSince.Began+int64(every), s.FullFinished+int64(every/2))
+	return passScheduled, time.Unix(0, due).Sub(now)
+}
+
+// noteFailure records why an attempt failed and returns the pause before the next one.
+func (v *verifier) noteFailure(p *pass, err error, failures int) time.Duration {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrGap) || errors.Is(err, errDisksChanged)
+	switch {
+	case v.state.Pass != p:
+		return 0
+	case p.Kind.requested() && (!transient || failures >= requestTries):
+		v.abandonLocked(err)
+		return 0
+	case p.Kind.requested():
+		v.log.Warn("the comparison with the secondary begins again", "err", err, "hint", redoubt.Hint(err))
+		return retryAfter
+	}
+	if v.st.Obstacle = err; failures >= requestTries {
+		v.complain("verification cannot continue and will be tried again", "err", err, "hint", redoubt.Hint(err))
+	}
+	return min(maxVerifyRetry, 250*time.Millisecond<<min(failures, 10))
+}
+
+// tellStandings sends the standing to the secondary whenever it may have changed, or the secondary
+// may have lost it, until ctx is done.
+func (v *verifier) tellStandings(ctx context.Context) {
+	if v.host.DialCompare == nil {
+		return
+	}
+	for {
+		select {
+		case <-v.news:
+		case <-ctx.Done():
+			return
+		}
+		for wait := 250 * time.Millisecond; ctx.Err() == nil; wait = min(2*wait, maxVerifyRetry) {
+			err := v.host.verifying.standing.do(ctx, func() error { return v.tellStanding(ctx) })
+			if err == nil || errors.Is(err, redoubt.ErrVersion) {
+				break
+			}
+			pause(ctx, wait)
+		}
+	}
+}
+
+func (v *verifier) tellStanding(ctx context.Context) error {
+	st := v.status()
+	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion}
+	if !st.Full.IsZero() {
+		standing.Full = st.Full.UnixNano()
+	}
+	if !st.Overdue.IsZero() {
+		standing.Overdue = st.Overdue.UnixNano()
+	}
+	if st.Last == nil && !st.Background && st.Suspicion == "" {
+		return nil // nothing has begun, and the first pass will signal
+	}
+	c, err := v.contact.dialCompare(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if _, err := c.Open(compare.Ask{Group: v.cfg.Name, UUID: v.authority.uuid(), Torn: true}); err != nil {
+		return err
+	}
+	return c.Tell(standing)
+}

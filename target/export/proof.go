@@ -1,0 +1,281 @@
+package export
+
+// The proof before a failback.
+//
+// Reverse replication finds what differs from journals and lineages, which is fast but rests on
+// assumptions. So when it has shipped that, two comparisons check the result while clients write:
+//
+//  1. Production against the stored history. A difference means that production's files are
+//     damaged. Nothing is copied from it, and there is no proof.
+//  2. Production against the old primary. The old primary saves the blocks that differ as a
+//     branch, they are shipped, and the comparison is repeated.
+//
+// A proof lapses when the stream connects again, when the old primary reports a difference or a
+// suspicion, and when a failback is asked for. All three copies store chunk digests, so a repeated
+// proof reads only what was written since. It is not durable: a restart makes a new one.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+)
+
+const (
+	// proofRate is the most bytes a second of production that a proof reads.
+	proofRate = 256 << 20
+	// maxProofRetry bounds the growing pause after a proof that failed.
+	maxProofRetry = 30 * time.Second
+)
+
+// ErrProductionDiffers is the cause of Proof.Err when production does not hold what its stored
+// history has at the same position.
+var ErrProductionDiffers = fmt.Errorf("production's files are damaged: %w", redoubt.ErrCorrupt)
+
+// Proof says how far it is proven that the old primary equals production and the stored history.
+type Proof struct {
+	Proven    time.Time // when the valid proof ended; zero if there is none
+	Done, All uint64    // blocks of the comparison that runs
+	Repaired  uint64    // bytes that differed unexpectedly and were shipped
+	Branch    string    // at the old primary, with their earlier content
+	Err       error     // why the last attempt failed
+}
+
+// prover is the state of the proof of one reverse replication.
+type prover struct {
+	wake chan struct{} // holds one when a proof is wanted
+
+	mu       sync.Mutex
+	proof    Proof
+	lapses   uint64 // counts the events that make a proof void
+	doubt    string // what the old primary last reported against its disks
+	unproven bool   // the operator fails back without a proof
+}
+
+// status returns the proof, and whether a failback requires one.
+func (pr *prover) status() (_ Proof, required bool) {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	return pr.proof, !pr.unproven
+}
+
+func (pr *prover) change(fn func(*Proof)) {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	fn(&pr.proof)
+}
+
+// lapse makes the present proof, and one that is being made, void.
+func (pr *prover) lapse() {
+	pr.mu.Lock()
+	pr.lapses++
+	pr.proof.Proven, pr.proof.Err = time.Time{}, nil
+	pr.mu.Unlock()
+	select {
+	case pr.wake <- struct{}{}:
+	default:
+	}
+}
+
+// require sets whether the next failback needs a new proof or goes without.
+func (pr *prover) require(proof bool) {
+	pr.mu.Lock()
+	pr.unproven = !proof
+	pr.mu.Unlock()
+	if proof {
+		pr.lapse()
+	}
+}
+
+// heedOldPrimary lets the proof lapse if the old primary has reported a new difference or suspicion.
+func (r *reverse) heedOldPrimary() {
+	g, _ := r.p.m.o.Node.Catalog().Group(r.p.Group)
+	standing, _ := r.p.m.o.Store.Verified(&g) // health reports a document that cannot be read
+	doubt := standing.Suspicion
+	if last := standing.Last; last != nil && last.Differing > 0 {
+		doubt += fmt.Sprint(last.Finished)
+	}
+	r.prover.mu.Lock()
+	news := doubt != "" && doubt != r.prover.doubt
+	r.prover.doubt = doubt
+	r.prover.mu.Unlock()
+	if news {
+		r.prover.lapse()
+	}
+}
+
+// keepProven makes a proof whenever there is none, until the stream ends.
+func (r *reverse) keepProven() {
+	for retry := time.Duration(0); r.ctx.Err() == nil; {
+		r.heedOldPrimary()
+		wait := askEvery
+		switch s := r.p.reverseStatus(); {
+		case s == nil || !s.Connected || !s.resynced:
+			wait = 5 * poll
+		case s.Proof.Proven.IsZero():
+			if err := r.prove(); err != nil {
+				retry = min(maxProofRetry, max(5*poll, 2*retry))
+				wait = retry
+			} else {
+				retry, wait = 0, 0
+			}
+		}
+		timer := time.NewTimer(wait)
+		select {
+		case <-timer.C:
+		case <-r.prover.wake:
+		case <-r.ctx.Done():
+		}
+		timer.Stop()
+	}
+}
+
+// prove runs both comparisons once and records the result. It returns nil without a proof if it
+// had to repair something.
+func (r *reverse) prove() error {
+	pr := &r.prover
+	pr.mu.Lock()
+	lapses, failedBefore := pr.lapses, pr.proof.Err != nil
+	pr.mu.Unlock()
+	equal, err := false, r.compareWithHistory()
+	if err == nil {
+		equal, err = r.compareWithOldPrimary()
+	}
+	if err != nil && r.ctx.Err() == nil && !failedBefore {
+		r.p.log.Warn("the old primary is not yet proven equal to production", "err", err, "hint", redoubt.Hint(err))
+	}
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	pr.proof.Done, pr.proof.All, pr.proof.Err = 0, 0, err
+	if equal && err == nil && lapses == pr.lapses {
+		pr.proof.Proven = r.p.m.o.Now()
+	}
+	return err
+}
+
+// verify compares production with the other side of c.
+func (r *reverse) verify(c *compare.Client, onDiffer func(compare.DiskExtent)) (compare.Record, error) {
+	p := r.p
+	writes := p.digests.Watch(p.journal)
+	defer writes.Close()
+	part, err := compare.VerifyPart(r.ctx, c, compare.Options{
+		Group: p.Group, UUID: p.UUID, Names: func() []redoubt.Disk { return p.Disks }, Common: true,
+		Disks: p.disks, Writes: writes, Digests: p.chunkSums(), Stored: true, Rate: proofRate, Now: p.m.o.Now, OnDiffer: onDiffer,
+		Progress: func(done, all uint64) { r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all }) },
+	}, compare.Place{}, 0)
+	if err != nil {
+		return part.Record, err
+	}
+	all := uint64(0)
+	for _, d := range p.Disks {
+		all += (d.Size + compare.LeafSize - 1) / compare.LeafSize
+	}
+	if part.Blocks != all {
+		err = &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy lacks a disk or has a smaller one: %w", redoubt.ErrState)}
+	}
+	return part.Record, err
+}
+
+func (r *reverse) compareWithHistory() error {
+	p := r.p
+	if err := p.disks.Drain(r.ctx); err != nil { // chunkSums asks the overlays what was written
+		return err
+	}
+	c := compare.NewDirectClient(r.ctx, p.m.o.Store.Comparisons(), p.source())
+	defer c.Close()
+	found, err := r.verify(c, nil)
+	if err != nil || found.Differing == 0 {
+		return err
+	}
+	return &redoubt.Error{Op: "compare production with the recovery point", Object: found.At.String(),
+		Err: fmt.Errorf("%d blocks of 4 KiB differ: %w", found.Differing, ErrProductionDiffers),
+		Hint: "check the storage of " + p.dir + ". The recovery points have what clients wrote. To return to it: redoubt failback " + string(p.Group) +
+			" --unproven, and then redoubt repair " + string(p.Group) + " if the old primary differs"}
+}
+
+func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
+	c, err := r.connectToCompare(r.ctx)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	var differing []compare.DiskExtent
+	found, err := r.verify(c, func(x compare.DiskExtent) { differing = compare.AppendExtent(differing, x, compare.MaxSaved) })
+	if err != nil {
+		return false, err
+	}
+	if len(differing) == 0 {
+		_ = c.Report(found) // it only hurries the old primary's own pass, and a released one refuses it
+		return true, nil
+	}
+	branch, err := c.Save(differing)
+	if errors.Is(err, redoubt.ErrVersion) {
+		r.p.log.Warn("the old primary runs an older redoubtd, which cannot save the blocks that are overwritten")
+	} else if err != nil {
+		return false, err
+	}
+	r.p.log.Warn("the old primary differs from production and is repaired", "position", found.At.String(), "blocks", found.Differing, "branch", branch)
+	r.prover.change(func(pr *Proof) { pr.Branch = branch })
+	return false, r.ship(differing)
+}
+
+// ship copies extents to the old primary and waits until they are there.
+func (r *reverse) ship(extents []compare.DiskExtent) error {
+	c := &comparison{r: r, ctx: r.ctx, found: func(n uint64) { r.prover.change(func(pr *Proof) { pr.Repaired += n }) }}
+	for _, x := range extents {
+		if err := c.announce(x.Disk, x.Extent); err != nil {
+			return err
+		}
+	}
+	for head := r.p.journal.Head().LSN; r.cursor.Acked() < head; {
+		if err := uptime.Sleep(r.ctx, poll); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// connectToCompare connects to the old primary. The end of ctx ends the connection.
+func (r *reverse) connectToCompare(ctx context.Context) (*compare.Client, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, compareDial)
+	defer cancel()
+	conn, err := r.p.dialCompare(dialCtx, r.address())
+	if err != nil {
+		return nil, err
+	}
+	return compare.NewClient(ctx, conn)
+}
+
+// productionSums are the stored sums of production's disks.
+type productionSums struct {
+	compare.Digests                 // of the chunks that were read from production
+	base            compare.Digests // of the point under the overlays
+	in              *Instance
+}
+
+func (p *production) chunkSums() compare.Digests {
+	return productionSums{p.digests.Since(0), p.m.o.Store.Digests(p.Group, p.view), p.Instance}
+}
+
+// Sum uses the sum of the underlying point for a chunk that production reads from that point.
+func (s productionSums) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
+	if sum, ok := s.Digests.Sum(d, chunk); ok || s.in.digests.Written(d.ID, chunk) {
+		return sum, ok
+	}
+	off := chunk * compare.ChunkSize
+	size := min(compare.ChunkSize, d.Size-off)
+	for i, k := range s.in.Disks {
+		if k.ID != d.ID {
+			continue
+		}
+		if n, own := s.in.overlays[i].run(off, size); !own && n == size {
+			return s.base.Sum(d, chunk)
+		}
+	}
+	return compare.Sum{}, false
+}

@@ -1,0 +1,79 @@
+package target
+
+import (
+	"context"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// standingsTable has what the source of each group last said about its verification. It is kept
+// outside the catalog's list of verifications, from which root hashes can push a result out.
+var standingsTable = document.Versioned[groupStanding]("verification")
+
+type groupStanding struct {
+	UUID string `json:"uuid"`
+	compare.Standing
+}
+
+// Verified returns what is known about the equality of a group's two sites.
+func (s *Store) Verified(g *catalog.Group) (compare.Standing, error) { return standingOf(s.catalog, g) }
+
+func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) {
+	told, err := standingsTable.Value(c, string(g.ID))
+	if told.UUID != g.UUID {
+		told = groupStanding{}
+	}
+	// The list has the results of released sources, and has each result a moment earlier.
+	for _, v := range slices.Backward(c.Verifications(g.ID)) {
+		if !v.Compared {
+			continue
+		}
+		if told.Last == nil || v.Finished > told.Last.Finished {
+			told.Last = &compare.Record{At: v.At, Root: v.Root, Started: v.Started, Finished: v.Finished, Compared: true,
+				Blocks: v.Blocks, Moved: v.Moved, Unsettled: v.Unsettled, Differing: v.Differing, Passes: v.Passes}
+		}
+		break
+	}
+	return told.Standing, err
+}
+
+// NoteStanding implements compare.StandingStore.
+func (c comparisons) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, told compare.Standing) error {
+	if _, err := c.s.comparedBy(peer, id); err != nil {
+		return err
+	}
+	return c.s.changeStanding(ctx, id, func(s *compare.Standing) {
+		if told.Last == nil { // a host that has lost its state does not clear a difference
+			told.Last = s.Last
+		}
+		*s = told
+	})
+}
+
+// changeStanding stores what change makes of the standing that Verified returns.
+func (s *Store) changeStanding(ctx context.Context, id redoubt.GroupID, change func(*compare.Standing)) error {
+	decide := func(c *catalog.Catalog) ([]catalog.Document, error) {
+		g, ok := c.Group(id)
+		if !ok {
+			return nil, nil
+		}
+		standing, err := standingOf(c, &g)
+		if change(&standing); err != nil || standing == (compare.Standing{}) {
+			return nil, err
+		}
+		docs, err := standingsTable.Put(c, string(id), &groupStanding{g.UUID, standing})
+		if len(docs) > 0 && docs[0].Version == 0 {
+			docs = append(docs, standingsTable.Orphans(c)...)
+		}
+		return docs, err
+	}
+	if docs, err := decide(s.catalog); len(docs) == 0 {
+		return err
+	}
+	return s.node.Amend(ctx, decide)
+}
