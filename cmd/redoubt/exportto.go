@@ -69,8 +69,11 @@ func (x *exportTo) run(ctx context.Context, a *app, name string) error {
 	if err != nil {
 		return err
 	}
-	im.seen = a.showBytes()
-	if err := c.ReadDisk(ctx, &adminv1.ReadPointRequest{Group: group, Disk: disk, Point: p, Branch: x.branch}, a.timeout, im); err != nil {
+	ctx, w := a.waitFor(ctx, "the data of "+group+"/"+disk, group)
+	im.seen = w.reportBytes
+	err = c.ReadDisk(ctx, &adminv1.ReadPointRequest{Group: group, Disk: disk, Point: p, Branch: x.branch}, a.timeout, im)
+	w.end()
+	if err != nil {
 		return errors.Join(err, im.abandon())
 	}
 	sum, err := im.finish()
@@ -98,6 +101,15 @@ func (a *app) showBytes() func(at, data, size uint64) {
 			return
 		}
 		last = now
-		fmt.Fprintf(a.err, "%s of %s, %s of data, %s/s\n", iec(at), iec(size), iec(data), iec(uint64(float64(data)/now.Sub(start).Seconds())))
+		fmt.Fprintln(a.err, copyProgress(at, data, size, now.Sub(start)))
 	}
+}
+
+// reportBytes is showBytes for data that comes from a node, and so may stall.
+func (w *wait) reportBytes(at, data, size uint64) {
+	w.report("%s", copyProgress(at, data, size, time.Since(w.began)))
+}
+
+func copyProgress(at, data, size uint64, took time.Duration) string {
+	return fmt.Sprintf("%s of %s, %s of data, %s/s", iec(at), iec(size), iec(data), iec(uint64(float64(data)/took.Seconds())))
 }

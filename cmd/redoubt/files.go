@@ -101,8 +101,11 @@ func (a *app) getFile(ctx context.Context, r *adminv1.ReadFileRequest, to string
 	if err != nil {
 		return err
 	}
-	r.Point, im.seen = found.Point, a.showBytes()
-	if err = c.CopyFile(ctx, r, a.timeout, im); err == nil {
+	ctx, w := a.waitFor(ctx, "the data of "+string(r.Path), r.Group)
+	r.Point, im.seen = found.Point, w.reportBytes
+	err = c.CopyFile(ctx, r, a.timeout, im)
+	w.end()
+	if err == nil {
 		_, err = im.finish()
 	}
 	if err != nil {

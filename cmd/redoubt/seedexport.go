@@ -42,7 +42,9 @@ func (a *app) exportSeed(ctx context.Context, group, path string) error {
 	in, out := io.Pipe()
 	defer in.Close()
 	go func() { out.CloseWithError(c.ReadSeed(ctx, group, a.timeout, io.MultiWriter(f, out))) }()
+	_, w := a.waitFor(ctx, "the seed of "+group, group)
 	r, err := a.verifySeed(ctx, in)
+	w.end()
 	if err := cmp.Or(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
