@@ -18,6 +18,7 @@ type Site struct {
 	Silent     []string      // voters that do not answer, then
 	Nodes      []*adminv1.ClusterNode
 	Unlisted   error   // why this host may have groups that it does not list
+	Leftovers  []error // groups that it no longer runs, with writes that their images may lack
 	Documents  []error // one for each document of the catalog that this node cannot decode
 
 	Now          time.Time
@@ -29,6 +30,9 @@ type Site struct {
 func SiteHealth(s Site) *adminv1.Health {
 	h := &health{}
 	h.listed(s)
+	for _, err := range s.Leftovers {
+		h.add(true, "unapplied-writes", redoubt.Hint(err), "%v", err)
+	}
 	for _, err := range s.Documents {
 		h.add(true, "document-unreadable", redoubt.Hint(err), "%v", err)
 	}

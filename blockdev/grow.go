@@ -28,6 +28,24 @@ func (g *Group) Room(id redoubt.DiskID) (uint64, error) {
 	return r.Measure()
 }
 
+// MakeRoom extends the image file of a disk by a hole, if it has fewer than size bytes. It fails
+// for a device that is too small.
+func (g *Group) MakeRoom(id redoubt.DiskID, size uint64) error {
+	room, err := g.Room(id)
+	if err != nil || room >= size {
+		return err
+	}
+	im, ok := g.byID(id).backing.(*Image)
+	if !ok || im.device {
+		return fmt.Errorf("its device has only %d bytes", room)
+	}
+	if err := im.use("enlarge disk"); err != nil {
+		return err
+	}
+	defer im.life.RUnlock()
+	return im.f.Truncate(int64(size))
+}
+
 func (g *Group) resizer(id redoubt.DiskID) (resizer, error) {
 	d, err := g.disk("grow disk", id, redoubt.Extent{})
 	if err != nil {

@@ -39,6 +39,7 @@ func (m follower) run(ctx context.Context) {
 				continue
 			}
 			m.fenced().repeat(w)
+			_ = m.roster.checkNumbers(w.Disks, w.NextDisk) // Group.Blocked reports it before reverse replication is tried
 			if m.authority.Role().Mode == ModeReplica && strings.HasPrefix(w.Writer, "target/") {
 				m.authority.step.Lock()
 				m.receipts.overtaken(w.Lineage)

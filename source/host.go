@@ -24,6 +24,8 @@ type Host struct {
 	mu      sync.Mutex
 	slots   []*slot         // never changed in place
 	running context.Context // of Run; nil before it
+
+	leftovers map[redoubt.GroupID]error // guarded by mu and never changed in place; see leftover.go
 }
 
 // Open opens every configured group and begins to serve its disks. Shipping
@@ -53,6 +55,7 @@ func Open(cfg Config) (*Host, error) {
 	if err := open.Wait(); err != nil && !cfg.KeepTrying {
 		return nil, errors.Join(err, h.Close())
 	}
+	h.findLeftovers()
 	return h, nil
 }
 

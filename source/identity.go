@@ -38,6 +38,12 @@ type identity struct {
 	Images map[redoubt.DiskID]imageMark `json:"images,omitempty"`
 	// Journal is zero in what a program without it has written: a journal was there.
 	Journal journalMark `json:"journal,omitzero"`
+	// JournalDir is where the journal is, unless it is in the group's folder.
+	JournalDir string `json:"journal_dir,omitempty"`
+	// Renumber has the numbers that disks get at the next start, by name, if the role is
+	// still in RenumberIn then. See renumber.go.
+	Renumber   map[string]redoubt.DiskID `json:"renumber,omitempty"`
+	RenumberIn redoubt.Epoch             `json:"renumber_in,omitempty"`
 	// Barred is nil while clients may write.
 	Barred *barred `json:"barred,omitempty"`
 }

@@ -3,6 +3,7 @@ package source
 import (
 	"errors"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -49,7 +50,14 @@ func openGroup(host *Config, cfg GroupConfig) (*Group, error) {
 		for _, im := range o.images {
 			err = errors.Join(err, im.Close())
 		}
-		return nil, errors.Join(err, g.close())
+		closeErr := g.close()
+		if !errors.Is(err, errRenumber) || closeErr != nil {
+			return nil, errors.Join(err, closeErr)
+		}
+		if err := o.renumber(); err != nil {
+			return nil, err
+		}
+		return openGroup(host, cfg)
 	}
 	g.tenant().Changed()
 	return g, nil
@@ -75,6 +83,9 @@ func (g *Group) open(o *opening) (err error) {
 	if err := o.openImages(); err != nil {
 		return err
 	}
+	if err := o.checkLeftovers(); err != nil {
+		return err
+	}
 	start, err := o.identify()
 	if err != nil {
 		return err
@@ -98,6 +109,9 @@ func (g *Group) open(o *opening) (err error) {
 		return err
 	}
 	if err := g.openDisks(o); err != nil {
+		return err
+	}
+	if err := g.prepareRenumbering(); err != nil {
 		return err
 	}
 	if err := g.copy.open(); err != nil {
@@ -158,12 +172,17 @@ func (o *opening) identify() (start uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	noted := until == o.id.Journal
+	elsewhere := o.journalDir()
+	if elsewhere == filepath.Join(o.folder(), "journal") {
+		elsewhere = ""
+	}
+	noted := until == o.id.Journal && o.id.JournalDir == elsewhere
 	o.id.Journal = until
 	changed, err := o.id.settle(o.folder(), o.known, o.disks)
 	if err != nil {
 		return 0, err
 	}
+	o.id.JournalDir = elsewhere
 	if w := o.cfg.earlier; w != nil && !o.known {
 		o.numberAs(w)
 	}

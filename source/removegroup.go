@@ -52,6 +52,7 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 	if g := s.opened(); g != nil {
 		out.Unapplied = errors.Join(out.Unapplied, g.closeForGood(), g.disks.Err())
 	}
+	h.findLeftovers()
 	return out, nil
 }
 

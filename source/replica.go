@@ -58,7 +58,7 @@ func (g *Group) replica() replica { return replica{g} }
 
 // open begins a reverse stream: it goes on where an earlier one of the
 // same epoch stopped, or asks for a resynchronisation.
-func (m replica) open(peer pki.Identity, hello ship.Hello) (ship.Welcome, ship.Stream, error) {
+func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ ship.Stream, err error) {
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	if err := m.mayFollow(); err != nil {
@@ -68,7 +68,8 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (ship.Welcome, ship.S
 	if role.Mode == ModeWriter || hello.Epoch < role.Epoch { // Hello looked before the secondary was asked, which takes time
 		return ship.Welcome{}, nil, &redoubt.Error{Op: "reverse replicate", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("this side is the %s of epoch %d; try again", role.Mode, role.Epoch)}
 	}
-	if err := m.roster.checkReverse(hello.Disks); err != nil {
+	defer func() { m.roster.noteBlocked(err) }()
+	if err := m.matchForReverse(hello.Disks); err != nil {
 		return ship.Welcome{}, nil, err
 	}
 	here := side{role: role, head: m.journal.Head(), trimmed: m.journal.Tail() - 1, foreign: len(m.authority.identity().foreign()) > 0}

@@ -77,6 +77,9 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 			return err
 		}
 	}
+	if err := m.matchForResync(w); err != nil {
+		return err
+	}
 	r := resyncState{Epoch: w.Epoch, Base: w.Compare, Lineage: w.Lineage}
 	if err := m.copy.restartFrom(r); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +25,8 @@ type roster struct {
 
 	// endStream has the sender begin again: a stream carries the disks that its Hello names.
 	endStream atomic.Pointer[context.CancelFunc]
+	// blocked is the outcome of the last attempt to match the disks with the secondary's.
+	blocked atomic.Pointer[blockage]
 }
 
 // remove does Group.RemoveDisk. A crash before group.json says so leaves the disk as it
@@ -168,12 +171,7 @@ func (ro *roster) confirm(ctx context.Context, upTo redoubt.LSN) error {
 // that the configuration names at the next start is taken for it.
 func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 	id := ro.authority.identity()
-	var lacks []redoubt.Disk
-	for _, d := range disks {
-		if !slices.ContainsFunc(id.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID }) {
-			lacks = append(lacks, d)
-		}
-	}
+	lacks := disksNotIn(disks, id.Disks)
 	if len(lacks) == 0 {
 		return nil
 	}
@@ -182,10 +180,16 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 			return err
 		}
 	}
-	first := ""
-	if _, taken := id.disk(lacks[0].Name); taken {
-		first = "remove the disk of that name first, which this history does not have: redoubt disk remove " + string(ro.cfg.Name) + " " + lacks[0].Name + "; then "
+	var names, steps []string
+	for _, d := range lacks {
+		names = append(names, "disk "+d.Name)
+		if _, taken := id.disk(d.Name); taken {
+			steps = append(steps, fmt.Sprintf("remove the disk of that name first, which this history does not have: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
+		}
+		steps = append(steps, fmt.Sprintf("add disk %s with an image of %d bytes", d.Name, d.Size))
 	}
-	return &redoubt.Error{Op: "reverse replicate", Object: string(ro.cfg.Name), Err: fmt.Errorf("the point that was failed over to has disk %s, which this host has not: %w", lacks[0].Name, redoubt.ErrState),
-		Hint: first + fmt.Sprintf("name disk %s in the configuration of %s, with an image of %d bytes, whose content will be overwritten, and restart redoubtd there; for a group that a command made: redoubt disk add", lacks[0].Name, ro.host.Name, lacks[0].Size)}
+	return &redoubt.Error{Op: "reverse replicate", Object: string(ro.cfg.Name),
+		Err: obstacle("the point that was failed over to has %s, which this host does not have", strings.Join(names, " and ")),
+		Hint: fmt.Sprintf("on %s: %s. The content of an added image will be overwritten. Name it in the configuration and restart redoubtd, or, for a group that a command made, use redoubt disk add",
+			ro.host.Name, strings.Join(steps, "; "))}
 }

@@ -97,6 +97,8 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	in := newHistory{Epoch: w.Epoch, At: f.At, Lineage: w.Lineage}
 	if w.Hold != nil {
 		in.Hold = *w.Hold
+	} else if err := m.matchForResync(w); err != nil { // the secondary refuses the stream then, and says why
+		m.log.Warn("the disks do not match those at the secondary", "err", err)
 	}
 	return m.decide(in)
 }

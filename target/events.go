@@ -2,7 +2,6 @@ package target
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -74,16 +73,6 @@ func bookmarkOf(d *ship.Delta, e *ship.Entry) (redoubt.Bookmark, error) {
 		return redoubt.Bookmark{}, err
 	}
 	return redoubt.ParseBookmark(raw[e.BlockOff:][:e.DataLen])
-}
-
-// sameDisks reports whether the disks that a source names go with those that the
-// catalog knows: its stream says from which write on disks are larger, have
-// joined or have left. A disk that is just missing there is a mistake.
-func sameDisks(h *ship.Hello, known []redoubt.Disk) bool {
-	return !slices.ContainsFunc(known, func(k redoubt.Disk) bool {
-		n, ok := h.Named(k.ID)
-		return !ok || n.Name != k.Name || n.Size < k.Size
-	})
 }
 
 // noteDisks tells the catalog which disks are another size, have joined or have

@@ -12,9 +12,11 @@ import (
 )
 
 // lostIdentity reports whether a hello of the group's own host, which does not
-// know the group's UUID any more, is for the same disks, or only asks.
+// know the group's UUID any more, is for the same disks, or only asks. While a master
+// target has production any disks will do: the host must learn that it is fenced.
 func lostIdentity(g *catalog.Group, peer pki.Identity, h *ship.Hello) bool {
-	return !h.Reverse && peer == (pki.Identity{Role: pki.RoleSource, Name: g.Source}) && (h.Inquires() || slices.EqualFunc(h.Disks, g.Disks, func(a, b redoubt.Disk) bool {
+	failedOver := g.Writer != catalog.SourceWriter(g.Source) && g.State != catalog.StateUnprotected
+	return !h.Reverse && peer == (pki.Identity{Role: pki.RoleSource, Name: g.Source}) && (h.Inquires() || failedOver || slices.EqualFunc(h.Disks, g.Disks, func(a, b redoubt.Disk) bool {
 		a.Sector = b.Sector // the catalog keeps them beside the group
 		return a == b
 	}))

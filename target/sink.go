@@ -199,7 +199,7 @@ func (c *caller) open(ctx, conn context.Context) (ship.Welcome, ship.Stream, err
 		}
 	}
 	if c.peer.Role == pki.RoleSource {
-		if err := s.update(ctx, &c.g, h); err != nil {
+		if err := checkDisks(&c.g, h); err != nil {
 			return ship.Welcome{}, nil, err
 		}
 		if err := s.noteSender(ctx, &c.g, h); err != nil {
@@ -332,16 +332,25 @@ func (s *Store) noteAddress(ctx context.Context, g *catalog.Group, peer pki.Iden
 	return nil
 }
 
-// update refuses disks that do not go with those the cluster knows.
-func (s *Store) update(ctx context.Context, g *catalog.Group, h *ship.Hello) error {
-	if len(h.Disks) == 0 || sameDisks(h, g.Disks) {
+// checkDisks refuses a source that lacks a disk, or a part of one, that the cluster knows.
+func checkDisks(g *catalog.Group, h *ship.Hello) error {
+	if len(h.Disks) == 0 {
 		return nil
 	}
-	v, err := s.node.Propose(ctx, catalog.UpdateGroup{Group: g.ID, SourceAddr: g.SourceAddr, Disks: h.Disks})
-	if n, ok := v.(catalog.Group); ok && err == nil {
-		*g = n
+	for _, known := range g.Disks {
+		var why, hint string
+		switch d, ok := h.Named(known.ID); {
+		case !ok || d.Name != known.Name:
+			why, hint = "the source does not have disk "+known.Name, fmt.Sprintf("to continue with the disks that the source has: redoubt group unprotect %[1]s, then redoubt group protect %[1]s; the recovery points stay", g.ID)
+		case d.Size < known.Size:
+			why = fmt.Sprintf("disk %s has %d bytes at the source and %d at the secondary", d.Name, d.Size, known.Size)
+			hint = fmt.Sprintf("enlarge its image or device, then at the source: redoubt disk grow %s %s --size %d", g.ID, d.Name, known.Size)
+		default:
+			continue
+		}
+		return &redoubt.Error{Op: "accept stream of group", Object: string(g.ID), Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid), Hint: hint}
 	}
-	return err
+	return nil
 }
 
 // receipt records which writes the returned source has lost.

@@ -67,6 +67,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	site.Nodes = nodes
 	if s.node.Groups != nil {
 		site.Unlisted = s.node.Groups.Trouble()
+		site.Leftovers = s.node.Groups.Host().Leftovers()
 	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
@@ -125,12 +126,12 @@ func (s *health) noNewPoints(id redoubt.GroupID) []ship.Trouble {
 func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	id := redoubt.GroupID(g.GetId())
 	var second *ship.Second
-	var refused error
+	var refused, blocked error
 	var later *ship.FencedError
 	if s.source != nil && g.GetRole() == "source" {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
-			refused = st.Refused
+			refused, blocked = st.Refused, sg.Blocked()
 			if st.Welcome != nil {
 				second = st.Welcome.Second
 			}
@@ -149,6 +150,8 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	switch {
 	case second != nil:
 		return reason("second-host", second.Text(), second.Hint(id))
+	case blocked != nil:
+		return reason("blocked", "replication cannot begin: "+blocked.Error(), redoubt.Hint(blocked))
 	case refused != nil:
 		return reason("refused", "the secondary accepts nothing from this host: "+refused.Error(), redoubt.Hint(refused))
 	case later != nil && uint64(later.Welcome.Epoch) > g.GetEpoch():

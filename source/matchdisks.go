@@ -1,0 +1,141 @@
+package source
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+// A host that was reinstalled or restored from a snapshot may have other disks than the
+// secondary knows. They are matched before a resynchronisation or reverse replication begins:
+//
+//	                     resynchronisation        reverse replication
+//	smaller here         enlarged                 enlarged
+//	larger here          grows at the secondary   grows after the failback
+//	missing here         leaves the group         the operator adds it
+//	only here            joins the group          joins after the failback
+//	another number here  see renumber.go          see renumber.go
+//
+// What needs an operator is reported by Group.Blocked.
+
+// matchForResync makes the disks fit what the secondary knows, before they are compared with
+// it. It may be repeated. The caller holds step.
+func (g *Group) matchForResync(w ship.Welcome) (err error) {
+	defer func() { g.roster.noteBlocked(err) }()
+	if len(w.Disks) == 0 {
+		return nil
+	}
+	if err := g.roster.checkNumbers(w.Disks, w.NextDisk); err != nil {
+		return err
+	}
+	here := g.Disks()
+	missing := disksNotIn(w.Disks, here)
+	if len(missing) == len(w.Disks) {
+		return &redoubt.Error{Op: "resynchronise", Object: string(g.cfg.Name), Err: obstacle("this host has none of the disks that the secondary knows"),
+			Hint: "protect the disks in a group of another name; the recovery points of this group stay"}
+	}
+	if err := g.growth.catchUpSizes(w.Disks); err != nil {
+		return err
+	}
+	for _, d := range disksNotIn(missing, g.authority.identity().Gone) {
+		g.log.Warn("this host does not have a disk that the secondary knows, so it leaves the group; earlier recovery points keep it", "disk", d.Name)
+	}
+	return g.authority.changeIdentity(func(id *identity) {
+		id.Next, id.Joining, id.Leaving = max(id.Next, w.NextDisk), diskIDs(disksNotIn(here, w.Disks)), diskIDs(missing)
+		id.Gone = append(disksNotIn(id.Gone, missing), missing...)
+	})
+}
+
+// matchForReverse makes the disks fit a reverse stream, or refuses it. The caller holds step.
+func (g *Group) matchForReverse(disks []redoubt.Disk) error {
+	next := redoubt.DiskID(0)
+	if w := g.contact.heard().welcome; w != nil {
+		next = w.NextDisk
+	}
+	if err := g.roster.checkNumbers(disks, next); err != nil {
+		return err
+	}
+	if err := g.roster.checkReverse(disks); err != nil {
+		return err
+	}
+	return g.growth.catchUpSizes(disks)
+}
+
+// catchUpSizes enlarges the disks that are smaller here than at the secondary. An image file
+// is extended by a hole if need be. The caller holds step.
+func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
+	for _, d := range gr.authority.identity().Disks {
+		i := slices.IndexFunc(there, func(k redoubt.Disk) bool { return k.ID == d.ID })
+		v, open := gr.disks.Volume(d.Name)
+		if i < 0 || !open || v.Disk().Size >= there[i].Size {
+			continue
+		}
+		from := v.Disk().Size
+		d.Size = there[i].Size
+		if err := gr.disks.MakeRoom(d.ID, d.Size); err != nil {
+			return &redoubt.Error{Op: "enlarge disk", Object: d.Name, Err: obstacle("it has %d bytes here and %d at the secondary: %v", from, d.Size, err),
+				Hint: fmt.Sprintf("enlarge its device on %s to at least %d bytes, for example with lvextend; replication then continues by itself", gr.host.Name, d.Size)}
+		}
+		if err := gr.disks.Resize(d.ID, from, d.Size, func() error { return gr.adoptSize(d, from) }); err != nil {
+			return err
+		}
+		gr.log.Warn("the disk was enlarged to the size that it has at the secondary", "disk", d.Name, "from", from, "to", d.Size)
+	}
+	return nil
+}
+
+// adoptSize stores a size that the secondary already knows. If the new range holds data, which
+// no journal describes, reverse replication is told to overwrite the whole disk.
+func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
+	data, err := gr.disks.BackingData(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
+	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {
+		err = gr.authority.changeIdentity(func(id *identity) { id.Foreign = append(without(id.Foreign, d.ID), d.ID) })
+	}
+	if err == nil {
+		err = gr.setSize(d)
+	}
+	if err != nil {
+		return err
+	}
+	return gr.markTold(d)
+}
+
+// disksNotIn returns the disks whose numbers are not among others.
+func disksNotIn(disks, others []redoubt.Disk) []redoubt.Disk {
+	ids := diskIDs(others)
+	return slices.DeleteFunc(slices.Clone(disks), func(d redoubt.Disk) bool { return slices.Contains(ids, d.ID) })
+}
+
+func diskIDs(disks []redoubt.Disk) (ids []redoubt.DiskID) {
+	for _, d := range disks {
+		ids = append(ids, d.ID)
+	}
+	return ids
+}
+
+// blockage is why replication could not begin, and the role that this host had then.
+type blockage struct {
+	err   error
+	mode  Mode
+	epoch redoubt.Epoch
+}
+
+// noteBlocked records the outcome of an attempt to begin replication; nil means that it began.
+func (ro *roster) noteBlocked(err error) {
+	r := ro.authority.Role()
+	ro.blocked.Store(&blockage{err, r.Mode, r.Epoch})
+}
+
+// Blocked returns why this host refuses reverse replication or cannot begin a
+// resynchronisation, with a hint, or nil if nothing is in the way.
+func (g *Group) Blocked() error {
+	if len(g.roster.newNumbers()) > 0 {
+		return g.roster.renumberError()
+	}
+	if b, r := g.roster.blocked.Load(), g.Role(); b != nil && b.mode == r.Mode && b.epoch == r.Epoch {
+		return b.err
+	}
+	return nil
+}
