@@ -66,6 +66,9 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 	g.leaveTraces(disks, store, id.Journal.Start)
 	for len(open) > 0 {
 		d := open[0]
+		if err := g.interference.watch(d.disk.ID, d.image); err != nil {
+			return err
+		}
 		if err := g.disks.Add(blockdev.Member{Disk: d.disk, Backing: d.image}); err != nil {
 			return err
 		}

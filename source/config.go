@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/complaint"
 	"github.com/redoubt-dr/redoubt/internal/handover"
 	"github.com/redoubt-dr/redoubt/internal/hook"
@@ -64,7 +65,8 @@ type Config struct {
 	naming    *sync.Mutex // held while the folder of groups gets its ID; set by Open
 	reserving *sync.Mutex // held while a journal takes room that it has found free; set by Open
 
-	verifying *verifyLimits // of all groups; set by Open
+	verifying *verifyLimits     // of all groups; set by Open
+	monitor   *blockdev.Monitor // of all groups' images; set by Open
 
 	complaints *complaint.Causes // of all groups' senders; set by Open
 }

@@ -28,6 +28,8 @@ type Group struct {
 	outlook   *outlook
 	tuner     *tuner
 
+	interference *interference
+
 	// Tasks of a writer.
 	copy     *copier
 	overflow *overflow
@@ -62,6 +64,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.growth = &growth{core: c, authority: a, senderTurn: make(chan struct{}, 1)}
 	g.verify = newVerifier(g)
+	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, obey: g.obey}
@@ -77,6 +80,7 @@ func (g *Group) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { g.outlook.watch(ctx) })
+	wg.Go(func() { g.interference.run(ctx) })
 	wg.Go(func() { g.tuner.retry(ctx) })
 	wg.Go(func() { g.tenant().Run(ctx) })
 	for ctx.Err() == nil {
@@ -116,7 +120,11 @@ func (g *Group) close() error {
 		err = errors.Join(err, g.exports.server.Close())
 	}
 	if g.disks != nil {
-		err = errors.Join(err, g.disks.Close())
+		closed := g.disks.Close()
+		if closed == nil && g.disks.Err() == nil && g.journal.Err() == nil {
+			closed = g.interference.close()
+		}
+		err = errors.Join(err, closed)
 	}
 	if g.journal != nil {
 		g.verify.close()

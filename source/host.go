@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/complaint"
 )
 
@@ -42,6 +43,7 @@ func Open(cfg Config) (*Host, error) {
 		return nil, err
 	}
 	cfg.room, cfg.verifying = &copyRoom{}, newVerifyLimits()
+	cfg.monitor = &blockdev.Monitor{}
 	cfg.naming, cfg.reserving = &sync.Mutex{}, &sync.Mutex{}
 	cfg.complaints = &complaint.Causes{}
 	h := &Host{cfg: cfg}

@@ -102,10 +102,16 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.verify.load(); err != nil {
 		return err
 	}
+	if err := g.interference.open(o); err != nil {
+		return err
+	}
 	if err := o.checkImages(); err != nil {
 		return err
 	}
 	if err := o.noteStart(start); err != nil {
+		return err
+	}
+	if err := g.interference.begin(o.store, start); err != nil {
 		return err
 	}
 	if err := g.openDisks(o); err != nil {

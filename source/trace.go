@@ -27,6 +27,9 @@ type trace struct {
 	Start   uint64 `json:"start"` // journalMark.Start
 	Inode   uint64 `json:"inode"` // 0: of a device
 	Device  string `json:"device,omitempty"`
+	// Epoch and Applied are the last record that the image holds. Only a clean close sets them.
+	Epoch   redoubt.Epoch `json:"epoch,omitempty"`
+	Applied redoubt.LSN   `json:"applied,omitempty"`
 
 	disk string
 }
@@ -72,10 +75,8 @@ func writeTrace(path string, t trace) error {
 		return err
 	}
 	err = unix.Fsetxattr(int(f.Fd()), traceName, b, 0)
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
+	// The sync also makes the file's mtime durable, which the next start compares.
+	return errors.Join(err, f.Sync(), f.Close())
 }
 
 // readTraces returns those of the group's images and devices. fresh says that the
@@ -99,19 +100,36 @@ func (o *opening) readTraces(fresh bool) (out []trace, err error) {
 // leaveTraces marks the disks. One that cannot be marked is served all the same.
 func (c *core) leaveTraces(disks []DiskConfig, store string, start uint64) {
 	for _, d := range disks {
-		m, _, err := markImage(d.Path)
-		t := trace{Version: traceVersion, Store: store, Start: start, Inode: m.Inode, Device: m.Device}
-		switch {
-		case err != nil:
-		case m.Inode != 0:
-			err = writeTrace(d.Path, t)
-		case m.Device != "":
-			err = c.host.writeDeviceTrace(t)
-		}
-		if err != nil && !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
-			c.log.Warn("the disk could not be marked: a data_dir that is not mounted would not be found out", "disk", d.Name, "err", err)
-		}
+		c.leaveTrace(d, trace{Store: store, Start: start})
 	}
+}
+
+func (c *core) leaveTrace(d DiskConfig, t trace) {
+	m, _, err := markImage(d.Path)
+	t.Version, t.Inode, t.Device = traceVersion, m.Inode, m.Device
+	switch {
+	case err != nil:
+	case m.Inode != 0:
+		err = writeTrace(d.Path, t)
+	case m.Device != "":
+		err = c.host.writeDeviceTrace(t)
+	}
+	if err != nil && !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
+		c.log.Warn("the disk could not be marked: a data_dir that is not mounted would not be found out", "disk", d.Name, "err", err)
+	}
+}
+
+// traceAt returns the trace that store has left on the image at path, or the zero trace if
+// none can be read.
+func (c *core) traceAt(path, store string) trace {
+	t, ok, err := readTrace(path)
+	if err == nil && !ok {
+		t, ok, err = c.host.readDeviceTrace(path)
+	}
+	if err != nil || !ok || t.Store != store {
+		return trace{}
+	}
+	return t
 }
 
 // wipeTraces takes the marks off disks that are not protected any more. One that stays

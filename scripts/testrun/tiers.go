@@ -71,7 +71,7 @@ var tiers = []*group{
 			"internal/push": `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
 			"journal":       `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
-				TestNBDClients TestSecondaryRemembersTheGroup`,
+				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
 				TestScriptsAndMountsFreezeInOrderAndThawInReverse TestSubvolumes
 				TestTheNextStartThawsWhatAKilledOneFroze TestTheWatchdogThaws`,

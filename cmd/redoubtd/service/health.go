@@ -96,6 +96,9 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	if sg, err := s.source.Group(redoubt.GroupID(g.GetId())); err == nil {
 		b.Site = told(b.Site, sg.Troubles())
 		b.Open = sg.Open()
+		for _, p := range sg.ImageProblems() {
+			b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: p.Code, Text: p.Text, Hint: p.Hint})
+		}
 		r := sg.Role()
 		b.Replaced = r.Replaced && r.Mode == source.ModeWriter
 	}

@@ -1,0 +1,183 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+)
+
+const (
+	// inspectEvery is how often the images are inspected.
+	inspectEvery = 5 * time.Second
+	// repeatEvery is how often the verifier hears again of an image that stays attached
+	// to a loop device, or stays too short.
+	repeatEvery = time.Minute
+)
+
+// ImageProblem is a condition of an image that no comparison of content can clear. It is
+// reported for as long as it lasts.
+type ImageProblem struct {
+	Code string // image-missing, image-truncated or image-in-use
+	Text string
+	Hint string
+}
+
+// ImageProblems returns what the last inspection of the group's images has found.
+func (g *Group) ImageProblems() []ImageProblem {
+	in := g.interference
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return slices.Clone(in.problems)
+}
+
+// interference watches a group's images for changes that did not go through the journal,
+// and reports them to the verifier, which compares the content. This file covers the time
+// while the group is open, and offline.go the time while it was closed.
+type interference struct {
+	*core
+	authority *authority
+	exports   *exports
+	verify    *verifier
+
+	store string // ID of the folder of groups
+	start uint64 // the number of this start; 0 before begin and after close
+
+	inspecting sync.Mutex // held by inspect; guards the fields of each watchedImage
+
+	mu       sync.Mutex
+	images   map[redoubt.DiskID]*watchedImage
+	problems []ImageProblem
+}
+
+// watchedImage is an image and what is known and reported of it.
+type watchedImage struct {
+	*blockdev.Image
+	last       blockdev.Inspection
+	cause      string // a suspicion that the verifier has not recorded yet
+	unsure     bool   // the same for a pass without a warning
+	reportedAt time.Time
+}
+
+// watch adds the image of a disk.
+func (in *interference) watch(id redoubt.DiskID, im *blockdev.Image) error {
+	if err := im.Watch(in.host.monitor); errors.Is(err, errors.ErrUnsupported) {
+		in.log.Warn("other programs' writes to the image may go unnoticed while it is busy", "err", err, "hint", redoubt.Hint(err))
+	} else if err != nil {
+		return err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.images[id] = &watchedImage{Image: im}
+	return nil
+}
+
+// run inspects the images until ctx is done.
+func (in *interference) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		if err := in.inspect(); err != nil {
+			in.complain("cannot record that an image was changed by another program", "err", err)
+		}
+		pause(ctx, inspectEvery)
+	}
+}
+
+func (in *interference) watched() map[redoubt.DiskID]*watchedImage {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return maps.Clone(in.images)
+}
+
+// inspect looks at each image once. What it cannot report is tried again by the next call.
+func (in *interference) inspect() (err error) {
+	in.inspecting.Lock()
+	defer in.inspecting.Unlock()
+	var problems []ImageProblem
+	images := in.watched()
+	for _, d := range in.authority.identity().Disks {
+		if im := images[d.ID]; im != nil {
+			im.take(im.Inspect(), in.host.Now())
+			err = errors.Join(err, in.report(im))
+			problems = append(problems, in.problemsOf(d, im)...)
+		}
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, p := range problems {
+		if !slices.Contains(in.problems, p) {
+			in.log.Error(p.Text, "hint", p.Hint)
+		}
+	}
+	in.problems = problems
+	return err
+}
+
+// take decides what the verifier must hear of an inspection.
+func (im *watchedImage) take(now blockdev.Inspection, at time.Time) {
+	repeat := at.Sub(im.reportedAt).Abs() >= repeatEvery
+	switch before := im.last; {
+	case now.Missing > 0 && (before.Missing == 0 || repeat):
+		im.cause = "was truncated"
+	case now.Loop != "" && (before.Loop == "" || repeat):
+		im.cause = "is attached to " + now.Loop
+	case now.Loop == "" && before.Loop != "":
+		im.cause = "was attached to " + before.Loop
+	case now.Written != "" && now.Loop == "":
+		im.cause = now.Written
+	}
+	im.last, im.unsure = now, im.unsure || now.Unsure
+}
+
+func (in *interference) report(im *watchedImage) error {
+	if im.cause != "" {
+		if err := in.verify.suspect("image " + im.Path() + " " + im.cause); err != nil {
+			return err
+		}
+		im.cause, im.reportedAt = "", in.host.Now()
+	}
+	if im.unsure {
+		if err := in.verify.hurry(); err != nil {
+			return err
+		}
+		im.unsure = false
+	}
+	return nil
+}
+
+func (in *interference) problemsOf(d redoubt.Disk, im *watchedImage) (out []ImageProblem) {
+	add := func(code, what, hint string) {
+		out = append(out, ImageProblem{Code: code, Text: fmt.Sprintf("image %s of disk %s %s", im.Path(), d.Name, what), Hint: hint})
+	}
+	now, group := im.last, string(in.cfg.Name)
+	switch {
+	case !now.Detached:
+	case now.Name == "":
+		// The export is copied and not the open file, which lacks what is only in the journal.
+		add("image-missing", "was deleted or replaced: the disk's data is lost on this host when redoubtd stops",
+			fmt.Sprintf("do not restart or reload redoubtd yet. Stop the disk's clients, move away any file that is at that path now, save the disk with nbdcopy 'nbd+unix:///%s?socket=%s' %s, and then restart redoubtd. For a virtual machine, redoubt vm release saves its disks",
+				d.Name, in.exports.socket, im.Path()))
+	default:
+		add("image-missing", "is no longer at that path: redoubtd still uses "+now.Name+", and would not find it after a restart",
+			"before redoubtd is restarted or reloaded, make "+im.Path()+" lead to "+now.Name+" again: move it back, or restore the link or mount")
+	}
+	if now.Missing > 0 {
+		add("image-truncated", fmt.Sprintf("was truncated: its last %d bytes are gone", now.Missing),
+			fmt.Sprintf("the secondary still has that data, and redoubt resync would overwrite it. Stop the disk's clients, enlarge the image to %d bytes again, and run redoubt repair %s; or fail over", d.Size, group))
+	}
+	if now.Loop != "" {
+		what, undo := "is attached to "+now.Loop, "losetup -d "+now.Loop
+		if len(now.Mounts) > 0 {
+			mounts := strings.Join(now.Mounts, " ")
+			what, undo = "is mounted at "+mounts+" through "+now.Loop, "umount "+mounts+", remove its line from /etc/fstab, and if the device stays, "+undo
+		}
+		add("image-in-use", what+": what is written there is not replicated", undo+". Use the disk through its export instead: redoubt disk attach")
+	}
+	return out
+}

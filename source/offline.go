@@ -1,0 +1,143 @@
+package source
+
+import (
+	"fmt"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+)
+
+// imageStateKey is where the journal's state has an imageState.
+const imageStateKey = "image-state"
+
+// imageState is how the group has left its images. It is written at each start, and again
+// with the stamps at a clean close, so that the next start can tell what happened meanwhile.
+type imageState struct {
+	// Start is the start that wrote it. A version that does not know this key may have run since.
+	Start  uint64                         `json:"start"`
+	Closed bool                           `json:"closed,omitempty"`
+	Images map[redoubt.DiskID]imageRecord `json:"images"`
+}
+
+type imageRecord struct {
+	// Trace is the start that the image's trace names; 0 if it has none.
+	Trace uint64          `json:"trace,omitempty"`
+	Stamp *blockdev.Stamp `json:"stamp,omitempty"` // nil while the image is open, or if it was not at its path
+}
+
+// open starts to watch the images, and reports what has happened to them since the group was
+// last open. It comes before anything changes the images, their traces or their marks.
+func (in *interference) open(o *opening) error {
+	state, noted, err := loadState[imageState](in.core, imageStateKey)
+	if err != nil {
+		return err
+	}
+	lastStart, _, err := loadState[uint64](in.core, startKey)
+	if err != nil {
+		return err
+	}
+	unsure := noted && (!state.Closed || state.Start != lastStart)
+	for i, im := range o.images {
+		d := o.disks[i]
+		if err := in.watch(d.ID, im); err != nil {
+			return err
+		}
+		record, known := state.Images[d.ID]
+		if lastStart == 0 || !known && !o.id.settled(d.Name) {
+			continue // it is new to the journal
+		}
+		if state.Start != lastStart {
+			record.Stamp = nil
+		}
+		if !noted && in.traceAt(im.Path(), o.store).Start > 0 {
+			record.Trace = lastStart // earlier versions have left a trace at each start too
+		}
+		stamp, err := blockdev.StampOf(im.Path())
+		if err != nil {
+			return err
+		}
+		cause, err := o.offlineChange(d.ID, im.Path(), record, stamp)
+		if err == nil && cause != "" {
+			err = in.verify.suspect("image " + im.Path() + " " + cause)
+		}
+		if err != nil {
+			return err
+		}
+		// Only the ctime has changed, or a device's counter has restarted.
+		unsure = unsure || known && (record.Stamp == nil || *record.Stamp != stamp) && cause == ""
+	}
+	if unsure {
+		return in.verify.hurry()
+	}
+	return nil
+}
+
+// offlineChange describes the evidence that an image does not hold what the journal wrote
+// to it, to follow the image's name. It returns "" if there is none.
+func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageRecord, stamp blockdev.Stamp) (string, error) {
+	mark, _, err := markImage(path)
+	if err != nil {
+		return "", err
+	}
+	oldMark, marked := o.id.Images[id]
+	t, head := o.traceAt(path, o.store), o.journal.Head()
+	switch {
+	case marked && !oldMark.leadsTo(path, mark):
+		return "is another file or device than before", nil
+	case t.Start < before.Trace && mark.Inode != 0:
+		return "was rolled back to an earlier state", nil
+	case t.Epoch > head.Epoch || t.Epoch == head.Epoch && t.Applied > head.LSN:
+		return fmt.Sprintf("has writes up to %d:%d, but the journal ends at %s: data_dir was restored from an earlier copy", t.Epoch, t.Applied, head), nil
+	case before.Stamp != nil && stamp.WrittenSince(*before.Stamp):
+		return "was modified while redoubtd was stopped", nil
+	}
+	return "", nil
+}
+
+// begin records that the images are in use. It follows noteStart and precedes the first write.
+func (in *interference) begin(store string, start uint64) error {
+	state := imageState{Start: start, Images: map[redoubt.DiskID]imageRecord{}}
+	for id, im := range in.watched() {
+		state.Images[id] = imageRecord{Trace: in.traceAt(im.Path(), store).Start}
+	}
+	if err := in.putState(imageStateKey, state); err != nil {
+		return err
+	}
+	in.store, in.start = store, start
+	return nil
+}
+
+// close records a clean close. The images are closed, and hold all that the journal has.
+func (in *interference) close() error {
+	if in.start == 0 {
+		return nil
+	}
+	if err := in.inspect(); err != nil {
+		return err
+	}
+	state := imageState{Start: in.start, Closed: true, Images: map[redoubt.DiskID]imageRecord{}}
+	images := in.watched()
+	for _, d := range in.authority.identity().Disks {
+		im := images[d.ID]
+		if im == nil {
+			continue
+		}
+		var record imageRecord
+		if !im.last.Detached {
+			record = in.seal(DiskConfig{Name: d.Name, Path: im.Path()})
+		}
+		state.Images[d.ID] = record
+	}
+	in.start = 0
+	return in.putState(imageStateKey, state)
+}
+
+// seal notes in the image's trace how far the journal was applied, and then takes its stamp.
+func (in *interference) seal(d DiskConfig) imageRecord {
+	in.leaveTrace(d, trace{Store: in.store, Start: in.start, Epoch: in.journal.Head().Epoch, Applied: in.journal.Applied()})
+	record := imageRecord{Trace: in.traceAt(d.Path, in.store).Start}
+	if stamp, err := blockdev.StampOf(d.Path); err == nil {
+		record.Stamp = &stamp
+	}
+	return record
+}
