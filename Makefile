@@ -63,6 +63,11 @@ test-all: deps ## before a release: every test at full size, race, all broken bu
 	@$(TESTRUN) all
 	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1 && $(MAKE) fuzz; }
 
+.PHONY: simulate
+simulate: ## random commands and mishaps on a whole site in one process: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
+	$(GO) test -trimpath -count=1 -v -timeout 0 ./cmd/redoubt -run '^TestSimulator$$' -args -sim.minutes=$(or $(MINUTES),10) \
+		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m)
+
 .PHONY: fsstress
 fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root
 	REDOUBT_FS_ROUNDS=$(or $(ROUNDS),30) $(GO) test -count=1 -v -timeout 60m -run 'TestFileSystems' ./systest

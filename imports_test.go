@@ -18,7 +18,7 @@ type importRule struct {
 	may  []string
 }
 
-var libraries = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime", "internal/throttle", "internal/document"}
+var libraries = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime", "internal/waitlock", "internal/throttle", "internal/document"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/ARCHITECTURE.md.
@@ -31,6 +31,7 @@ var importTable = []importRule{
 	{"internal/histogram", nil},
 	{"internal/complaint", nil},
 	{"internal/uptime", nil},
+	{"internal/waitlock", nil},
 	{"internal/throttle", []string{"internal/uptime"}},
 	{"internal/crashpoint", nil},
 	{"internal/slab", nil},
@@ -91,6 +92,7 @@ var importTable = []importRule{
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
+	{"internal/simulator", []string{".", "admin", "cmd/redoubtd/daemon", "internal/config", "internal/oracle", "internal/pki"}},
 	{"cmd/redoubtd/metrics", []string{"admin"}},
 	{"demo", []string{".", "internal/oracle", "admin"}},
 	{"bench", []string{".", "internal/oracle", "internal/vfs", "admin/v1", "demo/site", "bench/stats"}},

@@ -3,12 +3,12 @@ package target
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/waitlock"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -257,7 +257,7 @@ func (s *Store) lockGroup(id redoubt.GroupID) func() {
 	s.mu.Lock()
 	m := s.joining[id]
 	if m == nil {
-		m = &sync.Mutex{}
+		m = &waitlock.Mutex{}
 		s.joining[id] = m
 	}
 	s.mu.Unlock()

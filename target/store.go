@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/complaint"
+	"github.com/redoubt-dr/redoubt/internal/waitlock"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/gc"
 	"github.com/redoubt-dr/redoubt/target/history"
@@ -56,7 +57,7 @@ type Store struct {
 
 	mu       sync.Mutex
 	streams  map[redoubt.GroupID]*stream
-	joining  map[redoubt.GroupID]*sync.Mutex // one Hello at a time
+	joining  map[redoubt.GroupID]*waitlock.Mutex // one Hello at a time
 	shares   shares
 	contacts map[redoubt.GroupID]Contact
 	claims   map[redoubt.GroupID]*claim
@@ -77,7 +78,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s := &Store{o: o, node: o.Node, catalog: o.Node.Catalog(),
 		room: semaphore.NewWeighted(o.PendingBytes), kick: make(chan struct{}, 1),
-		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*sync.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, heirs: map[redoubt.GroupID]claim{}, leases: thin.NewLeases()}
+		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*waitlock.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, heirs: map[redoubt.GroupID]claim{}, leases: thin.NewLeases()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	var err error
 	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes}); err != nil {

@@ -1,0 +1,167 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/simulator"
+)
+
+// The simulator starts from here because it runs the code of this command, which no other package
+// can import. "make simulate" sets these flags.
+var (
+	simMinutes  = flag.Float64("sim.minutes", 0, "simulate for so long, on all cores, instead of the fixed seeds")
+	simSeed     = flag.Uint64("sim.seed", 0, "the first seed; 0 draws one")
+	simBroken   = flag.String("sim.broken", "", "disable this fix, and expect a failure")
+	simReplay   = flag.String("sim.replay", "", "take the steps in this file, and show all logs")
+	simFailures = flag.Int("sim.failures", 1, "stop after so many failures")
+	simShrink   = flag.Duration("sim.shrink", 5*time.Minute, "how long to shrink each failure")
+)
+
+// fixedSeeds is how many runs take about a minute of CPU time.
+const fixedSeeds = 10
+
+func TestSimulator(t *testing.T) {
+	simulator.RunJob(t, runInSimulator) // returns unless this process is a child of the test
+	runner := newRunner(t, *simBroken)
+	switch {
+	case *simReplay != "":
+		runner.Verbose = true
+		replay(t, runner, *simReplay)
+	case *simMinutes > 0:
+		hunt(t, runner)
+	default:
+		for seed := range uint64(fixedSeeds) {
+			t.Run(fmt.Sprint("seed ", seed+1), func(t *testing.T) { runFixedSeed(t, runner, seed+1) })
+		}
+	}
+}
+
+// TestSimulatorRegressions replays what the simulator has found before.
+func TestSimulatorRegressions(t *testing.T) {
+	files, err := filepath.Glob("testdata/simulator/*.steps")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no lists of steps: %v", err)
+	}
+	for _, file := range files {
+		t.Run(filepath.Base(file), func(t *testing.T) { replay(t, newRunner(t, *simBroken), file) })
+	}
+}
+
+func TestSimulatorKnowsEveryCommand(t *testing.T) {
+	var commands, calls []string
+	var visit func(c *cobra.Command)
+	visit = func(c *cobra.Command) {
+		if onlyHoldsOthers := c.HasSubCommands() && c.Use == c.Name() && !c.HasLocalFlags(); c.HasParent() && !onlyHoldsOthers {
+			commands = append(commands, strings.TrimPrefix(c.CommandPath(), "redoubt "))
+		}
+		for _, sub := range c.Commands() {
+			visit(sub)
+		}
+	}
+	visit(newRoot(&app{}))
+	methods := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService").Methods()
+	for i := range methods.Len() {
+		m := methods.Get(i)
+		if o, _ := m.Options().(*descriptorpb.MethodOptions); o.GetIdempotencyLevel() != descriptorpb.MethodOptions_NO_SIDE_EFFECTS {
+			calls = append(calls, string(m.Name()))
+		}
+	}
+	for _, problem := range simulator.CheckCoverage(commands, calls) {
+		t.Error(problem)
+	}
+}
+
+func runInSimulator(ctx context.Context, dial func(context.Context, string) (net.Conn, error), args []string, output *bytes.Buffer) int {
+	a := &app{out: output, err: output, dialer: dial}
+	root := newRoot(a)
+	root.SetArgs(args)
+	return a.finish(ctx, root.ExecuteContext(ctx))
+}
+
+func newRunner(t *testing.T, broken string) *simulator.Runner {
+	program, err := os.Executable()
+	if broken != "" {
+		program, err = simulator.BuildBroken(t.Context(), "../..", "./cmd/redoubt", broken, t.TempDir())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &simulator.Runner{Program: []string{program, "-test.run=^TestSimulator$", "-test.timeout=0"}}
+}
+
+func replay(t *testing.T, runner *simulator.Runner, file string) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o, err := runner.Run(t.Context(), *simSeed, simulator.ParseSteps(string(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if o.Kind != "" {
+		t.Fatal(o)
+	}
+}
+
+// runFixedSeed fails only for a failure that a replay repeats. A seed does not fix the interleaving
+// of goroutines, and rare races are for "make simulate" to find.
+func runFixedSeed(t *testing.T, runner *simulator.Runner, seed uint64) {
+	first, err := runner.Run(t.Context(), seed, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if first.Kind == "" {
+		return
+	}
+	t.Log(first)
+	if again, err := runner.Run(t.Context(), seed, first.Steps); err != nil || again.Kind != "" {
+		t.Errorf("the replay fails too (%s, %v); to shrink the list: make simulate SEED=%d", again.Kind, err, seed)
+	}
+}
+
+func hunt(t *testing.T, runner *simulator.Runner) {
+	h := simulator.Hunt{Runner: runner, FirstSeed: *simSeed, Time: time.Duration(*simMinutes * float64(time.Minute)),
+		Workers: runtime.GOMAXPROCS(0), Failures: *simFailures, Shrinking: *simShrink, Output: os.Stdout}
+	if h.FirstSeed == 0 {
+		h.FirstSeed = 1 + rand.Uint64N(1e12)
+	}
+	failures, err := h.Run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if *simBroken == "" {
+		if len(failures) > 0 {
+			t.Errorf("%d runs failed; to see the logs, save the steps in a file and run: make simulate REPLAY=FILE", len(failures))
+		}
+		return
+	}
+	// A failure proves something only if the same steps pass with the fix.
+	whole := newRunner(t, "")
+	for _, f := range failures {
+		o, err := whole.Run(t.Context(), f.Seed, f.Steps)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o.Kind == "" {
+			t.Logf("%s is detected: the steps of seed %d pass with the fix", *simBroken, f.Seed)
+			return
+		}
+		t.Logf("this also fails with the fix: %v", o)
+	}
+	t.Errorf("%s was not detected", *simBroken)
+}

@@ -1,0 +1,76 @@
+package simulator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// edit replaces a piece of a source file, which must occur in it exactly once.
+type edit struct{ file, old, broken string }
+
+// breakages disable one fix each, to show that the simulator finds the fault by itself.
+var breakages = map[string][]edit{
+	// The old source goes on writing after a failover.
+	"fence": {{"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"}},
+	// Reverse replication forgets what the old primary wrote alone.
+	"orphans": {{"target/export/reverse.go", "union.add(dirty)", "_ = dirty"}},
+}
+
+// BuildBroken builds the test binary of the package pkg with the named fix disabled, and returns
+// its path in dir. root is the folder of the module.
+func BuildBroken(ctx context.Context, root, pkg, name, dir string) (string, error) {
+	overlay, err := writeOverlay(root, name, dir)
+	if err != nil {
+		return "", err
+	}
+	program := filepath.Join(dir, "broken.test")
+	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-trimpath", "-overlay", overlay, "-o", program, pkg)
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build with %s disabled: %w\n%s", name, err, out)
+	}
+	return program, nil
+}
+
+// writeOverlay writes the edited files and the list for go build -overlay into dir.
+func writeOverlay(root, name, dir string) (string, error) {
+	edits := breakages[name]
+	if edits == nil {
+		return "", fmt.Errorf("unknown broken build %q; there are: %s", name, strings.Join(slices.Sorted(maps.Keys(breakages)), ", "))
+	}
+	replace := map[string]string{}
+	for i, e := range edits {
+		path, err := filepath.Abs(filepath.Join(root, e.file))
+		if err != nil {
+			return "", err
+		}
+		from := path
+		if edited, ok := replace[path]; ok {
+			from = edited
+		}
+		text, err := os.ReadFile(from)
+		if err != nil {
+			return "", err
+		}
+		if n := strings.Count(string(text), e.old); n != 1 {
+			return "", fmt.Errorf("broken build %s: %s has %q %d times, not once", name, e.file, e.old, n)
+		}
+		replace[path] = filepath.Join(dir, fmt.Sprintf("broken%d.go", i))
+		if err := os.WriteFile(replace[path], []byte(strings.Replace(string(text), e.old, e.broken, 1)), 0o600); err != nil {
+			return "", err
+		}
+	}
+	list, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		return "", err
+	}
+	overlay := filepath.Join(dir, "overlay.json")
+	return overlay, os.WriteFile(overlay, list, 0o600)
+}

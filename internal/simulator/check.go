@@ -1,0 +1,251 @@
+package simulator
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// check compares what the site serves and offers with the model. It runs after each step.
+func (s *site) check() {
+	s.checkProduction()
+	if node := s.answeringNode(); node != nil {
+		_ = s.checkPoints(node) // while there are mishaps, a point need not be readable
+		s.collectReceipt(node)
+	}
+}
+
+// answeringNode returns a node that knows the group, by preference the one that has production.
+func (s *site) answeringNode() (node *host) {
+	for _, h := range s.named("secondary") {
+		if h.group != nil && (node == nil || writable(h.group) || h.group.GetEpoch() > node.group.GetEpoch()) {
+			node = h
+		}
+	}
+	return node
+}
+
+// checkProduction reads the disks wherever they take writes.
+func (s *site) checkProduction() {
+	for _, h := range s.named("all") {
+		if h.role != pki.RoleRelay {
+			s.checkServed(h)
+		}
+	}
+}
+
+// checkServed reports whether the host serves production, and fails if that has the wrong content.
+func (s *site) checkServed(h *host) bool {
+	g := s.refresh(h)
+	if !writable(g) {
+		return false
+	}
+	got, err := s.readServed(h, g.Disks)
+	if err != nil {
+		s.logf("%v", err)
+		return false
+	}
+	if after := s.refresh(h); !writable(after) || after.Head.GetEpoch() != g.Head.GetEpoch() {
+		return false // production has moved meanwhile
+	}
+	want, doubt, why := s.expected(h, g)
+	if len(want) > 0 && !got.matchesAny(want, doubt) {
+		fail("wrong production", "%s serves at %s %v\nbut %s %v", h.name, position(g.Head), got, why, want[len(want)-1])
+	}
+	if h.role == pki.RoleTarget && s.model.newest(func(*history) bool { return true }).host == sourceName {
+		s.model.unproven = false // the proof for a failback comes after all mishaps so far
+	}
+	s.model.served(h.name, g.Head, got)
+	s.groupDisks = g.Disks
+	return true
+}
+
+// expected returns what a writer may serve, which differences to overlook, and the reason.
+func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp, why string) {
+	m := &s.model
+	own := m.current(h.name)
+	switch {
+	case m.rolledBack[h.name] && h.role == pki.RoleSource:
+		return nil, 0, ""
+	case m.rolledBack[h.name]:
+		return m.seen, m.doubt, "production never had that; its last content was"
+	case own != nil && own.epoch == g.Head.GetEpoch():
+		if h.role == pki.RoleSource {
+			doubt = m.doubt
+		}
+		return own.now, doubt, "its clients wrote"
+	case h.role == pki.RoleTarget:
+		return m.at(g.GetPromotion().GetPosition()), m.doubt, "the promoted point had"
+	}
+	if from := m.failedBackFrom(g, own); from != nil {
+		if m.unproven {
+			doubt = m.doubt
+		}
+		return from.now, doubt, "before the failback " + from.host + " served"
+	}
+	if own == nil {
+		return nil, 0, ""
+	}
+	return own.now, m.doubt, "in the epoch before its clients wrote"
+}
+
+// failedBackFrom returns the history at the secondary that a source's new epoch continues, or nil
+// if it continues the source's own.
+func (m *model) failedBackFrom(g *adminv1.Group, own *history) *history {
+	epoch := g.Head.GetEpoch()
+	for _, fork := range slices.Backward(g.GetLineage()) {
+		if fork.GetEpoch() != epoch {
+			continue
+		}
+		epoch = fork.GetParent()
+		if h := m.newest(func(h *history) bool { return h.epoch == epoch || h == own }); h != nil && h.epoch == epoch {
+			if strings.HasPrefix(h.host, sourceName) {
+				return nil
+			}
+			return h
+		}
+	}
+	return nil
+}
+
+// checkLossless follows a planned failover from the history before.
+func (s *site) checkLossless(before *history) {
+	s.checkProduction()
+	after := s.model.newest(func(h *history) bool { return h.epoch > before.epoch })
+	if after != nil && after == s.model.histories[len(s.model.histories)-1] && !after.last().content.matchesAny(before.now, s.model.doubt) {
+		fail("wrong production", "after a planned failover %s serves %v\nbut %s had %v", after.host, after.last().content, before.host, before.now[0])
+	}
+}
+
+// checkPoints reads the newest point, every bookmark and two other points. It fails for wrong
+// content, and returns the error of a point that is offered and cannot be read.
+func (s *site) checkPoints(node *host) error {
+	list, err := ask(s, node, (*admin.Client).ListPoints, &adminv1.ListPointsRequest{Group: group})
+	if err != nil || list.GetLatest() == nil {
+		return err
+	}
+	sample := []*adminv1.Position{list.Latest.GetPosition()}
+	for range min(2, len(list.Points)) {
+		sample = append(sample, pick(s, list.Points).GetPosition())
+	}
+	for _, p := range sample {
+		if err := s.checkPoint(node, position(p), s.model.at(p)); err != nil {
+			return err
+		}
+	}
+	marks, err := ask(s, node, (*admin.Client).ListBookmarks, &adminv1.ListBookmarksRequest{Group: group})
+	for _, b := range marks.GetBookmarks() {
+		want := s.model.bookmarks[b.GetName()]
+		if want == nil {
+			want = s.model.at(&adminv1.Position{Epoch: b.GetEpoch(), Lsn: b.GetLsn()})
+		}
+		if err := s.checkPoint(node, "bookmark:"+b.GetName(), want); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+func (s *site) checkPoint(node *host, at string, want []content) error {
+	got, err := s.readPoint(node, at, "")
+	if err != nil {
+		return fmt.Errorf("read point %s at %s: %w", at, node.name, err)
+	}
+	if !got.matchesAny(want, s.model.doubt) {
+		fail("wrong point", "point %s at %s has %v\nbut production had %v", at, node.name, got, want[len(want)-1])
+	}
+	return nil
+}
+
+// settle waits until the secondary has all that the source has written, and reports whether it has.
+func (s *site) settle(limit time.Duration) bool {
+	for end := time.Now().Add(limit); ; time.Sleep(250 * time.Millisecond) {
+		if caughtUp(s.refresh(s.source())) {
+			return true
+		}
+		if time.Now().After(end) {
+			return false
+		}
+	}
+}
+
+func caughtUp(g *adminv1.Group) bool {
+	copying := g.GetCopy() != nil && !g.Copy.GetComplete() || g.GetDelays().GetAddingDisks() > 0
+	return g.GetState() == "Protected" && !copying && position(g.GetCommitted()) == position(g.GetHead())
+}
+
+func normal(g *adminv1.Group) bool { return g.GetHealth().GetLevel() == admin.HealthNormal }
+
+// checkAfterVerification waits for one period of verification without mishaps. Then a site that
+// says Normal must have equal copies and readable points, and there must be one writer at most.
+func (s *site) checkAfterVerification() {
+	s.endMishaps()
+	time.Sleep(verifyPeriod + 15*time.Second)
+	s.checkProduction()
+	s.checkOneWriter()
+	node := s.answeringNode()
+	if node == nil || !normal(node.group) || !normal(s.source().group) {
+		return
+	}
+	if err := s.checkPoints(node); err != nil && !errors.Is(err, redoubt.ErrUnavailable) {
+		fail("unreadable point", "both sites say Normal, but: %v", err)
+	}
+	for _, h := range s.writers() {
+		served, err := s.readServed(h, h.group.Disks)
+		if err != nil {
+			fail("unreadable production", "both sites say Normal, but: %v", err)
+		}
+		newest, err := s.readPoint(node, "latest", "")
+		if err != nil {
+			fail("unreadable point", "both sites say Normal, but the newest point cannot be read: %v", err)
+		}
+		for name := range served {
+			if newest[name] == nil || !served.matches(newest, 0) {
+				fail("unequal copies", "both sites say Normal, but %s serves %v\nand the newest point has %v", h.name, served, newest)
+			}
+		}
+	}
+}
+
+// writers returns the hosts that took writes at their last status.
+func (s *site) writers() []*host {
+	return slices.DeleteFunc(s.named("all"), func(h *host) bool { return !writable(h.group) })
+}
+
+// checkOneWriter is for a site whose hosts have been in contact for a while.
+func (s *site) checkOneWriter() {
+	writers := s.writers()
+	if len(writers) < 2 {
+		return
+	}
+	// docs/FAILOVER.md: a secondary that is restored to a time when it had production serves
+	// the disks again, and both sites are Critical.
+	quiet := slices.ContainsFunc(writers, func(h *host) bool { return h.group.GetHealth().GetLevel() != admin.HealthCritical })
+	if quiet || !s.model.secondaryRestored {
+		fail("two writers", "%s and %s both take writes\n%s", writers[0].name, writers[1].name, s.describe())
+	}
+}
+
+// describe returns the state and the health of the group at each host, as of the last status.
+func (s *site) describe() string {
+	var b strings.Builder
+	for _, h := range s.named("all") {
+		if h.exit != nil {
+			fmt.Fprintf(&b, "%s: ended: %v (hint: %s)\n", h.name, h.exit, redoubt.Hint(h.exit))
+		}
+		if g := h.group; g != nil {
+			fmt.Fprintf(&b, "%s: %s, head %s, committed %s\n", h.name, g.GetState(), position(g.GetHead()), position(g.GetCommitted()))
+			for _, r := range g.GetHealth().GetReasons() {
+				fmt.Fprintf(&b, "    %s: %s (hint: %s)\n", r.GetCode(), r.GetText(), r.GetHint())
+			}
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,124 @@
+package simulator
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// Runner starts runs as child processes.
+type Runner struct {
+	// Program is the command line of a test that calls RunJob.
+	Program []string
+	// Verbose shows the daemons' logs and the commands' output on standard error.
+	Verbose bool
+
+	noMounts atomic.Bool // this user may not have a mount namespace
+}
+
+// Outcome is the result of one run.
+type Outcome struct {
+	Seed    uint64
+	Steps   []string
+	Kind    string // of the failure; empty if the run passed
+	Message string
+	CPU     time.Duration
+}
+
+// Run runs the steps, or draws them from the seed if steps is nil. An error means that the run
+// could not be carried out, or that ctx ended.
+func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcome, err error) {
+	dir, err := os.MkdirTemp("/dev/shm", "redoubt-sim-")
+	if err != nil {
+		if dir, err = os.MkdirTemp("", "redoubt-sim-"); err != nil {
+			return Outcome{}, err
+		}
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	j := job{Seed: seed, Steps: steps, Mounts: !r.noMounts.Load(), Verbose: r.Verbose}
+	text, err := json.Marshal(j)
+	if err != nil {
+		return Outcome{}, err
+	}
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, r.Program[0], r.Program[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &stdout, &stderr
+	if r.Verbose {
+		cmd.Stderr = os.Stderr
+	}
+	// One thread makes runs cheaper and more repeatable; a hunt uses the cores for several runs.
+	// The post-quantum key exchange would double the cost of the many TLS handshakes.
+	cmd.Env = append(os.Environ(), jobVariable+"="+string(text), "TMPDIR="+dir, "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0", "GOGC="+cmp.Or(os.Getenv("GOGC"), "200"))
+	cmd.SysProcAttr = processAttributes(j.Mounts)
+	runErr := cmd.Run()
+	if ctx.Err() != nil {
+		return Outcome{}, ctx.Err()
+	}
+	if j.Mounts && (cmd.ProcessState == nil || strings.Contains(stdout.String(), noMountsLine)) {
+		r.noMounts.Store(true)
+		return r.Run(ctx, seed, steps)
+	}
+	if cmd.ProcessState == nil {
+		return Outcome{}, runErr
+	}
+	o := parseReport(stdout.String(), stderr.String(), runErr)
+	o.Seed, o.CPU = seed, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()
+	return o, nil
+}
+
+// processAttributes puts a child into namespaces in which it can mount a tmpfs without being root.
+func processAttributes(mounts bool) *syscall.SysProcAttr {
+	attr := &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if mounts {
+		attr.Cloneflags = syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS
+		attr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+		attr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
+	}
+	return attr
+}
+
+func parseReport(stdout, stderr string, exit error) (o Outcome) {
+	report, failure, failed := strings.Cut(stdout, failurePrefix)
+	for line := range strings.Lines(report) {
+		if step, ok := strings.CutPrefix(line, stepPrefix); ok {
+			o.Steps = append(o.Steps, strings.TrimSpace(step))
+		}
+	}
+	switch {
+	case failed:
+		o.Kind, o.Message, _ = strings.Cut(strings.TrimSpace(failure), ": ")
+	case exit != nil || !strings.HasSuffix(report, passedLine+"\n"):
+		o.Kind, o.Message = "panic", fmt.Sprintf("%v\n%s", exit, stderr[:min(len(stderr), 4000)])
+	}
+	return o
+}
+
+// String describes a failure, with the steps in the form that ParseSteps reads.
+func (o Outcome) String() string {
+	return fmt.Sprintf("seed %d: %s: %s\nsteps:\n\t%s\n", o.Seed, o.Kind, o.Message, strings.Join(o.Steps, "\n\t"))
+}
+
+// ParseSteps reads steps that are separated by line breaks or semicolons. A line that begins with
+// # is a comment.
+func ParseSteps(text string) (steps []string) {
+	for line := range strings.Lines(text) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		for step := range strings.SplitSeq(line, ";") {
+			if step = strings.TrimSpace(step); step != "" {
+				steps = append(steps, step)
+			}
+		}
+	}
+	return steps
+}

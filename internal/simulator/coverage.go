@@ -1,0 +1,109 @@
+package simulator
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Every command of redoubt must be drawn by a move in draw.go, or be in one of these tables.
+
+// commandsOfSteps are run by steps that do more than run a command.
+var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "node replace", "node alone", "rescue"}
+
+// readOnlyCommands change nothing that a daemon uses.
+var readOnlyCommands = []string{
+	"status", "points", "version", "man", "config check", "config show", "disk list", "group list", "group show",
+	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
+	"export", "export list", "files get", "files ls", "failover receipt", "retention plan", "retention show",
+	"check list", "check receipt", "check verify-receipt", "seed verify",
+	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
+	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
+	"vm check", "vm definition", "vm list", "vm screenshot", "vm status",
+	"catalog dump", "catalog verify", "index dump", "index verify", "journal dump", "journal verify",
+	"segment dump", "segment verify", "spool dump", "spool verify",
+}
+
+// commandsLeftOut lists the other commands, by the reason.
+var commandsLeftOut = map[string][]string{
+	"needs libvirt":                         {"vm map", "vm protect", "vm release", "vm start"},
+	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
+	"needs systemd or ssh":                  {"site init", "join", "host install"},
+	"starts processes of its own":           {"demo", "crashtest", "crashtest-worker"},
+	"is about people who use the console":   {"console", "console invite", "console sign-out"},
+	"is the same call as protect":           {"group create"},
+	"changes certificates, and not content": {"ca init", "ca issue", "ca delegate", "site rotate", "renew", "token create", "token delete", "host approve", "host deny", "host remove", "host rename", "host revoke"},
+}
+
+// commandOfCall names a command that makes each call of the admin RPC. Calls that the schema marks
+// as free of side effects need no entry. A call is simulated if its command is.
+var commandOfCall = map[string]string{
+	"ReadPoint": "export", "ReadFile": "files get", "StreamBranch": "export", "WatchSite": "status",
+	"AddBookmark": "bookmark", "AddBookmarkSet": "bookmark", "Barrier": "bookmark",
+	"SetRetention": "retention set", "PinPoint": "retention pin", "UnpinPoint": "retention unpin",
+	"HoldPoint": "retention hold", "ConfirmClock": "retention confirm",
+	"TestFailover": "failover test", "CleanupTest": "failover cleanup", "UnplannedFailover": "failover unplanned",
+	"PlannedFailover": "failover planned", "ChangeRecoveryPoint": "failover change", "CommitFailover": "failover commit",
+	"CancelFailover": "failover cancel", "ReverseReplicate": "reverse", "Failback": "failback",
+	"CancelJob": "job cancel", "DropBranch": "branch drop", "DropSpool": "relay drop",
+	"Verify": "verify", "Resynchronise": "resync", "Scrub": "node scrub", "RunCheck": "check run",
+	"SetLink": "link set", "DeleteLink": "link delete", "ExportSeed": "seed export", "ImportSeed": "seed import",
+	"CreateGroup": "protect", "ChangeGroup": "group set", "DeleteGroup": "group delete", "ForgetGroup": "group forget",
+	"PauseGroup": "group pause", "ResumeGroup": "group resume", "ProtectGroup": "group protect", "UnprotectGroup": "group unprotect",
+	"GrowDisk": "disk grow", "RemoveDisk": "disk remove",
+	"AddNode": "node add", "DrainNode": "node drain", "ReplaceNode": "node replace", "RemoveNode": "node remove",
+	"PutPolicy": "policy put", "DeletePolicy": "policy delete", "AcceptPolicy": "policy accept", "LabelHost": "host label",
+	"PutPlan": "plan put", "DeletePlan": "plan delete", "StartPlan": "plan run", "ConfirmPlanStep": "plan confirm",
+	"CancelPlanRun": "plan cancel", "ResumePlanRun": "plan resume", "CleanupPlanRun": "plan cleanup",
+	"StartMachine": "vm start", "MapMachines": "vm map", "SetMachine": "vm protect",
+	"CreateToken": "token create", "DeleteToken": "token delete", "ApproveHost": "host approve", "DenyHost": "host deny",
+	"RenameHost": "host rename", "RevokeHost": "host revoke", "RemoveHost": "host remove", "RotateAuthority": "site rotate",
+	"InviteToConsole": "console invite", "SignOutOfConsole": "console sign-out",
+}
+
+// callsLeftOut lists the calls that no simulated command reaches, with the reason.
+var callsLeftOut = map[string]string{
+	"RunPlanScript": "starts a process, which would stop the simulated clock",
+}
+
+// CheckCoverage compares the tables with the commands of redoubt, such as "failover commit", and
+// with the calls of the admin RPC that may have side effects. It returns what does not fit.
+func CheckCoverage(commands, calls []string) (problems []string) {
+	listed := slices.Concat(commandsOfSteps, readOnlyCommands)
+	for _, names := range commandsLeftOut {
+		listed = append(listed, names...)
+	}
+	for _, name := range commands {
+		if !slices.Contains(listed, name) && !drawn(name) {
+			problems = append(problems, fmt.Sprintf("the simulator does not know \"redoubt %s\": give it a move in draw.go, or list it in coverage.go", name))
+		}
+	}
+	for _, call := range calls {
+		if name := commandOfCall[call]; callsLeftOut[call] == "" && !slices.Contains(commands, name) {
+			problems = append(problems, fmt.Sprintf("the simulator does not know the call %s: name its command in coverage.go", call))
+		}
+	}
+	for _, name := range listed {
+		if !slices.Contains(commands, name) {
+			problems = append(problems, fmt.Sprintf("coverage.go lists \"redoubt %s\", which does not exist", name))
+		}
+	}
+	return problems
+}
+
+// drawn reports whether a move runs the command.
+func drawn(command string) bool {
+	want := strings.Fields(command)
+	isChoice := func(choices, word string) bool { return slices.Contains(strings.Split(choices, "|"), word) }
+	for _, t := range themes {
+		for _, m := range t.moves {
+			for step := range strings.SplitSeq(m.text, ";") {
+				words := strings.Fields(step) // redoubt HOST COMMAND...
+				if words[0] == "redoubt" && len(words) >= 2+len(want) && slices.EqualFunc(words[2:2+len(want)], want, isChoice) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,125 @@
+package simulator
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing/synctest"
+
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// backup takes a snapshot of each host at one instant, whether or not its daemon runs.
+func (s *site) backup(hosts []*host) {
+	synctest.Wait()
+	for _, h := range hosts {
+		h.backup = readFolder(h.dir)
+	}
+}
+
+// mayDamage reports whether a mishap may destroy files of this host. Redoubt promises to survive
+// the loss of one node only.
+func (s *site) mayDamage(h *host) bool {
+	if h.role == pki.RoleTarget && s.victim == nil {
+		s.victim = h
+	}
+	return h.role != pki.RoleTarget || s.victim == h
+}
+
+// restore stops the hosts and puts their backups back, or only the file or folder at part.
+func (s *site) restore(which, part string) {
+	hosts := s.named(which)
+	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(h *host) bool { return h.backup == nil }) {
+		return
+	}
+	if which != "secondary" && !s.mayDamage(hosts[0]) || which == "secondary" && len(s.successors) > 0 {
+		return
+	}
+	s.stop(hosts...)
+	for _, h := range hosts {
+		s.makeRoom(h)
+		h.backup.restore(h.dir, part)
+		h.undo = nil
+		if h.role == pki.RoleSource && part != "" {
+			s.model.tampered()
+		}
+	}
+	s.model.restored(hosts)
+}
+
+// damage deletes, truncates or corrupts a file. Images are damaged under the running daemon, and
+// Redoubt's own files while it is stopped.
+func (s *site) damage(verb string, h *host, rel string) {
+	path := h.path(rel)
+	if readFile(path) == nil || !s.mayDamage(h) {
+		return
+	}
+	image := strings.HasPrefix(rel, "images/")
+	if !image {
+		s.stop(h)
+	}
+	s.makeRoom(h)
+	old := readFile(path)
+	if old == nil || len(old.data) == 0 {
+		return
+	}
+	if s.model.forgive(); image {
+		s.model.tampered()
+	}
+	h.undo = append(h.undo, func() error { return old.write(path) })
+	first := slices.Min(slices.Collect(maps.Keys(old.data)))
+	// Files are often longer than what was written to them.
+	middle := len(strings.TrimRight(string(old.data[first]), "\x00")) / 2
+	switch verb {
+	case "delete-file":
+		must(os.Remove(path))
+	case "truncate-file":
+		must(os.Truncate(path, first+int64(middle)))
+	case "flip-bit":
+		must(writeAt(path, []byte{old.data[first][middle] ^ 4}, first+int64(middle)))
+	}
+}
+
+// putBack undoes the damage to a host's files, as an operator does for a daemon that refuses to
+// work without them. It reports whether there was any.
+func (s *site) putBack(h *host) bool {
+	if len(h.undo) == 0 {
+		return false
+	}
+	s.logf("the damaged files of %s are put back", h.name)
+	s.stop(h)
+	for _, undo := range slices.Backward(h.undo) {
+		must(undo())
+	}
+	h.undo = nil
+	if s.model.restored([]*host{h}); h.role == pki.RoleSource {
+		s.model.tampered()
+	}
+	s.start(h)
+	return true
+}
+
+// clone starts a copy of the source at another address, with the same name and certificate.
+func (s *site) clone() {
+	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.name == cloneName }) {
+		return
+	}
+	source := s.source()
+	synctest.Wait()
+	files := readFolder(source.dir)
+	h := s.addHost(cloneName, pki.RoleSource, "source: {targets: ["+founders+"]}")
+	for _, part := range []string{"data", "images", "identity"} {
+		files.restore(h.dir, part)
+	}
+	s.model.restored([]*host{h})
+	s.start(h)
+}
+
+func (s *site) removeClone() {
+	if h := s.host(cloneName); h != nil {
+		s.stop(h)
+		h.retired = true
+		s.model.forgive()
+	}
+}

@@ -1,0 +1,305 @@
+package simulator
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+// A theme is a family of steps. Each run uses the basic themes and a few of the others, so that
+// what it does use happens often and in combination. This is known as swarm testing.
+type theme struct {
+	name  string
+	basic bool
+	moves []move
+}
+
+// A move is a short sequence of steps. In its text, ";" separates steps, "a|b" is a choice between
+// words, and the words of the table placeholders stand for a value that is drawn once per move.
+type move struct {
+	weight int
+	states string // of the group at the secondary, in which the move makes sense; empty means all
+	text   string
+}
+
+const (
+	atPrimary   = "Protected Paused Resyncing ResyncRequired"
+	atSecondary = "FailoverCommitPending FailedOver ReverseReplicating"
+)
+
+var themes = []theme{
+	{"clients", true, []move{
+		{14, "", "write DISK PLACE PLACE2"},
+		{2, "", "trim|zero DISK PLACE"},
+		{3, "", "wait 100ms|1s|5s"},
+		{3, "Protected", "redoubt s1 bookmark g NAME"},
+		{5, "", "start all"},
+	}},
+	{"failover", true, []move{
+		{8, atPrimary, "redoubt NODE failover unplanned g"},
+		{3, atPrimary, "stop|crash s1; redoubt NODE failover unplanned g"},
+		{5, "Protected", "redoubt NODE failover planned g"},
+		{25, "FailoverCommitPending", "redoubt NODE failover commit g"},
+		{20, "FailedOver", "start s1; redoubt NODE reverse g --wait"},
+		{15, "ReverseReplicating", "start s1; redoubt NODE failback g"},
+		{6, "ResyncRequired", "redoubt NODE resync g"},
+	}},
+	{"other points", false, []move{
+		{6, atPrimary, "redoubt NODE failover unplanned g --at POINT"},
+		{10, "FailoverCommitPending", "redoubt NODE failover change g --at POINT"},
+		{10, "FailoverCommitPending FailingOver", "redoubt NODE failover cancel g"},
+		{3, "Protected", "redoubt NODE failover planned g --no-wait; redoubt NODE job cancel g"},
+		{3, "", "redoubt NODE failover test g --at POINT"},
+		{2, "", "redoubt NODE failover cleanup g"},
+		{2, "", "redoubt NODE branch drop g BRANCH"},
+	}},
+	{"lost production", false, []move{
+		{12, "FailedOver ReverseReplicating", "cut WRITER all; write DISK PLACE; crash WRITER; heal; wait 10s; redoubt NODE failover unplanned g"},
+		{6, "FailedOver ReverseReplicating", "stop WRITER; wait 10s; redoubt NODE failover unplanned g"},
+	}},
+	{"pause and protect", false, []move{
+		{4, "Protected ReverseReplicating", "redoubt ANY group pause g"},
+		{10, "Paused", "redoubt ANY group resume g"},
+		{8, atPrimary, "redoubt ANY group unprotect g"},
+		{20, "Unprotected", "redoubt ANY group protect g"},
+		{15, "Unprotected", "stop s1; redoubt NODE group protect g"},
+		{3, "Unprotected", "redoubt NODE group unprotect g --delete-points"},
+		{2, "Unprotected", "redoubt NODE group forget g"},
+		{1, "Unprotected", "redoubt s1 group delete g"},
+	}},
+	{"comparisons", false, []move{
+		{5, "", "redoubt ANY verify g"},
+		{2, "", "redoubt NODE verify g --at POINT"},
+		{6, "Protected Resyncing", "redoubt NODE resync g"},
+		{4, "Protected", "cut s1 all; redoubt NODE resync g"},
+		{2, "", "redoubt NODE node scrub --now"},
+		{2, "", "redoubt NODE check run g --at POINT"},
+		{1, "", "verified"},
+	}},
+	{"disks", false, []move{
+		{8, "", "add-disk logs|temp"},
+		{4, "", "redoubt s1 disk remove g logs|temp"},
+		{4, "", "grow-disk DISK empty|empty|written"},
+	}},
+	{"settings", false, []move{
+		{2, "", "redoubt s1 group set g journal.on_full=block|journal.on_full=track|lease=30s|bookmark_every=1m"},
+		{2, "", "redoubt NODE retention set g every=1m,1m=1h"},
+		{2, "", "redoubt NODE retention pin|hold g NAME POINT --until 2001-01-01"},
+		{1, "", "redoubt NODE retention pin g kept; redoubt NODE retention unpin g kept"},
+		{1, "", "redoubt NODE retention confirm g"},
+		{2, "", "redoubt NODE link set wan 256KiB|1MiB"},
+		{1, "", "redoubt NODE link delete wan"},
+		{2, "", "redoubt NODE policy put policy.yaml --shorten"},
+		{1, "", "redoubt NODE policy accept g"},
+		{1, "", "redoubt NODE policy delete gold --shorten"},
+		{1, "", "redoubt NODE host label s1 env=prod"},
+		{2, "Protected", "redoubt NODE bookmark NAME --groups g"},
+		{2, "", "redoubt s1 seed export g NAME.seed; redoubt NODE seed import NAME.seed"},
+	}},
+	{"plans", false, []move{
+		{6, atPrimary, "redoubt NODE plan put plan.yaml; redoubt NODE plan run shop --kind planned|unplanned"},
+		{6, atSecondary, "redoubt NODE plan put plan.yaml; redoubt NODE plan run shop --kind planned --direction failback"},
+		{2, "", "redoubt NODE plan put plan.yaml; redoubt NODE plan test shop"},
+		{3, "", "redoubt NODE plan cancel|cleanup|resume shop/1|shop/2"},
+		{1, "", "redoubt NODE plan confirm shop/1 done"},
+		{1, "", "redoubt NODE plan delete shop"},
+	}},
+	{"nodes", false, []move{
+		{2, "", "add-node"},
+		{3, "", "replace-node NODE"},
+		{1, "", "redoubt NODE node drain t1|t2|t3 --no-wait"},
+		{1, "", "redoubt NODE node remove t1|t2|t3 --no-wait"},
+		{1, "", "rescue"},
+		{1, "", "go-alone NODE"},
+	}},
+	{"daemons off", false, []move{
+		{6, "", "stop|crash HOST"},
+		{6, "", "stop|crash HOST; start HOST"},
+		{2, "", "stop|crash secondary|all; start all; wait 3s"},
+	}},
+	{"partitions", false, []move{
+		{5, "", "cut primary secondary; write DISK PLACE"},
+		{4, "", "cut HOST all|t1|s1"},
+		{8, "", "heal"},
+		{2, "Protected Paused", "cut s1 all; burst 20"},
+		{1, "", "redoubt r1 relay drop s1/g"},
+	}},
+	{"interruptions", false, []move{
+		{12, "", "interrupt COUNT crash HOST"},
+		{6, "", "interrupt COUNT cut HOST all"},
+		{4, "", "interrupt COUNT backup s1|secondary"},
+		{4, "", "heal"},
+	}},
+	{"clocks", false, []move{
+		{6, "", "clock HOST -2m|-10s|0s|30s|1h"},
+	}},
+	{"full disks", false, []move{
+		{5, "", "fill s1 images; write DISK PLACE PLACE2"},
+		{3, "", "fill HOST data"},
+		{4, "", "make-room"},
+	}},
+	{"source restored", false, []move{
+		{4, "", "backup s1"},
+		{8, "", "restore s1; start s1; wait 1s"},
+		{4, "", "restore s1 data|images; start s1"},
+	}},
+	{"secondary restored", false, []move{
+		{2, "", "backup secondary"},
+		{6, "", "restore secondary; start secondary; wait 4s"},
+		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
+	}},
+	{"one host restored", false, []move{
+		{4, "", "backup all"},
+		{5, "", "restore HOST; start HOST"},
+		{5, "", "restore HOST FILE; start HOST"},
+	}},
+	{"files damaged", false, []move{
+		{6, "", "delete-file|delete-file|flip-bit|truncate-file HOST FILE; start HOST"},
+		{12, atSecondary, "delete-file|delete-file|flip-bit|truncate-file WRITER EXPORTFILE; start WRITER"},
+	}},
+	{"images changed", false, []move{
+		{6, "", "stop s1; change-image DISK PLACE; start s1"},
+		{3, "", "change-image DISK PLACE"},
+		{1, "", "replace-image DISK"},
+		{1, "", "delete-file|truncate-file s1 images/data"},
+	}},
+	{"new host", false, []move{
+		{8, atSecondary, "reinstall same|reversed|larger"},
+		{1, "", "reinstall same"},
+		{3, "", "add-disk logs"},
+	}},
+	{"cloned host", false, []move{
+		{4, "", "clone"},
+		{2, "", "remove-clone"},
+	}},
+}
+
+// placeholders draw the values of the upper-case words in a move.
+var placeholders = map[string]func(*site) string{
+	"HOST":   func(s *site) string { return pick(s, s.named("all")).name },
+	"NODE":   (*site).drawNode,
+	"ANY":    func(s *site) string { return pick(s, []string{sourceName, s.drawNode()}) },
+	"WRITER": (*site).drawWriter,
+	"DISK":   func(s *site) string { return pick(s, s.groupDisks).GetName() },
+	"PLACE":  func(s *site) string { return fmt.Sprint(s.rand.IntN(16)) },
+	"PLACE2": func(s *site) string { return fmt.Sprint(s.rand.IntN(32)) },
+	"COUNT":  func(s *site) string { return fmt.Sprint(1 + s.rand.IntN(8<<s.rand.IntN(6))) },
+	"NAME":   func(s *site) string { return fmt.Sprintf("n%04x", s.rand.IntN(1<<16)) },
+	"POINT":  (*site).drawPoint,
+	"BRANCH": (*site).drawBranch,
+}
+
+func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
+
+// drawThemes returns the themes of a run.
+func (s *site) drawThemes() (chosen []theme) {
+	optional := 1 + s.rand.IntN(3)
+	for _, i := range s.rand.Perm(len(themes)) {
+		if t := themes[i]; t.basic {
+			chosen = append(chosen, t)
+		} else if optional > 0 {
+			chosen, optional = append(chosen, t), optional-1
+		}
+	}
+	return chosen
+}
+
+// drawMove returns the next steps. One move in twenty ignores the state of the group, because
+// operators also type commands that must be refused.
+func (s *site) drawMove(chosen []theme) []string {
+	state := ""
+	if node := s.answeringNode(); node != nil && s.rand.IntN(20) > 0 {
+		state = node.group.GetState()
+	}
+	var urn []move
+	for _, t := range chosen {
+		for _, m := range t.moves {
+			if m.states == "" || state == "" || slices.Contains(strings.Fields(m.states), state) {
+				urn = append(urn, slices.Repeat([]move{m}, m.weight)...)
+			}
+		}
+	}
+	return s.expand(pick(s, urn).text)
+}
+
+// expand turns the text of a move into steps.
+func (s *site) expand(text string) (steps []string) {
+	drawn := map[string]string{}
+	for step := range strings.SplitSeq(text, ";") {
+		words := strings.Fields(step)
+		for i, word := range words {
+			word = pick(s, strings.Split(word, "|"))
+			key, suffix, _ := strings.Cut(word, ".")
+			if draw := placeholders[key]; draw != nil {
+				if drawn[key] == "" {
+					drawn[key] = draw(s)
+				}
+				word = strings.TrimSuffix(drawn[key]+"."+suffix, ".")
+			}
+			switch word { // files belong to the host that the word before names
+			case "FILE":
+				word = s.drawFile(words[i-1], "data")
+			case "EXPORTFILE":
+				word = s.drawFile(words[i-1], "data/exports")
+			}
+			words[i] = word
+		}
+		steps = append(steps, strings.Join(words, " "))
+	}
+	return steps
+}
+
+// drawNode prefers a node that runs.
+func (s *site) drawNode() string {
+	if running := slices.DeleteFunc(s.named("secondary"), func(h *host) bool { return !h.running() }); len(running) > 0 {
+		return pick(s, running).name
+	}
+	return "t1"
+}
+
+func (s *site) drawWriter() string {
+	if node := s.answeringNode(); node != nil {
+		return node.name
+	}
+	return s.drawNode()
+}
+
+func (s *site) drawPoint() string {
+	points := []string{"latest"}
+	if node := s.answeringNode(); node != nil {
+		list, _ := ask(s, node, (*admin.Client).ListPoints, &adminv1.ListPointsRequest{Group: group}) // else only latest
+		for _, p := range list.GetPoints() {
+			points = append(points, position(p.GetPosition()))
+		}
+	}
+	return pick(s, points)
+}
+
+func (s *site) drawBranch() string {
+	if node := s.answeringNode(); node != nil {
+		if list, err := ask(s, node, (*admin.Client).ListBranches, &adminv1.ListBranchesRequest{Group: group}); err == nil && len(list.Branches) > 0 {
+			return pick(s, list.Branches).GetId()
+		}
+	}
+	return "none"
+}
+
+// drawFile returns the path of a file below dir at a host.
+func (s *site) drawFile(hostName, dir string) string {
+	var files []string
+	if h := s.host(hostName); h != nil {
+		for _, rel := range listFolder(h.path(dir)) {
+			if info, err := os.Stat(h.path(dir, rel)); err == nil && !info.IsDir() {
+				files = append(files, dir+"/"+rel)
+			}
+		}
+	}
+	if len(files) == 0 {
+		return dir + "/none"
+	}
+	return pick(s, files)
+}

@@ -1,0 +1,128 @@
+package simulator
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// write is one block that a client wrote, or cleared if the stamp is zeros.
+type write struct {
+	stamp  stamp
+	disk   string
+	diskID uint32
+	off    uint64
+	host   *host
+	epoch  uint64
+}
+
+// write sends one request to every host that serves production. verb is write, trim or zero.
+func (s *site) write(verb, name string, place int) (acknowledged bool) {
+	for _, h := range s.writers() {
+		if !s.checkServed(h) {
+			continue
+		}
+		i := slices.IndexFunc(h.group.Disks, func(d *adminv1.Disk) bool { return d.GetName() == name })
+		if i < 0 {
+			continue
+		}
+		d := h.group.Disks[i]
+		w := write{disk: name, diskID: d.GetId(), off: uint64(place) * placeSize % d.GetSize(), host: h, epoch: h.group.Head.GetEpoch()}
+		if verb == "write" {
+			w.stamp = s.model.newStamp()
+		}
+		err := s.withDisk(h, d, func(c *oracle.Client) error {
+			switch verb {
+			case "zero":
+				return c.Zero(w.off, blockSize, true)
+			case "trim":
+				if err := c.Trim(w.off, blockSize); err != nil {
+					return err
+				}
+				return c.Flush()
+			}
+			return c.Write(w.stamp.block(), w.off, true)
+		})
+		s.logf("%s at %s: %s place %d, stamp %d, error %v", verb, h.name, name, w.off/placeSize, w.stamp, err)
+		s.model.wrote(s.model.current(h.name), w, err == nil)
+		acknowledged = acknowledged || err == nil
+	}
+	return acknowledged
+}
+
+// burst writes zeros over zeros, so many MiB of them, to fill the journal.
+func (s *site) burst(megabytes int) {
+	source := s.source()
+	if !s.checkServed(source) {
+		return
+	}
+	between := make([]byte, placeSize-blockSize)
+	err := s.withDisk(source, source.group.Disks[0], func(c *oracle.Client) (err error) {
+		for i := 0; i < megabytes*mib/placeSize && err == nil; i++ {
+			err = c.Write(between, uint64(i%8)*placeSize+blockSize, false)
+		}
+		return err
+	})
+	s.logf("burst: error %v", err)
+}
+
+// collectReceipt keeps the loss receipt, which the next failover replaces.
+func (s *site) collectReceipt(node *host) {
+	if len(s.model.owed) == 0 || node.group.GetPromotion() == nil || s.source().group == nil {
+		return
+	}
+	if r, err := ask(s, node, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: group}); err == nil {
+		s.model.receipts = append(s.model.receipts, r.GetReceipt())
+	}
+}
+
+// checkLosses looks for each acknowledged write that was neither overwritten nor given up. It must
+// be in production, in a loss receipt or in a branch.
+func (s *site) checkLosses(node *host) {
+	missing := maps.Clone(s.model.owed)
+	found := func(c content) {
+		maps.DeleteFunc(missing, func(_ stamp, w write) bool { return c[w.disk][w.off] == w.stamp })
+	}
+	found(s.model.current(sourceName).last().content)
+	maps.DeleteFunc(missing, func(_ stamp, w write) bool { return slices.ContainsFunc(s.model.receipts, w.listedIn) })
+	if len(missing) == 0 {
+		return
+	}
+	branches, err := ask(s, node, (*admin.Client).ListBranches, &adminv1.ListBranchesRequest{Group: group})
+	if err != nil {
+		fail("lost write", "the branches cannot be listed: %v", err)
+	}
+	for _, b := range branches.GetBranches() {
+		at, id := "", b.GetId()
+		if b.GetKeptBy() == "history" {
+			at, id = position(&adminv1.Position{Epoch: b.GetEpoch(), Lsn: b.GetHeadLsn()}), ""
+		}
+		c, err := s.readPoint(node, at, id)
+		s.logf("branch %s has %v, error %v", b.GetId(), c, err)
+		found(c)
+	}
+	for _, st := range slices.Sorted(maps.Keys(missing)) {
+		// A node that lost production keeps its files for the operator.
+		if w := missing[st]; w.host.role != pki.RoleTarget || !readFolder(w.host.path("data")).contains(st.block()) {
+			fail("lost write", "write %d to place %d of %s, which %s acknowledged in epoch %d, is neither in production nor in a receipt or branch",
+				st, w.off/placeSize, w.disk, w.host.name, w.epoch)
+		}
+	}
+}
+
+func (w write) listedIn(r *adminv1.LossReceipt) bool {
+	if r.GetOldHead().GetEpoch() != w.epoch {
+		return false
+	}
+	for _, d := range r.GetDisks() {
+		covers := func(e *adminv1.Extent) bool { return e.GetOff() <= w.off && w.off < e.GetOff()+e.GetLen() }
+		if d.GetDisk() == w.diskID && slices.ContainsFunc(d.GetExtents(), covers) {
+			return true
+		}
+	}
+	return false
+}

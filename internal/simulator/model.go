@@ -1,0 +1,157 @@
+package simulator
+
+import (
+	"slices"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// model is what clients have written and read.
+//
+// It cannot be an oracle.Model, which has one content for each position and a fixed set of disks.
+// Here disks come and go, and after a restore from a backup one position names several contents.
+// So the model keeps a history for each stretch of time in which one host wrote in one epoch, and
+// a recovery point is right if any history had its content at its position.
+type model struct {
+	lastStamp stamp
+	histories []*history
+	seen      []content            // all that production has ever held, or may have
+	bookmarks map[string][]content // by name; no name is used twice
+
+	// doubt is the stamp of the last mishap that changed an image behind Redoubt's back. Until the
+	// copies are compared it cannot know of that, so a mix-up of older writes is not its fault.
+	doubt stamp
+	// unproven is set while the old primary may differ from production without a proof showing it.
+	unproven bool
+	// rolledBack names the hosts that were restored and have not served the disks since.
+	rolledBack map[string]bool
+	// secondaryRestored allows two writers, if both sites say so.
+	secondaryRestored bool
+
+	owed     map[stamp]write // acknowledged, and neither overwritten nor given up
+	receipts []*adminv1.LossReceipt
+}
+
+// history is what one host served in one epoch.
+type history struct {
+	host   string
+	epoch  uint64
+	notes  []note    // by rising LSN
+	now    []content // several after a write that got no answer
+	recent []content // all that the disks have held since the last note
+}
+
+// note says what the disks held when the head was at lsn, and since the note before.
+type note struct {
+	lsn     uint64
+	content content
+	before  []content
+}
+
+func newModel() model {
+	return model{bookmarks: map[string][]content{}, rolledBack: map[string]bool{}, owed: map[stamp]write{}}
+}
+
+func (m *model) newStamp() stamp {
+	m.lastStamp++
+	return m.lastStamp
+}
+
+// current returns the newest history of a host, or nil.
+func (m *model) current(host string) *history {
+	return m.newest(func(h *history) bool { return h.host == host })
+}
+
+func (m *model) newest(wanted func(*history) bool) *history {
+	for _, h := range slices.Backward(m.histories) {
+		if wanted(h) {
+			return h
+		}
+	}
+	return nil
+}
+
+// wrote records a write. One that failed may have happened all the same.
+func (m *model) wrote(h *history, w write, acknowledged bool) {
+	var next []content
+	for _, c := range h.now {
+		delete(m.owed, c[w.disk][w.off])
+		next = append(next, c.with(w.disk, w.off, w.stamp))
+	}
+	m.seen = append(m.seen, next...)
+	h.recent = append(h.recent, next...)
+	if !acknowledged {
+		h.now = append(h.now, next...)
+		return
+	}
+	if h.now = next; w.stamp != zeros {
+		m.owed[w.stamp] = w
+	}
+}
+
+// served records that a host has served c with its head at the position head.
+func (m *model) served(host string, head *adminv1.Position, c content) {
+	h := m.current(host)
+	if h == nil || m.rolledBack[host] || h.epoch != head.GetEpoch() || head.GetLsn() < h.last().lsn {
+		h = &history{host: host, epoch: head.GetEpoch()}
+		m.histories = append(m.histories, h)
+	}
+	delete(m.rolledBack, host)
+	h.notes = append(h.notes, note{lsn: head.GetLsn(), content: c, before: h.recent})
+	h.now, h.recent = []content{c}, []content{c}
+	m.seen = append(m.seen, c)
+}
+
+func (h *history) last() note { return h.notes[len(h.notes)-1] }
+
+// at returns the contents that a point at p may have.
+func (m *model) at(p *adminv1.Position) (possible []content) {
+	for _, h := range m.histories {
+		if h.epoch != p.GetEpoch() {
+			continue
+		}
+		i := slices.IndexFunc(h.notes, func(n note) bool { return n.lsn >= p.GetLsn() })
+		switch {
+		case i < 0:
+			possible = append(possible, h.recent...)
+		case h.notes[i].lsn == p.GetLsn():
+			possible = append(possible, h.notes[i].content)
+		case i > 0:
+			possible = append(append(possible, h.notes[i].before...), h.notes[i].content)
+		default: // nobody wrote between the start of the epoch and the first note
+			possible = append(possible, h.notes[0].content)
+		}
+	}
+	if len(possible) == 0 { // the epoch was over before a client saw it
+		return m.seen
+	}
+	return possible
+}
+
+// tampered records that an image of the source no longer holds what Redoubt wrote to it.
+func (m *model) tampered() {
+	m.doubt, m.unproven = m.newStamp(), true
+	m.forgive()
+}
+
+// restored records that hosts have files of an earlier time.
+func (m *model) restored(hosts []*host) {
+	for _, h := range hosts {
+		m.rolledBack[h.name] = true
+		m.secondaryRestored = m.secondaryRestored || h.role == pki.RoleTarget
+	}
+	m.forgive()
+}
+
+// bookmarked records that one of the writers may make a bookmark now.
+func (m *model) bookmarked(name string, writers []*host) {
+	for _, w := range writers {
+		if h := m.current(w.name); h != nil {
+			m.bookmarks[name] = append(m.bookmarks[name], h.now...)
+		}
+	}
+}
+
+// forgive records that a mishap or an operator's order may have destroyed the writes so far.
+func (m *model) forgive() { clear(m.owed) }

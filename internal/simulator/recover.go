@@ -1,0 +1,256 @@
+package simulator
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+const (
+	recoveryTime = 5 * time.Minute
+	// operatorPatience is how long the operator looks at an unchanged problem before turning to a
+	// remedy that gives something up.
+	operatorPatience = 20 * time.Second
+)
+
+// recover acts as an operator with the manual: it reads the status, does what the state or a hint
+// calls for, and fails unless that leads back to Protected and Normal.
+func (s *site) recover() {
+	s.endMishaps()
+	s.each("all", func(h *host) { s.setClock(h, 0) })
+	began := time.Now()
+	problem, since := "", began
+	for ; ; time.Sleep(time.Second) {
+		s.checkProduction()
+		node := s.answeringNode()
+		if node != nil {
+			s.collectReceipt(node)
+			if s.recovered(node) {
+				s.checkLosses(node)
+				return
+			}
+		}
+		if time.Since(began) > recoveryTime {
+			s.checkOneWriter()
+			fail("no recovery", "the documented commands do not lead back to Protected\n%s", s.describe())
+		}
+		if now := s.problem(); now != problem {
+			problem, since = now, time.Now()
+			s.logf("status:\n%s", s.describe())
+		}
+		if time.Since(since) > operatorPatience {
+			s.checkOneWriter()
+			s.lastResort(node)
+			since = time.Now()
+		} else if node != nil {
+			s.nextCommand(node)
+		}
+	}
+}
+
+// recovered reports whether all is Normal, and a new write reaches the newest point.
+func (s *site) recovered(node *host) bool {
+	source := s.source()
+	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != "Protected" || !normal(node.group) {
+		return false
+	}
+	if !s.write("write", "data", 0) {
+		fail("no recovery", "both sites say Normal, but the source takes no write\n%s", s.describe())
+	}
+	if !s.settle(10*time.Second) || !s.checkServed(source) {
+		return false
+	}
+	return s.checkPoint(node, "latest", s.model.current(sourceName).now) == nil
+}
+
+// problem summarises the status, without the numbers that change all the time.
+func (s *site) problem() string {
+	var words []string
+	for _, h := range s.named("all") {
+		words = append(words, h.name, h.group.GetState())
+		for _, r := range h.group.GetHealth().GetReasons() {
+			words = append(words, r.GetCode())
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// reason returns the health reason with this code, or nil.
+func reason(g *adminv1.Group, code string) *adminv1.HealthReason {
+	for _, r := range g.GetHealth().GetReasons() {
+		if r.GetCode() == code {
+			return r
+		}
+	}
+	return nil
+}
+
+// nextCommand runs the command that docs/STATES.md or a hint gives for the present state.
+func (s *site) nextCommand(node *host) {
+	g, source := node.group, s.source()
+	run := func(h *host, line string) bool { return s.operate(h.name, strings.Fields(line)) }
+	either := func(code string) bool { return reason(g, code) != nil || reason(source.group, code) != nil }
+	switch state := g.GetState(); {
+	case state == "Unprotected" && source.group != nil:
+		run(node, "group protect g")
+	case state == "Paused":
+		run(node, "group resume g")
+	case state == "ResyncRequired":
+		run(node, "resync g")
+	case state == "FailoverCommitPending":
+		run(node, "failover commit g")
+	case state == "FailedOver":
+		run(node, "reverse g")
+	case state == "ReverseReplicating":
+		run(node, "failback g")
+	case source.group.GetState() == "Paused":
+		run(source, "group resume g")
+	case source.group.GetState() == "Unprotected":
+		run(source, "group protect g")
+	case state == "Protected" && either("differs"):
+		run(node, "resync g")
+	case either("replaced"):
+		run(source, "verify g")
+	}
+}
+
+var (
+	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
+	hostHint    = regexp.MustCompile(`resync g --host \w+`) // right only where the source is the refused one
+	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk grow g \w+|retention confirm g)`)
+)
+
+// lastResort applies the first remedy that fits a problem that does not go away.
+func (s *site) lastResort(node *host) {
+	source := s.source()
+	for _, h := range s.named("all") {
+		if !h.running() && s.revive(h) {
+			return
+		}
+	}
+	if s.reopenProduction(node) {
+		return
+	}
+	for old, successor := range s.successors {
+		if asked := s.runningNode(); asked != nil && s.isMember(asked, old) {
+			s.redoubt(asked, "node", "add", successor)
+			s.redoubt(asked, "node", "replace", old, successor)
+			return
+		}
+	}
+	if node != nil && len(s.named("secondary")) < 3 {
+		s.addNode()
+		return
+	}
+	if s.followHint(node) || s.restoreMissingDisks(node) {
+		return
+	}
+	switch {
+	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
+		s.reinstall("same")
+	case s.putBack(source):
+	case s.victim != nil && s.host(s.victim.name) != nil:
+		s.replaceNode(s.victim)
+	case source.group.GetError() != "": // a failed disk is opened again at the next start
+		s.stop(source)
+		s.start(source)
+	}
+}
+
+// reopenProduction opens the stored point at another node, if the node that has production is lost
+// or cannot serve it.
+func (s *site) reopenProduction(node *host) bool {
+	if node == nil || slices.ContainsFunc(s.named("secondary"), func(h *host) bool { return writable(h.group) }) {
+		return false
+	}
+	name, atSecondary := strings.CutPrefix(node.group.GetWriter(), "target/")
+	others := slices.DeleteFunc(s.named("secondary"), func(h *host) bool { return h.name == name })
+	if !atSecondary || len(others) == 0 {
+		return false
+	}
+	s.stop(s.named(name)...)
+	time.Sleep(10 * time.Second)
+	s.operate(others[0].name, []string{"failover", "commit", group})
+	ok := s.operate(others[0].name, []string{"failover", "unplanned", group})
+	s.each(name, s.start)
+	return ok
+}
+
+// revive deals with a daemon that has ended by itself, and reports whether it did anything.
+func (s *site) revive(h *host) bool {
+	if s.start(h); h.running() {
+		return true
+	}
+	if h == s.victim {
+		s.replaceNode(h)
+		return true
+	}
+	return s.putBack(h)
+}
+
+// followHint carries out a hint that names a file to create or a complete command.
+func (s *site) followHint(node *host) bool {
+	for _, h := range []*host{s.source(), node} {
+		if h == nil {
+			continue
+		}
+		for _, r := range h.group.GetHealth().GetReasons() {
+			if m := touchHint.FindStringSubmatch(r.GetHint()); m != nil && strings.HasPrefix(m[1], s.root+"/") && readFile(m[1]) == nil {
+				s.logf("touch %s", m[1])
+				must(os.MkdirAll(filepath.Dir(m[1]), 0o700))
+				must(os.WriteFile(m[1], nil, 0o600))
+				s.model.tampered()
+				s.model.restored([]*host{s.source()})
+				return true
+			}
+			if m := hostHint.FindString(r.GetHint()); m != "" && r.GetCode() == "refused" && node != nil && s.operate(node.name, strings.Fields(m)) {
+				return true
+			}
+			if m := commandHint.FindStringSubmatch(r.GetHint()); m != nil {
+				for _, where := range []string{relayName, h.name, sourceName} {
+					if s.operate(where, strings.Fields(m[1])) {
+						return true
+					}
+				}
+			}
+		}
+	}
+	return false
+}
+
+// restoreMissingDisks gives the source the disks that production has and it lacks, and enlarges
+// images that are too small.
+func (s *site) restoreMissingDisks(node *host) (did bool) {
+	source := s.source()
+	if node == nil || source.group == nil {
+		return false
+	}
+	for _, d := range node.group.GetDisks() {
+		name, size := d.GetName(), int64(d.GetSize())
+		switch have := imageSize(name); {
+		case have == 0:
+			s.newImage(name, size, 0)
+			s.model.tampered()
+			did = true
+		case have < size:
+			must(os.Truncate(imagePath(name), size))
+			did = true
+		}
+		if !hasDisk(source.group, name) {
+			ok, _ := s.redoubt(source, "disk", "add", group, name+"="+imagePath(name))
+			did = did || ok
+		}
+	}
+	return did
+}
+
+func (s *site) isMember(asked *host, name string) bool {
+	return slices.ContainsFunc(s.members(asked), func(n *adminv1.ClusterNode) bool {
+		return n.GetId() == name && !strings.EqualFold(n.GetState(), "removed")
+	})
+}

@@ -1,0 +1,268 @@
+package simulator
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing/synctest"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cmd/redoubtd/daemon"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
+)
+
+const (
+	group        = "g"
+	sourceName   = "s1"
+	cloneName    = "s1-clone"
+	relayName    = "r1"
+	verifyPeriod = time.Minute
+	certLifetime = 300 * 24 * time.Hour
+	stopTimeout  = 2 * time.Minute
+)
+
+// site is the state of one run. Only the goroutine that takes the steps uses it.
+type site struct {
+	root    string // also the working directory
+	net     *memnet.Network
+	hosts   []*host
+	command Command
+	mounts  bool // each host has file systems of its own, which can fill up
+	rand    *rand.Rand
+	log     io.Writer
+	model   model
+
+	disks        []string          // the names of all images that were ever made
+	groupDisks   []*adminv1.Disk   // as production last had them
+	successors   map[string]string // of the nodes that were given up
+	interruption []string          // the arguments of an "interrupt" step that waits for a command
+	victim       *host             // the one node whose files may be damaged; two could lose the site
+}
+
+// host is a computer with one daemon.
+type host struct {
+	name    string
+	role    pki.Role
+	dir     string
+	retired bool          // it has left the site for good
+	skew    time.Duration // how far its clock is ahead
+
+	process *process // nil while it is off
+	exit    error    // why the daemon last ended by itself
+
+	backup folder         // nil until a "backup" step
+	undo   []func() error // puts back the files that were damaged since the daemon last ran
+
+	group *adminv1.Group // from the last status; nil if there was none
+}
+
+// process is a running daemon.
+type process struct {
+	port   *memnet.Port
+	cancel context.CancelFunc
+	done   chan struct{}
+	err    error // valid when done is closed
+}
+
+func (h *host) path(elem ...string) string {
+	return filepath.Join(append([]string{h.dir}, elem...)...)
+}
+
+// addHost makes the folders, the certificate and the configuration of a host.
+func (s *site) addHost(name string, role pki.Role, roleConfig string) *host {
+	h := &host{name: name, role: role, dir: filepath.Join(s.root, name)}
+	for _, dir := range fileSystems {
+		must(os.MkdirAll(h.path(dir), 0o700))
+		if s.mounts {
+			must(mountTmpfs(h.path(dir)))
+		}
+	}
+	identity := strings.TrimSuffix(name, "-clone")
+	must(pki.Issue("ca", h.path("identity"), pki.Identity{Role: role, Name: identity}, nil, certLifetime))
+	text := fmt.Sprintf("name: %s\ndata_dir: %[2]s/data\nrun_dir: %[2]s/run\nidentity: %[2]s/identity\nlisten: %[3]q\nadvertise: %[3]q\nmetrics: {listen: \"off\"}\n%[4]s\n",
+		identity, h.dir, name+":7700", roleConfig)
+	must(os.WriteFile(h.path("redoubtd.yaml"), []byte(text), 0o600))
+	s.hosts = append(s.hosts, h)
+	return h
+}
+
+const founders = `"t1:7700", "t2:7700", "t3:7700"`
+
+// build starts the daemons and protects one disk.
+func (s *site) build(withRelay bool) {
+	must(pki.InitCA("ca", "simulated", 2*certLifetime))
+	for _, name := range []string{"t1", "t2", "t3"} {
+		s.addHost(name, pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}, {name: t2, address: "t2:7700"}, {name: t3, address: "t3:7700"}]}`)
+	}
+	targets := founders
+	if withRelay {
+		s.addHost(relayName, pki.RoleRelay, "relay: {targets: ["+founders+"]}")
+		targets = `"relay/r1@r1:7700", ` + founders
+	}
+	source := s.addHost(sourceName, pki.RoleSource, "source: {targets: ["+targets+"]}")
+	for _, h := range s.hosts {
+		s.start(h)
+	}
+	s.newImage("data", 2*mib, 2)
+	s.protect("data")
+	if !s.settle(time.Minute) || !s.checkServed(source) {
+		fail("start", "a new site does not become Protected: %v", source.group)
+	}
+}
+
+// protect makes the group at the source, of images that exist.
+func (s *site) protect(disks ...string) {
+	args := []string{"protect", "--group", group, "--set", "journal.segment=1MiB", "--set", "journal.max=16MiB", "--set", "verify.every=" + verifyPeriod.String()}
+	for _, d := range disks {
+		args = append(args, d+"="+imagePath(d))
+	}
+	s.redoubt(s.source(), args...)
+}
+
+func (s *site) host(name string) *host {
+	if i := slices.IndexFunc(s.hosts, func(h *host) bool { return h.name == name && !h.retired }); i >= 0 {
+		return s.hosts[i]
+	}
+	return nil
+}
+
+func (s *site) source() *host { return s.host(sourceName) }
+
+// named returns the hosts that a word of a step stands for: one host, "secondary", "primary"
+// or "all". It may be none, as in a shrunk list.
+func (s *site) named(word string) (hosts []*host) {
+	for _, h := range s.hosts {
+		node := h.role == pki.RoleTarget
+		if !h.retired && (word == h.name || word == "all" || word == "secondary" && node || word == "primary" && !node) {
+			hosts = append(hosts, h)
+		}
+	}
+	return hosts
+}
+
+// running reports whether the daemon runs, and notes the error of one that has ended by itself.
+func (h *host) running() bool {
+	if h.process == nil {
+		return false
+	}
+	select {
+	case <-h.process.done:
+		h.process.port.Close()
+		h.process, h.exit, h.group = nil, h.process.err, nil
+		return false
+	default:
+		return true
+	}
+}
+
+// start starts the daemon unless it runs, and waits until it answers or has ended.
+func (s *site) start(h *host) {
+	if h.running() {
+		return
+	}
+	cfg, err := config.Load(h.path("redoubtd.yaml"))
+	must(err)
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &process{port: s.net.Attach(h.name), cancel: cancel, done: make(chan struct{})}
+	h.process, h.exit = p, nil
+	ready := make(chan struct{})
+	machine := h.machine(p.port, ready)
+	log := slog.New(slog.NewTextHandler(s.log, nil)).With("host", h.name)
+	go func() {
+		defer close(p.done)
+		if p.err = daemon.Run(ctx, machine, cfg, log); p.err != nil {
+			log.Error("the daemon ended", "err", p.err)
+		}
+	}()
+	select {
+	case <-ready:
+	case <-p.done:
+	case <-time.After(stopTimeout):
+		fail("hang", "the daemon of %s neither starts nor ends", h.name)
+	}
+}
+
+// machine returns what the daemon sees of the host. ready is closed when it listens for commands.
+func (h *host) machine(port *memnet.Port, ready chan<- struct{}) daemon.Machine {
+	booted, skew := time.Now().Add(-time.Minute), h.skew
+	return daemon.Machine{
+		Dial: port.Dial, ListenTCP: port.Listen,
+		ListenNBD: func(path string) (net.Listener, error) {
+			if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+				return nil, err
+			}
+			return port.Listen(path)
+		},
+		ListenAdmin: func(path string) (net.Listener, error) {
+			defer close(ready)
+			l, err := port.Listen(path)
+			return adminListener{l}, err
+		},
+		Now:      func() time.Time { return time.Now().Add(skew) },
+		Uptime:   func() time.Duration { return time.Since(booted) },
+		StateDir: h.path("state"),
+	}
+}
+
+// adminListener stands for an admin socket that root connects to.
+type adminListener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l adminListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return admin.ConnFrom(admin.Peer{Local: true}, c), nil
+}
+
+// stop shuts the daemons down, as systemctl stop does.
+func (s *site) stop(hosts ...*host) {
+	for _, h := range hosts {
+		if h.running() {
+			h.process.cancel()
+		}
+	}
+	for _, h := range hosts {
+		if !h.running() {
+			continue
+		}
+		select {
+		case <-h.process.done:
+			h.process.port.Close()
+			h.process, h.group = nil, nil
+		case <-time.After(stopTimeout):
+			fail("hang", "the daemon of %s does not stop", h.name)
+		}
+	}
+}
+
+// crash leaves the files as kill -9 would. A goroutine cannot be killed, so the daemons are cut
+// off and their files copied; then they are stopped and the copies put back.
+func (s *site) crash(hosts ...*host) {
+	hosts = slices.DeleteFunc(slices.Clone(hosts), func(h *host) bool { return !h.running() })
+	for _, h := range hosts {
+		h.process.port.Close()
+	}
+	synctest.Wait()
+	copies := map[*host]folder{}
+	for _, h := range hosts {
+		copies[h] = readFolder(h.dir)
+	}
+	s.stop(hosts...)
+	for h, files := range copies {
+		s.makeRoom(h)
+		files.restore(h.dir, "")
+	}
+}

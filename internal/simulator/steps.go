@@ -1,0 +1,232 @@
+package simulator
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/pki"
+)
+
+// do takes one step, given as words. A step that makes no sense at this moment does nothing, so
+// that any part of a list of steps is a list of steps.
+//
+// HOSTS is the name of a host, or one of primary, secondary and all.
+func (s *site) do(words []string) {
+	switch verb, args := words[0], words[1:]; verb {
+
+	// What clients and operators do.
+	case "write", "trim", "zero": // DISK PLACE...
+		for _, place := range args[1:] {
+			s.write(verb, args[0], number(place))
+		}
+	case "burst": // MIB
+		s.burst(number(args[0]))
+	case "redoubt": // HOST ARGUMENTS...
+		s.operate(args[0], args[1:])
+	case "add-disk": // DISK
+		s.addDisk(args[0])
+	case "grow-disk": // DISK empty|written
+		s.growDisk(args[0], args[1] == "written")
+	case "add-node":
+		s.addNode()
+	case "replace-node": // HOST
+		s.each(args[0], s.replaceNode)
+	case "go-alone": // HOST
+		s.each(args[0], s.goAlone)
+	case "rescue":
+		s.rescue()
+	case "wait": // DURATION
+		time.Sleep(duration(args[0]))
+	case "verified":
+		s.checkAfterVerification()
+	case "recover":
+		s.recover()
+
+	// What happens to hosts and to the network.
+	case "start": // HOSTS
+		s.each(args[0], s.start)
+	case "stop": // HOSTS
+		s.stop(s.named(args[0])...)
+	case "crash": // HOSTS
+		s.crash(s.named(args[0])...)
+	case "cut": // HOSTS HOSTS
+		s.each(args[0], func(a *host) { s.each(args[1], func(b *host) { s.net.Cut(a.name, b.name) }) })
+	case "heal":
+		s.net.Heal()
+	case "clock": // HOSTS DURATION
+		s.each(args[0], func(h *host) { s.setClock(h, duration(args[1])) })
+	case "fill": // HOST data|images
+		s.each(args[0], func(h *host) { s.fill(h.path(args[1])) })
+	case "make-room":
+		s.each("all", s.makeRoom)
+	case "interrupt": // MESSAGES STEP...: the step happens during the next command
+		s.interruption = args
+
+	// What happens to files.
+	case "backup": // HOSTS
+		s.backup(s.named(args[0]))
+	case "restore": // HOSTS [PATH]
+		s.restore(args[0], strings.Join(args[1:], ""))
+	case "delete-file", "flip-bit", "truncate-file": // HOST PATH
+		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
+	case "change-image": // DISK PLACE
+		s.changeImage(args[0], number(args[1]))
+	case "replace-image": // DISK
+		s.replaceImage(args[0])
+	case "reinstall": // same|reversed|larger
+		s.reinstall(args[0])
+	case "clone":
+		s.clone()
+	case "remove-clone":
+		s.removeClone()
+	default:
+		panic("unknown step: " + verb)
+	}
+}
+
+func (s *site) each(hosts string, do func(*host)) {
+	for _, h := range s.named(hosts) {
+		do(h)
+	}
+}
+
+// destructive are the commands by which an operator gives up writes.
+var destructive = []string{
+	"failover cancel", "failover change", "job cancel", "plan cancel", "branch drop", "relay drop", "disk remove",
+	"group delete", "group forget", "--delete-points", "retention set", "policy put", "repair", "--host",
+}
+
+// operate runs a command, and records in the model what it was asked to do.
+func (s *site) operate(hostName string, args []string) (ok bool) {
+	h := s.host(hostName)
+	if h == nil {
+		return false
+	}
+	line := strings.Join(args, " ")
+	if slices.ContainsFunc(destructive, func(order string) bool { return strings.Contains(line, order) }) {
+		s.model.forgive() // also if it fails: the answer may have been lost
+	}
+	if slices.Contains(args, "--unproven") {
+		s.model.unproven = true
+	}
+	if name, found := strings.CutPrefix(line, "bookmark "+group+" "); found {
+		s.model.bookmarked(strings.Fields(name)[0], s.writers())
+	}
+	before := s.model.newest(func(*history) bool { return true })
+	alone := len(s.writers()) == 1
+	ok, _ = s.redoubt(h, args...)
+	if ok && alone && strings.HasPrefix(line, "failover planned") && !strings.Contains(line, "--no-wait") {
+		s.checkLossless(before)
+	}
+	return ok
+}
+
+// addNode starts a node under a new name and lets it join.
+func (s *site) addNode() *host {
+	var members []string
+	for _, h := range s.named("secondary") {
+		members = append(members, strconv.Quote(h.name+":7700"))
+	}
+	asked := s.runningNode()
+	if asked == nil {
+		return nil
+	}
+	h := s.addHost(fmt.Sprint("t", len(s.hosts)), pki.RoleTarget, "target: {cache: 16MiB, join: ["+strings.Join(members, ", ")+"]}")
+	s.start(h)
+	s.redoubt(asked, "node", "add", h.name)
+	return h
+}
+
+func (s *site) runningNode() *host {
+	if i := slices.IndexFunc(s.named("secondary"), (*host).running); i >= 0 {
+		return s.named("secondary")[i]
+	}
+	return nil
+}
+
+// replaceNode gives a node up for lost, and has a new one take its place.
+func (s *site) replaceNode(old *host) {
+	if !s.mayDamage(old) {
+		return
+	}
+	s.stop(old)
+	s.model.forgive()
+	if s.runningNode() == nil {
+		return
+	}
+	old.retired = true
+	s.successors[old.name] = s.addNode().name
+	s.redoubt(s.runningNode(), "node", "replace", old.name, s.successors[old.name])
+}
+
+// goAlone gives all nodes but one up for lost.
+func (s *site) goAlone(last *host) {
+	if s.victim != nil {
+		return
+	}
+	s.stop(s.named("secondary")...)
+	if ok, _ := s.redoubt(last, "node", "alone", last.path("data"), "--others-are-lost"); !ok {
+		return
+	}
+	s.each("secondary", func(h *host) { h.retired, h.backup = h != last, nil })
+	s.victim = &host{} // no other node may be damaged
+	s.model.restored([]*host{last})
+	s.start(last)
+}
+
+// rescue reads the newest point from the folders of the stopped nodes.
+func (s *site) rescue() {
+	nodes := s.named("secondary")
+	s.stop(nodes...)
+	args := []string{"rescue", "--force", "--group", group, "--disk", "data", "--to", "rescued.img"}
+	for _, h := range nodes {
+		args = append(args, h.path("data"))
+	}
+	if ok, _ := s.redoubt(nodes[0], args...); !ok {
+		return
+	}
+	image, err := os.ReadFile("rescued.img")
+	must(err)
+	got := content{"data": disk{}}
+	if got["data"].add(0, image); !got.matchesAny(s.model.seen, s.model.doubt) {
+		fail("wrong point", "redoubt rescue wrote %v, which production never had", got)
+	}
+}
+
+// setClock restarts a host with its clock set ahead by skew. A bubble's time has no monotonic
+// reading, so a step under a running daemon would also distort the durations that it measures.
+func (s *site) setClock(h *host, skew time.Duration) {
+	if h.skew == skew {
+		return
+	}
+	h.skew = skew
+	if h.running() {
+		s.stop(h)
+		s.start(h)
+	}
+}
+
+// endMishaps restores contact and room, and starts all daemons.
+func (s *site) endMishaps() {
+	s.interruption = nil
+	s.net.Heal()
+	s.removeClone()
+	s.each("all", s.makeRoom)
+	s.each("all", s.start)
+}
+
+func number(word string) int {
+	n, err := strconv.Atoi(word)
+	must(err)
+	return n
+}
+
+func duration(word string) time.Duration {
+	d, err := time.ParseDuration(word)
+	must(err)
+	return d
+}
