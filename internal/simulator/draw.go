@@ -79,6 +79,7 @@ var themes = []theme{
 		{2, "", "redoubt NODE node scrub --now"},
 		{2, "", "redoubt NODE check run g --at POINT"},
 		{1, "", "verified"},
+		{3, "ReverseReplicating", "redoubt NODE failback g --unproven"},
 	}},
 	{"disks", false, []move{
 		{8, "", "add-disk logs|temp"},
@@ -164,6 +165,7 @@ var themes = []theme{
 	{"images changed", false, []move{
 		{6, "", "stop s1; change-image DISK PLACE; start s1"},
 		{3, "", "change-image DISK PLACE"},
+		{3, "Protected", "redoubt ANY verify g; redoubt ANY repair g"},
 		{1, "", "replace-image DISK"},
 		{1, "", "delete-file|truncate-file s1 images/data"},
 	}},
