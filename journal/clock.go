@@ -61,6 +61,10 @@ func (j *Journal) TimeOf(lsn redoubt.LSN, recorded int64) int64 {
 	return min(recorded, list[i].time)
 }
 
+// ClockWasSetBack reports whether the journal knows of a write before which the clock was set
+// back. If not, TimeOf has never changed the time of a record that Record returns.
+func (j *Journal) ClockWasSetBack() bool { return len(j.knownSetbacks()) > 0 }
+
 func (j *Journal) knownSetbacks() []setback {
 	if p := j.setbacks.Load(); p != nil {
 		return *p
@@ -71,6 +75,9 @@ func (j *Journal) knownSetbacks() []setback {
 // findSetbacks finds them again at a start. Nobody else has the journal yet.
 func (j *Journal) findSetbacks() {
 	before := int64(0)
+	if t := j.facts.Trimmed; t != nil {
+		before = t.Time
+	}
 	for _, s := range j.chain {
 		if s.w.records == 0 {
 			continue

@@ -52,7 +52,7 @@ func (j *Journal) Reset(p redoubt.Position) error {
 	err := j.updateFacts(op, func(f *facts) error {
 		f.Base, f.Epoch, f.MinSeq = p, p.Epoch, minSeq
 		f.Resets++
-		f.Gap = nil
+		f.Gap, f.Trimmed = nil, nil
 		f.Watermark, f.Tail, f.Applied = p.LSN, p.LSN+1, p.LSN
 		for name, c := range f.Cursors {
 			f.Cursors[name] = cursorFact{c.Serial, p.LSN}

@@ -61,6 +61,9 @@ type facts struct {
 	NextCursor  uint64           `json:"next_cursor"`
 	Gap         *gapFact         `json:"gap,omitempty"` // what was given up; never changed in place
 
+	// Trimmed is the record before Tail, if that is known. It is never changed in place.
+	Trimmed *trimmedFact `json:"trimmed,omitempty"`
+
 	Cursors map[string]cursorFact `json:"cursors,omitempty"`
 	State   map[string][]byte     `json:"state,omitempty"`
 }

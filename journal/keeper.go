@@ -286,10 +286,12 @@ func (j *Journal) trim() bool {
 	var tail redoubt.LSN
 	err := j.updateFacts("trim journal", func(f *facts) error {
 		j.mu.Lock()
-		defer j.mu.Unlock()
 		if n = j.trimReady(); n > 0 { // a new cursor may hold it back now
 			resets, tail = j.resets, j.chain[n-1].p.last+1
-			f.Tail = max(f.Tail, tail)
+		}
+		j.mu.Unlock()
+		if tail > f.Tail {
+			f.Tail, f.Trimmed = tail, j.describeTrimmed(tail-1)
 		}
 		return nil
 	})
