@@ -51,6 +51,8 @@ type Delta struct {
 	// this LSN on (which may be above Last) once this delta is applied.
 	Baseline redoubt.LSN
 
+	previous Fingerprint // of the record before First; unknown unless the delta went through a relay
+
 	blocks  []BlockRef
 	headLen int
 	size    int
@@ -133,7 +135,7 @@ func (d *Delta) RawLen() int {
 //	+--------+---------+-------+----------+-------+---------+--------+----------+------+
 //	 32      40      48     56           64          72         80     92       96
 //	+-------+-------+------+------------+-----------+----------+------+--------+
-//	| epoch | first | last | first time | last time | baseline | zero | crc32c |
+//	| epoch | first | last | first time | last time | baseline | link | crc32c |
 //	+-------+-------+------+------------+-----------+----------+------+--------+
 //
 //	entry
@@ -181,7 +183,7 @@ func appendHead(b []byte, d *Delta) []byte {
 	b = le.AppendUint64(b, uint64(d.FirstTime))
 	b = le.AppendUint64(b, uint64(d.LastTime))
 	b = le.AppendUint64(b, uint64(d.Baseline))
-	b = append(b, make([]byte, 12)...)
+	b = d.AppendLink(b)
 	b = le.AppendUint32(b, redoubt.Checksum(b[start:]))
 
 	body := len(b)

@@ -56,6 +56,9 @@ type Hello struct {
 	// Warrant makes the connection a Delivery. A Sink sees it only when its signature is right, and
 	// all other fields are then the warrant's: Tail is where the run begins.
 	Warrant []byte `json:"warrant,omitempty"`
+	// DiffersAt, if not 0, says that the last Welcome showed a record with this LSN that is not the
+	// sender's: the disks must be compared. Set by the Sender.
+	DiffersAt redoubt.LSN `json:"differs_at,omitempty"`
 	// From is the host that the sender speaks from. Set by the Receiver.
 	From string `json:"-"`
 	// Origin is the IP address of a sender behind a relay, by its own word. It is taken for From.
@@ -147,6 +150,10 @@ type Welcome struct {
 	// Sealed says that the receiver takes deliveries, and Run which is the lowest that counts.
 	Sealed bool `json:"sealed,omitempty"`
 	Run    Run  `json:"run,omitempty"`
+	// Last is the fingerprint of the last record that the stream builds on, if the receiver knows it.
+	Last Fingerprint `json:"last,omitzero"`
+	// Disputed says that a relay has delivered a run of the sender which contradicts Last.
+	Disputed bool `json:"disputed,omitempty"`
 	// Troubles are what the receiver's site suffers from. They come before the
 	// Welcome, and with an error in its place.
 	Troubles []Trouble `json:"-"`

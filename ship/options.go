@@ -38,7 +38,10 @@ type SenderOptions struct {
 	// SkipCopies leaves out copy records and the baseline: for a receiver that
 	// has that content already.
 	SkipCopies bool
-	// OnWelcome, if set, sees every Welcome, before anything is shipped.
+	// Inherited, if set, returns the fingerprint of a record from before the journal began.
+	Inherited func(ctx context.Context, lsn redoubt.LSN) Fingerprint
+	// OnWelcome, if set, sees every Welcome, before anything is shipped, except one that shows
+	// another history than the sender's.
 	OnWelcome func(Welcome)
 	// OnNotice, if set, is called when the receiver has news for a Welcome to come.
 	OnNotice func()

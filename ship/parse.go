@@ -71,6 +71,7 @@ func parse(b []byte) (*Delta, error) {
 	case d.Epoch == 0 || d.First == 0 || d.Last < d.First || d.LastTime < d.FirstTime:
 		return nil, corrupt("range %d:%d-%d", d.Epoch, d.First, d.Last)
 	}
+	d.parseLink(b[80:])
 	end := d.headLen - tailLen
 	if le.Uint32(b[end:]) != redoubt.Checksum(b[headerLen:end]) || le.Uint32(b[end+4:]) != 0 {
 		return nil, corrupt("checksum of the entry table")

@@ -82,7 +82,11 @@ func (p *producer) delta() (parcel, error) {
 		}
 		for len(p.pending) > 0 {
 			w := &p.pending[0]
-			if w.Time = s.o.Journal.TimeOf(w.LSN, w.Time); full(b, w, most) {
+			if t := s.o.Journal.TimeOf(w.LSN, w.Time); t != w.Time {
+				// The later record that corrects the time must survive a power cut: see JournalFingerprint.
+				w.Time, syncTo = t, max(syncTo, s.o.Journal.Head().LSN)
+			}
+			if full(b, w, most) {
 				break
 			}
 			if w.LSN != p.next {
@@ -114,6 +118,9 @@ func (p *producer) delta() (parcel, error) {
 		return parcel{}, &redoubt.Error{Op: "ship", Err: fmt.Errorf("the epoch changed to %d: %w", e, redoubt.ErrUnavailable)}
 	}
 	p.last = time.Now()
+	if p.x.to != nil {
+		b.d.previous = s.fingerprint(&p.x.hello, b.d.First-1)
+	}
 	d, parts, err := b.finish()
 	return parcel{d, parts, syncTo, b}, err
 }

@@ -23,6 +23,8 @@ type Sender struct {
 	keep  *keeper // set by Run
 	way   *way    // the same; nil without SenderOptions.Way
 
+	differsAt redoubt.LSN // see Hello.DiffersAt; owned by Run
+
 	mu        sync.Mutex
 	st        SenderStatus
 	inflight  []shipped // in order

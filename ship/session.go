@@ -82,6 +82,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 		h.GivenUp, h.Acked = gap.UpTo, cur.Acked()
 	}
 	h.Run, h.Watch, h.Relayed = p.run, p.watch, p.watch || p.to != nil
+	h.DiffersAt = s.differsAt
 	w, err := exchange(conn, h)
 	s.update(func(st *SenderStatus) { st.Troubles = w.Troubles })
 	if said := new(redoubt.RemoteError); err == nil || errors.As(err, &said) {
@@ -92,6 +93,9 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	}
 	if w.Epoch > h.Epoch {
 		w.Fenced = true // whatever else it says: we are not the writer any more
+	}
+	if err := s.checkHistory(ctx, &h, &w); err != nil {
+		return "", true, err
 	}
 	if s.o.OnWelcome != nil {
 		s.o.OnWelcome(w)
@@ -197,6 +201,7 @@ func (x *session) stream(w Welcome, addr string) error {
 	if err := x.write(frameBegin, encodeNumbers(uint64(start))); err != nil {
 		return err
 	}
+	s.differsAt = 0 // the receiver begins again, or has the same history
 	s.o.Logger.Info("shipping", "peer", addr, "epoch", x.hello.Epoch, "from", start)
 	return x.build(start)
 }
@@ -252,7 +257,7 @@ func (x *session) start(w Welcome) (redoubt.LSN, error) {
 	case head.Epoch != x.hello.Epoch:
 		return fail(fmt.Errorf("the epoch changed to %d meanwhile: %w", head.Epoch, redoubt.ErrUnavailable), "")
 	case start > head.LSN+1:
-		return fail(fmt.Errorf("the receiver has %d:%d, our journal ends at %s: histories differ: %w", x.hello.Epoch, start-1, head, redoubt.ErrGap),
+		return fail(fmt.Errorf("the receiver has %d:%d, our journal ends at %s: %w", x.hello.Epoch, start-1, head, ErrDiverged),
 			"the journal was lost or belongs to another history; nothing is overwritten")
 	case start < tail && !x.gapOpen():
 		return fail(fmt.Errorf("the receiver has up to LSN %d, our journal begins at %d: %w", start-1, tail, redoubt.ErrGap),

@@ -38,7 +38,8 @@ func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (
 	}
 	if hello.Probe {
 		g.follower().askSoon() // a failback waits for this side to take over
-		return ship.Welcome{Epoch: role.Epoch, Lineage: role.Lineage, Committed: g.journal.Head(), State: string(role.Mode)}, nil, nil
+		head := g.journal.Head()
+		return ship.Welcome{Epoch: role.Epoch, Lineage: role.Lineage, Committed: head, State: string(role.Mode), Last: ship.JournalFingerprint(g.journal, head.LSN)}, nil, nil
 	}
 	if err := g.contact.confirmed(ctx, peer, hello.Epoch); err != nil {
 		return ship.Welcome{}, nil, err
@@ -76,6 +77,13 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	if cur := m.secondary(); cur != nil { // what the journal has trimmed the secondary knows, as far as it got it
 		here.trimmed = min(here.trimmed, cur.Acked())
 	}
+	if !role.Unrelated && here.diverged(hello) {
+		m.log.Warn("the writes on this host are not known to be those of production; the disks are compared", "head", here.head.String(), "differs_at", hello.DiffersAt)
+		here.role.Unrelated = true
+		if err := m.authority.amend(here.role); err != nil {
+			return ship.Welcome{}, nil, err
+		}
+	}
 	start := here.meets(hello)
 	if start.follows {
 		if err := m.follow(hello); err != nil {
@@ -89,8 +97,21 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	// The stream is the sender's epoch; Committed says where this side is.
 	return ship.Welcome{
 		Epoch: hello.Epoch, Lineage: hello.Lineage, Committed: here.head, State: string(role.Mode), Writer: "target/" + peer.Name, Journal: m.journal.ID(),
-		Resync: start.resync, Unknown: start.unknown, DirtyAfter: start.dirtyAfter,
+		Resync: start.resync, Unknown: start.unknown, DirtyAfter: start.dirtyAfter, Last: m.lastShared(start, here),
 	}, r, nil
+}
+
+// lastShared returns the fingerprint of the last record that this side supposes the stream's
+// history to have too. The sender checks it.
+func (m replica) lastShared(start reverseStart, here side) ship.Fingerprint {
+	if start.resync && start.unknown {
+		return ship.Fingerprint{} // the comparison relies on no record
+	}
+	f := ship.JournalFingerprint(m.journal, min(start.fork, here.head.LSN))
+	if own, _ := here.role.Lineage.Find(here.role.Epoch); f.LSN <= own.At || here.role.Mode == ModeReplica && start.resync {
+		f.Time = 0 // the sender did not write it, and this side may not have: its time may have been corrected for one of them only
+	}
+	return f
 }
 
 // side is what this side has when a reverse stream begins.
@@ -121,7 +142,7 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch // its writer is lost: equal LSNs prove nothing
 	switch {
 	case r.Unrelated:
-		return reverseStart{resync: true, unknown: true, mixture: r.Mode == ModeReplica, dirtyAfter: s.head.LSN}
+		return reverseStart{resync: true, unknown: true, mixture: r.Mode == ModeReplica && !r.Whole(s.head.LSN), dirtyAfter: s.head.LSN}
 	case r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch && !r.Replaced:
 	case v.mixture, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN
@@ -131,6 +152,20 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 		v.resync, v.dirtyAfter = true, max(min(v.fork, s.head.LSN), s.trimmed)
 	}
 	return v
+}
+
+// diverged reports whether this side's records cannot be shown to belong to the stream's history,
+// whatever their epoch and LSNs say. See ship/chain.go.
+func (s side) diverged(hello ship.Hello) bool {
+	if hello.DiffersAt != 0 {
+		return true
+	}
+	if s.role.Mode != ModeReplica || s.head.Epoch != hello.Epoch {
+		return false
+	}
+	own, _ := s.role.Lineage.Find(hello.Epoch)
+	theirs, _ := hello.Lineage.Find(hello.Epoch)
+	return own != theirs || hello.Tail > s.head.LSN+1 // the sender has trimmed the record that it would check
 }
 
 // equal reports whether this side's last write is what the stream's epoch began

@@ -12,6 +12,30 @@ import (
 )
 
 // TestReverseStart: how reverse replication begins follows from where the histories part.
+func TestDivergedReplica(t *testing.T) {
+	two := redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 500}}
+	here := side{role: Role{Mode: ModeReplica, Epoch: 2, Lineage: two, WholeAt: 600}, head: redoubt.Position{Epoch: 2, LSN: 700}}
+	for _, c := range []struct {
+		name  string
+		hello ship.Hello
+		want  bool
+	}{
+		{"the stream was interrupted", ship.Hello{Epoch: 2, Lineage: two, Tail: 701}, false},
+		{"the sender has another record", ship.Hello{Epoch: 2, Lineage: two, Tail: 501, DiffersAt: 700}, true},
+		{"the sender has trimmed the last record of this side", ship.Hello{Epoch: 2, Lineage: two, Tail: 702}, true},
+		{"another epoch with the same number", ship.Hello{Epoch: 2, Lineage: redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 400}}, Tail: 401}, true},
+		{"a later epoch", ship.Hello{Epoch: 3, Lineage: append(two, redoubt.Fork{Epoch: 3, Parent: 2, At: 800}), Tail: 801}, false},
+	} {
+		if got := here.diverged(c.hello); got != c.want {
+			t.Errorf("%s: %v", c.name, got)
+		}
+	}
+	here.role.Unrelated = true
+	if got, want := here.meets(ship.Hello{Epoch: 2, Lineage: two}), (reverseStart{resync: true, unknown: true, dirtyAfter: 700}); got != want {
+		t.Errorf("it begins with %+v, want %+v", got, want)
+	}
+}
+
 func TestReverseStart(t *testing.T) {
 	one := redoubt.Lineage{{Epoch: 1}}
 	two := redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 500}}

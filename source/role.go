@@ -37,7 +37,8 @@ type Role struct {
 	Branch string `json:"branch,omitempty"`
 	// Replaced: an image is another file than the one that the journal wrote to.
 	Replaced bool `json:"replaced,omitempty"`
-	// Unrelated: the journal was begun anew, and its positions are none of the group's history.
+	// Unrelated says that the journal's positions are not those of the group's history: it is a new
+	// journal, or has other writes under the same numbers. It stays set until the disks are compared.
 	Unrelated bool `json:"unrelated,omitempty"`
 	// Since is the epoch in which this writer's clients began; 0: Epoch. Swaps counts
 	// the images that were replaced since. See era.

@@ -87,7 +87,7 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("epoch %d is not later than %d", l.Current(), r.Epoch)}
 	case r.Unrelated:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrState,
-			Hint: "the journal here is a new one, and what the disks hold is not known. If they are right: redoubt resync; else fail over again, commit, and come back by redoubt reverse"}
+			Hint: "the journal here is a new one or belongs to another history, and what the disks hold is not known. If they are right: redoubt resync; else fail over again, commit, and come back by redoubt reverse"}
 	case !ok:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced,
 			Hint: fmt.Sprintf("epoch %d of this side is on no path to epoch %d; reverse replicate first", r.Epoch, l.Current())}

@@ -156,12 +156,12 @@ func TestProductionOlderThanStored(t *testing.T) {
 	b.comesHome(b.store(10))
 }
 
-// All nodes are put back, so only the old primary knows of later writes.
+// All nodes are put back, so only the old primary knows of later writes. They are saved as a branch.
 func TestProductionOlderThanTheOldPrimary(t *testing.T) {
 	b := newAbroad(t).reversed()
 	b.store(5)
 	b.offline(keepDataDir, b.site.Targets...)
-	b.store(5)
+	lost := b.store(5)
 
 	// It cannot be asked: production goes on beyond its last LSN, and forgets nothing
 	// at a restart.
@@ -171,17 +171,68 @@ func TestProductionOlderThanTheOldPrimary(t *testing.T) {
 	b.prod.Kill()
 	b.must(b.prod.Start())
 	b.must(b.site.Source.Start())
-	b.critical(b.prod, "remove the group's folder")
-	if err := b.site.Call(b.ctx, b.prod, nil, "failback", groupName); err == nil || !strings.Contains(err.Error(), "older copy") {
-		t.Fatalf("failback: %v", err)
-	}
-	b.offline(func(string) error { return os.RemoveAll(b.groupDir()) }, b.site.Source)
-	b.wait(b.prod, "the old primary to follow", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if !g.GetReverse().GetInSync() || g.GetError() != "" {
-			return fmt.Errorf("%v: %s", g.GetReverse(), g.GetError())
+	b.served(b.prod)
+	b.must(b.site.Call(b.ctx, b.prod, nil, "reverse", groupName, "--wait"))
+	b.keptAsBranch(lost)
+	b.comesHome(want)
+}
+
+// keptAsBranch fails unless the source has a branch in which disk a has the hash.
+func (b *abroad) keptAsBranch(want string) {
+	b.Helper()
+	list := &adminv1.ListBranchesResponse{}
+	b.must(b.site.Call(b.ctx, b.site.Source, list, "branch", "list", groupName))
+	for _, branch := range list.Branches {
+		r := &adminv1.TestFailoverResponse{}
+		b.must(b.site.Call(b.ctx, b.prod, r, "failover", "test", groupName, "--branch", branch.Id))
+		got := b.hash(disk(b.T, r.GetExport().GetDisks(), "a"))
+		b.must(b.site.Call(b.ctx, b.prod, nil, "failover", "cleanup", groupName, r.Export.Id))
+		if got == want {
+			return
 		}
-		return nil
-	})
+	}
+	b.Fatalf("the overwritten writes are in none of the branches %v", list.Branches)
+}
+
+// The host is restored from a snapshot and makes as many writes as it has lost, while the secondary
+// is off. Its journal then ends at the very LSN at which the failover begins.
+func TestRestoredHostIsNotTakenForEqual(t *testing.T) {
+	b := &abroad{bed: newBed(t)}
+	host := b.site.Source
+	copyImages := func(from, to string) (err error) {
+		for _, d := range b.disks {
+			image := filepath.Join(b.dir, d.Name)
+			err = errors.Join(err, exec.Command("cp", "-a", "--sparse=always", image+from, image+to).Run())
+		}
+		return err
+	}
+	b.settled()
+	b.offline(func(dir string) error { return errors.Join(keepDataDir(dir), copyImages("", ".old")) }, host)
+	b.prod = host
+	want := b.store(3)
+
+	for _, n := range b.site.Targets {
+		n.Kill()
+	}
+	b.offline(func(dir string) error { return errors.Join(putDataDirBack(dir), copyImages(".old", "")) }, host)
+	x := b.served(host)
+	for i := range uint64(3) {
+		b.put(x, bytes.Repeat([]byte{'x'}, 4096), (100+i)*4096)
+	}
+	lost := b.hash(x)
+	host.Kill()
+	for _, n := range b.site.Targets {
+		b.must(n.Start())
+	}
+	b.wait(b.site.Targets[0], "the group", func(*adminv1.GetStatusResponse, *adminv1.Group) error { return nil })
+	b.goesOnAt(b.site.Targets[0], want)
+	b.must(b.site.Call(b.ctx, b.prod, nil, "failover", "commit", groupName))
+	b.must(host.Start())
+	b.must(b.site.Call(b.ctx, b.prod, nil, "reverse", groupName, "--wait"))
+	if log, err := os.ReadFile(filepath.Join(host.Dir, "log")); err != nil || !bytes.Contains(log, []byte("not known to be those of production")) {
+		t.Errorf("the difference was not found when reverse replication began: %v", err)
+	}
+	b.keptAsBranch(lost)
 	b.comesHome(want)
 }
 

@@ -130,32 +130,3 @@ func (v verdict) tell(w *ship.Welcome, g *catalog.Group, h *ship.Hello) {
 		w.Reason = "the group is " + w.Hold.State
 	}
 }
-
-// mismatch says why what the primary's journal has does not follow what is stored, so that
-// its disks must be compared; "": it does. known is the journal that was shipped before,
-// lives are the hosts that have spoken as the source, and behind is what speaks against
-// this one.
-func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h *ship.Hello, behind string) string {
-	switch {
-	case known.Lost != "" && resyncRequired(g) && (behind != "" || h.Life == nil || lives.Lost == ""):
-		return known.Lost
-	case h.UUID != g.UUID:
-		return "the source has lost its state and its journal"
-	case known.Journal != "" && h.Journal != "" && known.Journal != h.Journal:
-		return "the source's journal was lost: it has another one now"
-	case h.Epoch != g.Epoch:
-		return behind
-	case h.Head < g.Committed.LSN && !h.Probe && !h.Watch: // deltas come while these are on their way
-		return fmt.Sprintf("the source's journal ends at LSN %d, before %d, which is stored: it is an old copy", h.Head, g.Committed.LSN)
-	case h.Tail > g.Committed.LSN+1 && h.GivenUp+1 < h.Tail:
-		return fmt.Sprintf("the source's journal begins at LSN %d, and what is stored ends at %d", h.Tail, g.Committed.LSN)
-	case h.Acked > g.Committed.LSN:
-		return fmt.Sprintf("what is stored ends at LSN %d; it had reached %d, and the source's journal has given up records since", g.Committed.LSN, h.Acked)
-	}
-	return behind
-}
-
-// resyncRequired reports whether the group waits for a resynchronisation, also under a pause.
-func resyncRequired(g *catalog.Group) bool {
-	return g.State == catalog.StateResyncRequired || g.Prior == catalog.StateResyncRequired
-}

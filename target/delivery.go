@@ -34,7 +34,7 @@ func (c *caller) deliver(ctx, conn context.Context) (w ship.Welcome, _ ship.Stre
 	if st != nil && !st.relayed {
 		return w, nil, c.later("the source ships by itself")
 	}
-	until, err := c.vouched(ctx, &r, st)
+	until, err := c.deliveryLimit(ctx, &r, st)
 	if err != nil {
 		return w, nil, err
 	}
@@ -78,10 +78,10 @@ func (c *caller) continues() (r runs, err error) {
 	return r, err
 }
 
-// vouched returns the last LSN that the warrant's life may bring. One that the site has not met, as
+// deliveryLimit returns the last LSN that the warrant's life may bring. One that the site has not met, as
 // of a host that started and died while the link was down, is taken if it follows the known one, and
 // that does not show up in time. st is the group's stream, or nil.
-func (c *caller) vouched(ctx context.Context, r *runs, st *stream) (until redoubt.LSN, err error) {
+func (c *caller) deliveryLimit(ctx context.Context, r *runs, st *stream) (until redoubt.LSN, err error) {
 	s, h := c.s, &c.h
 	l := s.catalog.Lives(h.Group)
 	if l.Life == "" || l.Life == h.Life.ID {
@@ -90,16 +90,16 @@ func (c *caller) vouched(ctx context.Context, r *runs, st *stream) (until redoub
 	if i := slices.IndexFunc(r.Before, func(p ship.PastLife) bool { return p.ID == h.Life.ID }); i >= 0 {
 		return r.Before[i].Until, nil
 	}
-	if k, _ := kinOf(&l, &c.g, h, false); k != kinNext || l.Lost != "" || st != nil && !st.unattended {
+	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart || l.Lost != "" || st != nil && !st.unattended {
 		return 0, c.later("another start of the host is known as the source")
 	}
-	if !s.awaited(h) {
+	if !s.graceExpired(h) {
 		return 0, c.later("this start of the host is not known yet")
 	}
 	if err := s.endDeliveries(ctx, &c.g); err != nil {
 		return 0, err
 	}
-	if k, _ := kinOf(&l, &c.g, h, false); k != kinNext {
+	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart {
 		return 0, c.later("another start of the host is known as the source")
 	}
 	if _, err := s.noteRun(ctx, &c.g, h.Run, h.Life); err != nil {
@@ -131,16 +131,16 @@ func (s *Store) endDeliveries(ctx context.Context, g *catalog.Group) error {
 	return err
 }
 
-// awaited reports whether the known life has had its time to answer since h's was first delivered for.
-func (s *Store) awaited(h *ship.Hello) bool {
+// graceExpired reports whether the known life has had its time to answer since h's was first delivered for.
+func (s *Store) graceExpired(h *ship.Hello) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, now := s.heirs[h.Group], time.Now()
+	c, now := s.successors[h.Group], time.Now()
 	if c.life != h.Life.ID || now.Sub(c.heard) > claimKept {
 		c = claim{life: h.Life.ID, since: now}
 	}
 	c.heard = now
-	s.heirs[h.Group] = c
+	s.successors[h.Group] = c
 	return now.Sub(c.since) >= s.o.LifeGrace
 }
 

@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"net"
 	"strings"
@@ -104,6 +105,8 @@ func (c courier) brings(v *ship.Delivery, first, last redoubt.LSN) error {
 	}))
 	d, err := b.Finish()
 	noErr(c.t, err)
+	before := ship.JournalFingerprint(c.j, first-1)
+	d.SetLink([ship.LinkLen]byte(binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(nil, uint64(before.Time)), before.Sum)))
 	seal, err := c.sealer.Seal(d)
 	noErr(c.t, err)
 	_ = v.Send(d, seal) // Err tells
@@ -205,7 +208,7 @@ func TestDeliveriesOvertakeAHostThatWasPutBack(t *testing.T) {
 	src.live("b", ship.PastLife{ID: "a", Until: at + 20})
 	h := src.hello()
 	h.Epoch, h.From = 1, store.catalog.Lives(src.group).Addr
-	if why, ok, err := store.meet(t.Context(), &g, &h, &ship.Welcome{}); !ok || err != nil || !strings.Contains(why, "put back") {
+	if why, ok, err := store.checkHost(t.Context(), &g, &h, &ship.Welcome{}); !ok || err != nil || !strings.Contains(why, "put back") {
 		t.Errorf("ok %v, %q, %v", ok, why, err)
 	}
 	if store.liveStream(src.group) != nil {

@@ -63,14 +63,18 @@ func (in *inlet) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 
 func (in *inlet) fit(d *ship.Delta) (*ship.Delta, error) {
 	st := in.st
-	st.mu.Lock()
-	next := st.next
-	st.mu.Unlock()
+	next, last := st.end()
 	switch {
 	case uint64(in.run) < st.inlets.lowest.Load():
 		return nil, fmt.Errorf("a higher run has taken the place of run %d: %w", in.run, redoubt.ErrExists)
 	case d.Last > in.until:
 		return nil, fmt.Errorf("the source has gone on otherwise from LSN %d: %w", in.until, redoubt.ErrState)
+	case d.Contradicts(last):
+		err := fmt.Errorf("run %d has another write at LSN %d than the one that is stored: %w", in.run, last.LSN, ship.ErrDiverged)
+		if st.s.noteDisputed(st.group, last) {
+			st.fail(err) // the source connects again, and checks the record itself
+		}
+		return nil, err
 	case slices.ContainsFunc(d.Entries, func(e ship.Entry) bool { return e.Kind == redoubt.KindJoin && st.names[e.Disk] == "" }):
 		return nil, fmt.Errorf("a disk joins that the source has not named yet: %w", redoubt.ErrUnavailable)
 	case d.First < next && next <= d.Last:
@@ -78,6 +82,20 @@ func (in *inlet) fit(d *ship.Delta) (*ship.Delta, error) {
 		return d.From(next)
 	}
 	return d, nil
+}
+
+// noteDisputed remembers that a delivery has contradicted the group's last record, and reports
+// whether that is new. Memory is enough, because the relay keeps trying.
+func (s *Store) noteDisputed(id redoubt.GroupID, last ship.Fingerprint) bool {
+	old, _ := s.disputed.Swap(id, last)
+	return old != last
+}
+
+// tellEnd puts into w what the sender must check before it continues the stream.
+func (st *stream) tellEnd(w *ship.Welcome) {
+	_, w.Last = st.end()
+	disputed, _ := st.s.disputed.Load(st.group)
+	w.Disputed = disputed == w.Last
 }
 
 // Close ends the delivery, and with the last one a stream that the source does not attend.

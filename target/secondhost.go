@@ -11,77 +11,6 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// kin is how a life of a source stands to the one that is known to be right.
-type kin int
-
-const (
-	kinSame   kin = iota // it is that one, or nothing is known
-	kinNext              // it goes on from it
-	kinSecond            // it is, or goes on from, one that was found to be a second host
-	kinOld               // it does not have what was stored: an old state of the host, or a copy of one
-)
-
-// kinOf judges the sender of h, and says why it is kinOld. A life that goes on
-// from several known ones is what the last of them was. compares says that the sender
-// begins an epoch with a comparison of its disks, whatever it has shipped.
-func kinOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool) (k kin, why string) {
-	if h.Life == nil || l.Life == "" {
-		return kinSame, ""
-	}
-	k = kinOld
-	var until redoubt.LSN
-	chain := append(slices.Clone(h.Life.Before), ship.PastLife{ID: h.Life.ID, Until: h.Life.Sent})
-	for i, life := range slices.Backward(chain) {
-		if _, second := l.Other(life.ID); second {
-			return kinSecond, ""
-		}
-		if life.ID == l.Lost {
-			break
-		}
-		if life.ID == l.Life {
-			k, until = kinNext, life.Until
-			if i == len(chain)-1 {
-				k = kinSame
-			}
-			break
-		}
-	}
-	if k == kinOld && followed(l, g, h) {
-		return kinNext, ""
-	}
-	at := shippedBy(l, g, h.Epoch)
-	switch {
-	case k == kinOld:
-		return kinOld, "the source is a copy of the host that shipped what is stored, or was put back to an earlier state of itself"
-	case at <= until || compares || followed(l, g, h) || k == kinSame && (h.Probe || h.Watch): // deltas come beside these
-		return k, ""
-	}
-	return kinOld, fmt.Sprintf("the source was put back to an earlier state of itself: it had shipped up to LSN %d then, and %d is stored", until, at)
-}
-
-// followed reports whether the sender of h has the history from after the known life
-// from the secondary itself, as a replica, to the end: a host that is new, or has
-// lost its journal, comes home so, and no copy of the old one has that epoch.
-func followed(l *catalog.Lives, g *catalog.Group, h *ship.Hello) bool {
-	at, ok := g.Lineage.ForkFrom(h.Epoch)
-	return ok && h.Epoch > l.Epoch && (h.Epoch == g.Epoch || h.Head >= at)
-}
-
-// shippedBy returns the last LSN of which it is certain that the right life, or one
-// before it, has shipped it; 0 if it has shipped nothing since its epoch began, and
-// the sender is in that epoch or a later one: such a sender had what it begins with,
-// whatever its journal held before.
-func shippedBy(l *catalog.Lives, g *catalog.Group, sender redoubt.Epoch) redoubt.LSN {
-	last := g.Committed.LSN
-	if at, over := g.Lineage.ForkFrom(l.Epoch); over {
-		last = min(at, last)
-	}
-	if f, ok := g.Lineage.Find(l.Epoch); ok && sender >= l.Epoch && last <= f.At {
-		return 0
-	}
-	return last
-}
-
 // claim is a life of a group's source that wants to take the place of the right
 // one, whose stream may be alive. That one is made to connect again: if it does,
 // there are two hosts. Nothing else proves it: what a host has sent may arrive long after its end.
@@ -96,9 +25,9 @@ type claim struct {
 // claimKept is how long a claim is remembered that is not made again.
 const claimKept = time.Minute
 
-// weigh hears a claim. decided says that it can be judged: the right life is
-// there, or it has been silent long enough.
-func (s *Store) weigh(l *catalog.Lives, h *ship.Hello) (there, decided bool) {
+// challenge records a claim, and makes the accepted start reconnect. decided says that it has
+// done so (there), or has been silent long enough.
+func (s *Store) challenge(l *catalog.Lives, h *ship.Hello) (there, decided bool) {
 	now := time.Now()
 	s.mu.Lock()
 	c, st := s.claims[h.Group], s.streams[h.Group]
@@ -137,45 +66,45 @@ func (s *Store) answered(st *stream) {
 	}
 }
 
-// meet finds out whether the group's source is the host that it was. ok says that
+// checkHost finds out whether the group's source is the host that it was. ok says that
 // it may go on; if it has not what is stored, why is not empty. Otherwise w
 // refuses it, or err says that it must come again.
-func (s *Store) meet(ctx context.Context, g *catalog.Group, h *ship.Hello, w *ship.Welcome) (why string, ok bool, err error) {
+func (s *Store) checkHost(ctx context.Context, g *catalog.Group, h *ship.Hello, w *ship.Welcome) (why string, ok bool, err error) {
 	if h.Life == nil {
 		return "", true, nil
 	}
 	l := s.catalog.Lives(g.ID)
 	compares := h.Epoch < g.Epoch && !s.resyncFrom(g).IsZero()
-	k, why := kinOf(&l, g, h, compares)
+	k, why := relationOf(&l, g, h, compares)
 	owns := g.Owner == s.o.ID && !h.Probe
 	switch {
-	case k == kinSecond:
+	case k == secondHost:
 		return "", false, s.refuse(ctx, g, h, l, w)
-	case k == kinSame && owns:
-		return "", true, s.foundAgain(ctx, g, h.Life, l)
-	case k == kinSame, k == kinNext && !owns:
+	case k == sameStart && owns:
+		return "", true, s.withdrawMismatch(ctx, g, h.Life, l)
+	case k == sameStart, k == laterStart && !owns:
 		return "", true, nil
-	case k == kinOld && l.Lost == h.Life.ID:
+	case k == olderCopy && l.Lost == h.Life.ID:
 		return why, true, nil // it is known, and an operator decides
 	case !owns && !h.Probe:
 		return "", true, nil // the owner decides
 	case h.Probe:
 		return "", false, undecided(h)
 	}
-	there, decided := s.weigh(&l, h)
-	if _, relayed := runsOf(s.catalog, g); relayed && decided && !there && k == kinNext {
+	there, decided := s.challenge(&l, h)
+	if _, relayed := runsOf(s.catalog, g); relayed && decided && !there && k == laterStart {
 		if err := s.endDeliveries(ctx, g); err != nil {
 			return "", false, err
 		}
-		k, why = kinOf(&l, g, h, compares)
+		k, why = relationOf(&l, g, h, compares)
 	}
 	switch {
 	case !decided:
 		return "", false, undecided(h)
 	case there:
 		return "", false, s.refuse(ctx, g, h, l, w)
-	case k == kinNext:
-		return "", true, s.foundAgain(ctx, g, h.Life, l)
+	case k == laterStart:
+		return "", true, s.withdrawMismatch(ctx, g, h.Life, l)
 	case compares:
 		return "", true, nil // all is compared, and the right one is silent
 	}
@@ -196,13 +125,13 @@ func (s *Store) setLives(ctx context.Context, c catalog.SetLives) error {
 	return err
 }
 
-// foundAgain takes back what a life without what is stored has led to: the right one is
+// withdrawMismatch takes back what a life without what is stored has led to: the right one is
 // there. That life is a second host then, unless it is this host, which has come home since.
-func (s *Store) foundAgain(ctx context.Context, g *catalog.Group, right *ship.Life, l catalog.Lives) error {
+func (s *Store) withdrawMismatch(ctx context.Context, g *catalog.Group, right *ship.Life, l catalog.Lives) error {
 	if l.Lost == "" {
 		return nil
 	}
-	back, second := l, !wasLost(&l, right)
+	back, second := l, !causedMismatch(&l, right)
 	if second {
 		now := s.o.Now().UnixNano()
 		back = l.Note(catalog.OtherLife{Life: l.Lost, Since: now, Seen: now})
@@ -221,8 +150,8 @@ func (s *Store) foundAgain(ctx context.Context, g *catalog.Group, right *ship.Li
 	return err
 }
 
-// wasLost reports whether the last that is known of a host is that it came without what is stored.
-func wasLost(l *catalog.Lives, host *ship.Life) bool {
+// causedMismatch reports whether the last that is known of a host is that it came without what is stored.
+func causedMismatch(l *catalog.Lives, host *ship.Life) bool {
 	for _, life := range slices.Backward(append(slices.Clone(host.Before), ship.PastLife{ID: host.ID})) {
 		if life.ID == l.Lost || life.ID == l.Life {
 			return life.ID == l.Lost

@@ -154,10 +154,10 @@ func TestLivesGoOn(t *testing.T) {
 		t.Fatalf("%+v, %s", l, g.State)
 	}
 	back := catalog.Lives{Life: "b", Epoch: 1}
-	if k, why := kinOf(&back, &g, &ship.Hello{Epoch: 1, Life: &ship.Life{ID: "e", Before: append(past, ship.PastLife{ID: "b", Until: g.Committed.LSN})}}, false); k != kinNext {
+	if k, why := relationOf(&back, &g, &ship.Hello{Epoch: 1, Life: &ship.Life{ID: "e", Before: append(past, ship.PastLife{ID: "b", Until: g.Committed.LSN})}}, false); k != laterStart {
 		t.Errorf("%d, %s", k, why)
 	}
-	if k, why := kinOf(&back, &g, &ship.Hello{Epoch: 1, Life: &ship.Life{ID: "b", Sent: g.Committed.LSN - 1}}, false); k != kinOld {
+	if k, why := relationOf(&back, &g, &ship.Hello{Epoch: 1, Life: &ship.Life{ID: "b", Sent: g.Committed.LSN - 1}}, false); k != olderCopy {
 		t.Errorf("a running machine that was put back: %d, %s", k, why)
 	}
 }
@@ -199,16 +199,16 @@ func TestANewHostComesHome(t *testing.T) {
 	for name, c := range map[string]struct {
 		epoch redoubt.Epoch
 		head  redoubt.LSN
-		want  kin
+		want  relation
 	}{
-		"it asks who writes":       {2, 250, kinNext},
-		"it writes":                {3, 260, kinNext},
-		"its copy was not whole":   {2, 249, kinOld},
-		"it is an old one's copy":  {1, 400, kinOld},
-		"it is of another history": {4, 400, kinOld},
+		"it asks who writes":       {2, 250, laterStart},
+		"it writes":                {3, 260, laterStart},
+		"its copy was not whole":   {2, 249, olderCopy},
+		"it is an old one's copy":  {1, 400, olderCopy},
+		"it is of another history": {4, 400, olderCopy},
 	} {
 		for host, before := range map[string][]ship.PastLife{"new": nil, "put back before": {{ID: "old", Until: 50}}} {
-			if k, why := kinOf(&l, &g, &ship.Hello{Epoch: c.epoch, Head: c.head, Life: &ship.Life{ID: "new", Before: before}}, false); k != c.want {
+			if k, why := relationOf(&l, &g, &ship.Hello{Epoch: c.epoch, Head: c.head, Life: &ship.Life{ID: "new", Before: before}}, false); k != c.want {
 				t.Errorf("a host that was %s, %s: %d, %s", host, name, k, why)
 			}
 		}
@@ -225,18 +225,18 @@ func TestAKillBeforeTheResynchronisationBegins(t *testing.T) {
 		return &ship.Hello{Epoch: e, Head: 1000, Life: &ship.Life{ID: "next", Sent: 1000, Before: []ship.PastLife{{ID: "chosen", Until: until}}}}
 	}
 	g := catalog.Group{Epoch: 2, Lineage: lin, Committed: redoubt.Position{Epoch: 2, LSN: 1000}}
-	if k, why := kinOf(&l, &g, hello(2, 5), false); k != kinNext {
+	if k, why := relationOf(&l, &g, hello(2, 5), false); k != laterStart {
 		t.Errorf("after a kill before the epoch: %d, %s", k, why)
 	}
 	g.Committed.LSN = 1010
-	if k, why := kinOf(&l, &g, hello(2, 1010), false); k != kinNext {
+	if k, why := relationOf(&l, &g, hello(2, 1010), false); k != laterStart {
 		t.Errorf("after a kill in the epoch: %d, %s", k, why)
 	}
-	if k, _ := kinOf(&l, &g, hello(2, 1009), false); k != kinOld {
+	if k, _ := relationOf(&l, &g, hello(2, 1009), false); k != olderCopy {
 		t.Errorf("without what it has shipped in the epoch: %d", k)
 	}
 	g = catalog.Group{Epoch: 3, Lineage: append(lin, redoubt.Fork{Epoch: 3, Parent: 2, At: 1000}), Committed: redoubt.Position{Epoch: 3, LSN: 1000}}
-	if k, why := kinOf(&l, &g, hello(3, 5), false); k != kinNext {
+	if k, why := relationOf(&l, &g, hello(3, 5), false); k != laterStart {
 		t.Errorf("after a second resynchronisation: %d, %s", k, why)
 	}
 }
@@ -263,7 +263,7 @@ func TestAHostIsNoCopyOfItself(t *testing.T) {
 			g, err := store.group(src.group)
 			noErr(t, err)
 			g.Epoch, g.Lineage = 3, redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 1}, {Epoch: 3, Parent: 2, At: 2}} // failed over and back
-			_, ok, err = store.meet(t.Context(), &g, &h, &ship.Welcome{})
+			_, ok, err = store.checkHost(t.Context(), &g, &h, &ship.Welcome{})
 			return err == nil
 		})
 		if l := store.catalog.Lives(src.group); !ok || l.Lost != "" || len(l.Others) > 0 {

@@ -114,7 +114,7 @@ func (c *caller) identify(ctx context.Context) (w ship.Welcome, ok bool, err err
 		return w, false, err
 	}
 	w = s.welcome(&c.g)
-	c.behind, ok, err = s.meet(ctx, &c.g, h, &w)
+	c.behind, ok, err = s.checkHost(ctx, &c.g, h, &w)
 	return w, ok, err
 }
 
@@ -227,6 +227,7 @@ func (c *caller) open(ctx, conn context.Context) (ship.Welcome, ship.Stream, err
 	}
 	w := s.welcome(&g)
 	w.Second, w.Sealed, w.Run = s.Second(&g), sealed, lowest
+	st.tellEnd(&w)
 	if w.Gap, err = s.openGap(ctx, &g, h.GivenUp); err != nil {
 		st.Close()
 		return ship.Welcome{}, nil, err

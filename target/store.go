@@ -51,19 +51,21 @@ type Store struct {
 
 	complaints complaint.Causes // of what sources do as often as they like
 
+	disputed sync.Map // by group: the stored ship.Fingerprint that a delivery has contradicted
+
 	room    *semaphore.Weighted // bytes of pending deltas
 	kick    chan struct{}       // wakes the committer
 	counter counters
 
-	mu       sync.Mutex
-	streams  map[redoubt.GroupID]*stream
-	joining  map[redoubt.GroupID]*waitlock.Mutex // one Hello at a time
-	shares   shares
-	contacts map[redoubt.GroupID]Contact
-	claims   map[redoubt.GroupID]*claim
-	heirs    map[redoubt.GroupID]claim // lives that only deliveries speak for
-	opened   uint64                    // streams so far
-	closed   bool
+	mu         sync.Mutex
+	streams    map[redoubt.GroupID]*stream
+	joining    map[redoubt.GroupID]*waitlock.Mutex // one Hello at a time
+	shares     shares
+	contacts   map[redoubt.GroupID]Contact
+	claims     map[redoubt.GroupID]*claim
+	successors map[redoubt.GroupID]claim // lives that only deliveries speak for
+	opened     uint64                    // streams so far
+	closed     bool
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -78,7 +80,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s := &Store{o: o, node: o.Node, catalog: o.Node.Catalog(),
 		room: semaphore.NewWeighted(o.PendingBytes), kick: make(chan struct{}, 1),
-		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*waitlock.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, heirs: map[redoubt.GroupID]claim{}, leases: thin.NewLeases()}
+		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*waitlock.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, successors: map[redoubt.GroupID]claim{}, leases: thin.NewLeases()}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	var err error
 	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes}); err != nil {

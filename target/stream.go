@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,18 +46,19 @@ type stream struct {
 	revision uint64 // of the documents when shares was found; both owned by follow
 	shares   bool   // the source shares a link
 
-	mu      sync.Mutex    // never held when the store's is taken
-	next    redoubt.LSN   // first LSN of the next delta
-	ordinal uint64        // of the next segment
-	last    int64         // time of the last write before next, as the catalog has it
-	own     int64         // the same by the writer's clock, without ahead; 0: not known
-	skew    time.Duration // by which the writer's clock differs from this side's; negative: it is behind
-	ahead   time.Duration // that is taken from the writer's times
-	delays  ship.Delays   // as the sender told them
-	pending []*item       // in order; the first of them may be in a proposal
-	flying  int           // items of pending that are in a proposal
-	err     error         // why the stream is over
-	atRest  *sync.Cond    // flying is 0
+	mu      sync.Mutex       // never held when the store's is taken
+	next    redoubt.LSN      // first LSN of the next delta
+	record  ship.Fingerprint // of the last record before next that has an entry
+	ordinal uint64           // of the next segment
+	last    int64            // time of the last write before next, as the catalog has it
+	own     int64            // the same by the writer's clock, without ahead; 0: not known
+	skew    time.Duration    // by which the writer's clock differs from this side's; negative: it is behind
+	ahead   time.Duration    // that is taken from the writer's times
+	delays  ship.Delays      // as the sender told them
+	pending []*item          // in order; the first of them may be in a proposal
+	flying  int              // items of pending that are in a proposal
+	err     error            // why the stream is over
+	atRest  *sync.Cond       // flying is 0
 }
 
 func newStream(s *Store, g *catalog.Group, ordinal uint64, tail redoubt.LSN) *stream {
@@ -65,6 +67,13 @@ func newStream(s *Store, g *catalog.Group, ordinal uint64, tail redoubt.LSN) *st
 	st.ctx, st.cancel = context.WithCancel(s.ctx)
 	st.atRest = sync.NewCond(&st.mu)
 	return st
+}
+
+// end returns the LSN that the stream needs next, and the fingerprint of its last record.
+func (st *stream) end() (next redoubt.LSN, last ship.Fingerprint) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.next, st.record
 }
 
 // Begin checks that the stream starts right after what is committed.
@@ -107,7 +116,7 @@ func (st *stream) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 		it.seg = newSegment(d, st.ordinal, st.k, st.m)
 		it.seg.FirstTime, it.seg.LastTime = st.stamp(d.FirstTime, d.LastTime)
 		st.ordinal++
-		st.next = d.Last + 1
+		st.next, st.record = d.Last+1, cmp.Or(d.LastFingerprint(d.Last), st.record)
 		st.pending = append(st.pending, it)
 		st.s.run(func() { st.storeItem(it) }) // under mu: Close fails the stream before it waits
 	}
@@ -296,6 +305,9 @@ func (s *Store) openStream(ctx context.Context, id redoubt.GroupID, h *ship.Hell
 		return nil, g, err
 	}
 	st := newStream(s, &g, s.catalog.SegmentCount(id, g.Epoch), h.Tail)
+	if st.record, err = s.history.LastFingerprint(ctx, &g, g.Committed); err != nil { // a lost segment must not stop protection
+		s.o.Logger.Warn("cannot read the last stored write; the stream continues without checking it", "group", id, "err", err)
+	}
 	st.names = diskNames(h)
 	st.unattended = h.Warrant != nil
 	st.relayed = h.Relayed || st.unattended

@@ -110,6 +110,7 @@ var tiers = []*group{
 				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut TestPowerCutIsSeen
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
 				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestReconnectAfterKill
+				TestRestoredHostIsNotTakenForEqual
 				TestRelayBesideASourceWithADamagedSpool TestRelayBytesOfClones TestRelayCarriesChangesOfAGroup
 				TestRelayCarriesFailovers TestRelayFaults TestRelayFullAndOnFull TestRelayIsBypassed
 				TestRelayLeavesOutOverwrittenBlocks TestRelayLosesItsGateway TestRelayOutlivesItsHost

@@ -10,26 +10,35 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // errOlder: somebody has writes of production that its own journal lacks. Only what is
 // durable there is shipped, so no crash leads to it.
 var errOlder = fmt.Errorf("its folder was put back from an older copy: %w", redoubt.ErrState)
 
-// reopenedKey is where production's journal has the LSN at which it was opened again,
-// until the old primary is known to have no later one.
+// reopenedKey is where production's journal has the LSN at which it was opened again, until the
+// old primary has answered. It is needed only for an old primary that reports no fingerprints.
 const reopenedKey = "reopened"
 
 // reopenPatience is how long production that is opened again waits for the old primary.
 const reopenPatience = time.Second
 
-// older returns errOlder if what who has is above end, where the journal ended.
-func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, hint string) error {
-	if has.Epoch != in.Epoch || has.LSN <= end {
+// older returns errOlder if who has a write that the journal does not have at or below end.
+// has is the position of who, and last the fingerprint of its last record.
+func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, last ship.Fingerprint, hint string) error {
+	var why string
+	switch {
+	case has.Epoch != in.Epoch:
+		return nil
+	case has.LSN > end:
+		why = fmt.Sprintf("ended at LSN %d, and %s has %s", end, who, has)
+	case last.Contradicts(ship.JournalFingerprint(in.journal, last.LSN)):
+		why = fmt.Sprintf("has another write at LSN %d than %s", last.LSN, who)
+	default:
 		return nil
 	}
-	return &redoubt.Error{Op: "go on with production of", Object: string(in.Group), Hint: hint,
-		Err: fmt.Errorf("the journal in %s ended at LSN %d, and %s has %s: %w", in.dir, end, who, has, errOlder)}
+	return &redoubt.Error{Op: "go on with production of", Object: string(in.Group), Hint: hint, Err: fmt.Errorf("the journal in %s %s: %w", in.dir, why, errOlder)}
 }
 
 // vet refuses production whose journal is open, before anything is served, if it would show
@@ -40,18 +49,22 @@ func (m *Manager) vet(ctx context.Context, in *Instance, again bool) error {
 	}
 	g, _ := m.o.Node.Catalog().Group(in.Group)
 	head := in.journal.Head().LSN
-	if err := in.older(head, "the stored history", g.Committed, ""); err != nil || !again {
+	var last ship.Fingerprint
+	if again {
+		last, _ = m.o.Store.History().LastFingerprint(ctx, &g, g.Committed) // if it is unknown, the stream checks it later
+	}
+	if err := in.older(head, "the stored history", g.Committed, last, ""); err != nil || !again {
 		return err
 	}
 	if at, ok, err := in.reopenedAt(); err != nil || ok && at < head {
-		return err // it was written to since: dialFollower decides
+		return err // it was written to since: the reverse stream decides
 	}
 	if g.Moved() && g.State != catalog.StateFailedOver {
 		ctx, cancel := context.WithTimeout(ctx, reopenPatience)
 		defer cancel()
 		p := &production{Instance: in, m: m, lineage: g.Lineage}
 		w, _ := p.askSource(ctx, g.SourceAddr) // production does not depend on an answer
-		if err := in.older(head, "the old primary", w.Committed, ""); err != nil {
+		if err := in.older(head, "the old primary", w.Committed, ship.Fingerprint{}, ""); err != nil {
 			return err
 		}
 	}
@@ -67,8 +80,23 @@ func (in *Instance) reopenedAt() (at redoubt.LSN, ok bool, err error) {
 	return redoubt.LSN(n), true, err
 }
 
-// dialFollower connects to the old primary for the stream, unless it has other writes under
-// the LSNs that production has given since it was opened again.
+// inherited returns the fingerprint of a record from before the failover, which only the history has.
+func (p *production) inherited(ctx context.Context, lsn redoubt.LSN) ship.Fingerprint {
+	g, _ := p.m.o.Node.Catalog().Group(p.Group)
+	for _, st := range g.Lineage.Path(redoubt.Position{Epoch: p.Epoch, LSN: p.Point.LSN}) {
+		if st.From < lsn && lsn <= st.To {
+			f, err := p.m.o.Store.History().LastFingerprint(ctx, &g, redoubt.Position{Epoch: st.Epoch, LSN: lsn})
+			if err != nil {
+				p.log.Warn("cannot read the last write that the old primary shares with production", "lsn", lsn, "err", err)
+			}
+			return f
+		}
+	}
+	return ship.Fingerprint{}
+}
+
+// dialFollower connects to the old primary for the stream. One of an older version cannot have its
+// disks compared on request, so it is refused if it has writes that production has lost.
 func (r *reverse) dialFollower(ctx context.Context, addr string) (net.Conn, error) {
 	p := r.p
 	at, ok, err := p.reopenedAt()
@@ -86,15 +114,25 @@ func (r *reverse) dialFollower(ctx context.Context, addr string) (net.Conn, erro
 
 func (p *production) vetFollower(ctx context.Context, addr string, reopened redoubt.LSN) error {
 	w, err := p.askSource(ctx, addr)
-	if err != nil {
+	if err != nil || w.Last.LSN != 0 { // the sender checks the fingerprint
 		return err
 	}
-	return p.older(reopened, "the old primary", w.Committed, "production has gone on without these writes, and nothing is shipped to the old primary. "+
-		"Stop redoubtd there, copy its disks if you need them, remove the group's folder there and start it; what differs is overwritten then")
+	return p.older(reopened, "the old primary", w.Committed, w.Last, "production has gone on without these writes, and nothing is shipped to the old primary. "+
+		"Upgrade it; or stop redoubtd there, copy its disks if you need them, remove the group's folder there and start it; what differs is overwritten then")
 }
 
-// parted returns the refusal of dialFollower while that keeps the old primary from following.
+// parted returns why the history or the old primary cannot follow production, if one of them has
+// writes that production does not.
 func (p *production) parted() error {
+	p.mu.Lock()
+	toStore := p.sender
+	p.mu.Unlock()
+	if toStore != nil {
+		if err := toStore.Status().LastError; errors.Is(err, ship.ErrDiverged) {
+			return &redoubt.Error{Op: "store the writes of production of", Object: string(p.Group), Err: fmt.Errorf("the stored history has other writes: %w", errOlder),
+				Hint: "no recovery points are made. Copy its disks if you need their latest writes, then stop redoubtd there, and at another master target run: redoubt failover unplanned " + string(p.Group)}
+		}
+	}
 	if s := p.reverseStatus(); s != nil && !s.Connected && errors.Is(s.LastError, errOlder) {
 		return s.LastError
 	}

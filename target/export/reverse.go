@@ -194,8 +194,8 @@ func (r *reverse) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: reverseCursor, Current: p.disks, Recent: p.disks,
-			Hello: func() ship.Hello { return p.hello(true) },
-			Dial:  r.dialFollower, Addrs: func() []string { return []string{r.address()} },
+			Hello: func() ship.Hello { return p.hello(true) }, Inherited: p.inherited,
+			Dial: r.dialFollower, Addrs: func() []string { return []string{r.address()} },
 			OnWelcome: r.onWelcome, OnResync: r.onResync, Logger: p.log, Now: p.m.o.Now,
 		})
 		r.mu.Lock()

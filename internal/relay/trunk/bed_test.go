@@ -147,6 +147,7 @@ type group struct {
 	terms     atomic.Pointer[Terms]
 	stuck     sync.Mutex // while it is held the owner takes nothing
 	committed atomic.Uint64
+	link      atomic.Value // of the last delta, as a string
 }
 
 func (g *group) Heartbeat(redoubt.LSN, int64, int64) {}
@@ -156,6 +157,7 @@ func (g *group) safe() redoubt.LSN                   { return redoubt.LSN(g.comm
 func (g *group) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 	g.stuck.Lock()
 	defer g.stuck.Unlock()
+	g.link.Store(string(d.AppendLink(nil)))
 	g.committed.CompareAndSwap(uint64(d.First-1), uint64(d.Last))
 	done(redoubt.Position{Epoch: 1, LSN: g.safe()}, nil)
 }

@@ -151,6 +151,10 @@ func (x *exit) handOn(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) er
 	if p.data = nil; err != nil {
 		return err
 	}
+	if len(seal) == ship.SealLen+ship.LinkLen {
+		d.SetLink([ship.LinkLen]byte(seal[ship.SealLen:]))
+		seal = seal[:ship.SealLen]
+	}
 	defer time.AfterFunc(stuckFor, func() {
 		x.cancel(fmt.Errorf("its owner has taken nothing for %s: %w", stuckFor, redoubt.ErrUnavailable))
 	}).Stop()

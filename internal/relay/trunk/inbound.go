@@ -54,7 +54,9 @@ func (in *inbound) run() error {
 		return err
 	}
 	defer in.g.leave(in)
-	if err := writeRing(in.conn, frameWelcome, in.ring.ringState); err != nil {
+	welcome := in.ring.ringState
+	welcome.Links = true
+	if err := writeRing(in.conn, frameWelcome, welcome); err != nil {
 		in.cancel(err)
 	}
 	in.workers.Go(func() { in.quit(in.speak()) })

@@ -3,6 +3,7 @@ package trunk
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/throttle"
@@ -70,6 +71,9 @@ func (l *Lane) send(delta, seal []byte) error {
 	d, err := ship.Parse(delta)
 	if err != nil {
 		return err
+	}
+	if l.s.conn.ring.Links {
+		seal = d.AppendLink(slices.Clip(seal))
 	}
 	head := d.AppendOutline(appendSized(nil, seal))
 	size := len(head)

@@ -69,6 +69,8 @@ type ringState struct {
 	ID    string `json:"ring"`
 	Slots uint64 `json:"slots"`
 	Added uint64 `json:"added"` // blocks so far; the next one gets slot Added % Slots
+	// Links says, in a welcome, that the gateway takes a delta's link behind its seal.
+	Links bool `json:"links,omitempty"`
 }
 
 // report is a gateway's news of a lane.

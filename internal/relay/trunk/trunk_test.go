@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/netmux"
 	"github.com/redoubt-dr/redoubt/internal/throttle"
 	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 const mib = 1 << 20
@@ -37,6 +38,19 @@ func TestClonesGoOnce(t *testing.T) {
 	clones[0].hangUp()
 	if n := b.group("late", "late").write(image); n > mib/100 {
 		t.Errorf("a clone after a reconnect costs %d bytes", n)
+	}
+}
+
+func TestLinkReachesTheOwner(t *testing.T) {
+	b := newBed(t, mib, Options{})
+	g := b.group("h", "g")
+	delta, seal := g.seal(noise(b.rng, 4096))
+	d, err := ship.Parse(delta)
+	b.must(err)
+	const link = "twelve bytes"
+	d.SetLink([ship.LinkLen]byte([]byte(link)))
+	if g.deliver(d.Encoded(), seal); g.link.Load() != link {
+		t.Errorf("the owner got the link %q", g.link.Load())
 	}
 }
 

@@ -1,0 +1,141 @@
+package target
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+// Who may continue a group's history
+//
+// A copy of a machine has the certificate, the group's UUID and the journal of the original, and
+// a machine that is restored from a snapshot uses its LSNs a second time. Before a stream is
+// accepted, the secondary therefore answers three questions:
+//
+//	Question                       Evidence                        If not
+//	May it write this epoch?       certificate, UUID, epoch        it is fenced (admit.go)
+//	Is it the only such host?      the name of its start (Life)    it is refused (secondhost.go)
+//	Does it have what is stored?   the last record's fingerprint   its disks are compared (mismatch)
+//
+// Invariants:
+//
+//  1. A stored history is continued only by a journal that has its last record. ship/chain.go
+//     has that rule, which is the same for deliveries from relays and for reverse replication.
+//  2. The fingerprint is unknown if one side is of an older version, or if the journal has given
+//     up the record. The journal's name and the LSNs that each start has sent are checked as
+//     well for that reason. They can only add a mismatch, never overrule one.
+//  3. Deltas are accepted from one start of the host at a time. Another start replaces it only
+//     if it descends from it, or after an operator has ordered a resynchronisation.
+//  4. A mismatch is stored in the catalog (ResyncRequired), and nothing is accepted until the
+//     disks are compared. It is withdrawn only if it came from a second host and the right one returns.
+//  5. A relay's delivery is accepted or refused, but never causes a mismatch by itself: only the
+//     source's own Hello does.
+//  6. A secondary that was restored from a backup and is merely behind is no mismatch, as long as
+//     the journal still has the records that it lacks.
+//
+// None of this proves that a disk holds what its journal wrote. Only a comparison of content does.
+
+// mismatch says why what the primary's journal has does not follow what is stored, so that
+// its disks must be compared; "": it does. known is the journal that was shipped before,
+// lives are the hosts that have spoken as the source, and behind is what speaks against
+// this one.
+func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h *ship.Hello, behind string) string {
+	switch {
+	case known.Lost != "" && resyncRequired(g) && (behind != "" || h.Life == nil || lives.Lost == ""):
+		return known.Lost
+	case h.UUID != g.UUID:
+		return "the source has lost its state and its journal"
+	case known.Journal != "" && h.Journal != "" && known.Journal != h.Journal:
+		return "the source's journal was lost: it has another one now"
+	case h.Epoch != g.Epoch:
+		return behind
+	case h.Head < g.Committed.LSN && !h.Probe && !h.Watch: // deltas come while these are on their way
+		return fmt.Sprintf("the source's journal ends at LSN %d, before %d, which is stored: it is an old copy", h.Head, g.Committed.LSN)
+	case h.DiffersAt != 0 && h.DiffersAt <= g.Committed.LSN:
+		return fmt.Sprintf("the source does not have the write that is stored at LSN %d: it was put back to an earlier state of itself", h.DiffersAt)
+	case h.Tail > g.Committed.LSN+1 && h.GivenUp+1 < h.Tail:
+		return fmt.Sprintf("the source's journal begins at LSN %d, and what is stored ends at %d", h.Tail, g.Committed.LSN)
+	case h.Acked > g.Committed.LSN:
+		return fmt.Sprintf("what is stored ends at LSN %d; it had reached %d, and the source's journal has given up records since", g.Committed.LSN, h.Acked)
+	}
+	return behind
+}
+
+// resyncRequired reports whether the group waits for a resynchronisation, also under a pause.
+func resyncRequired(g *catalog.Group) bool {
+	return g.State == catalog.StateResyncRequired || g.Prior == catalog.StateResyncRequired
+}
+
+// relation says how a start of a source is related to the one whose stream is accepted.
+type relation int
+
+const (
+	sameStart  relation = iota // it is that one, or nothing is known
+	laterStart                 // it goes on from it
+	secondHost                 // it is, or goes on from, one that was found to be a second host
+	olderCopy                  // it does not have what was stored: an old state of the host, or a copy of one
+)
+
+// relationOf classifies the sender of h, and gives the reason if it is an olderCopy. A start that
+// descends from several known ones is classified by the last of them. compares says that the sender
+// begins an epoch with a comparison of its disks, whatever it has shipped.
+func relationOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool) (k relation, why string) {
+	if h.Life == nil || l.Life == "" {
+		return sameStart, ""
+	}
+	k = olderCopy
+	var until redoubt.LSN
+	chain := append(slices.Clone(h.Life.Before), ship.PastLife{ID: h.Life.ID, Until: h.Life.Sent})
+	for i, life := range slices.Backward(chain) {
+		if _, second := l.Other(life.ID); second {
+			return secondHost, ""
+		}
+		if life.ID == l.Lost {
+			break
+		}
+		if life.ID == l.Life {
+			k, until = laterStart, life.Until
+			if i == len(chain)-1 {
+				k = sameStart
+			}
+			break
+		}
+	}
+	if k == olderCopy && wasReplica(l, g, h) {
+		return laterStart, ""
+	}
+	at := lastShipped(l, g, h.Epoch)
+	switch {
+	case k == olderCopy:
+		return olderCopy, "the source is a copy of the host that shipped what is stored, or was put back to an earlier state of itself"
+	case at <= until || compares || wasReplica(l, g, h) || k == sameStart && (h.Probe || h.Watch): // deltas come beside these
+		return k, ""
+	}
+	return olderCopy, fmt.Sprintf("the source was put back to an earlier state of itself: it had shipped up to LSN %d then, and %d is stored", until, at)
+}
+
+// wasReplica reports whether the sender of h has received all of the history after the known
+// start by reverse replication. A new host, or one that has lost its journal, returns in this
+// way, and no copy of the old host has that epoch.
+func wasReplica(l *catalog.Lives, g *catalog.Group, h *ship.Hello) bool {
+	at, ok := g.Lineage.ForkFrom(h.Epoch)
+	return ok && h.Epoch > l.Epoch && (h.Epoch == g.Epoch || h.Head >= at)
+}
+
+// lastShipped returns the last LSN of which it is certain that the right life, or one
+// before it, has shipped it; 0 if it has shipped nothing since its epoch began, and
+// the sender is in that epoch or a later one: such a sender had what it begins with,
+// whatever its journal held before.
+func lastShipped(l *catalog.Lives, g *catalog.Group, sender redoubt.Epoch) redoubt.LSN {
+	last := g.Committed.LSN
+	if at, over := g.Lineage.ForkFrom(l.Epoch); over {
+		last = min(at, last)
+	}
+	if f, ok := g.Lineage.Find(l.Epoch); ok && sender >= l.Epoch && last <= f.At {
+		return 0
+	}
+	return last
+}
