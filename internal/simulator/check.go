@@ -84,35 +84,36 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	case h.role == pki.RoleTarget:
 		return m.at(g.GetPromotion().GetPosition()), m.doubt, "the promoted point had"
 	}
-	if from := m.failedBackFrom(g, own); from != nil {
+	from, direct := m.ancestor(g)
+	atSecondary := from != nil && !strings.HasPrefix(from.host, sourceName)
+	switch {
+	case atSecondary && direct:
 		if m.unproven {
 			doubt = m.doubt
 		}
 		return from.now, doubt, "before the failback " + from.host + " served"
-	}
-	if own == nil {
+	case own == nil:
 		return nil, 0, ""
+	case atSecondary: // a failback, or a resync after it, in an epoch that no client saw
+		return slices.Concat(from.now, own.now), m.doubt, "in an earlier epoch its clients wrote"
 	}
 	return own.now, m.doubt, "in the epoch before its clients wrote"
 }
 
-// failedBackFrom returns the history at the secondary that a source's new epoch continues, or nil
-// if it continues the source's own.
-func (m *model) failedBackFrom(g *adminv1.Group, own *history) *history {
+// ancestor returns the history of the nearest epoch before the group's that a client has seen, and
+// whether that is the epoch's parent.
+func (m *model) ancestor(g *adminv1.Group) (_ *history, direct bool) {
 	epoch := g.Head.GetEpoch()
 	for _, fork := range slices.Backward(g.GetLineage()) {
 		if fork.GetEpoch() != epoch {
 			continue
 		}
-		epoch = fork.GetParent()
-		if h := m.newest(func(h *history) bool { return h.epoch == epoch || h == own }); h != nil && h.epoch == epoch {
-			if strings.HasPrefix(h.host, sourceName) {
-				return nil
-			}
-			return h
+		if h := m.newest(func(h *history) bool { return h.epoch == fork.GetParent() }); h != nil {
+			return h, epoch == g.Head.GetEpoch()
 		}
+		epoch = fork.GetParent()
 	}
-	return nil
+	return nil, false
 }
 
 // checkLossless follows a planned failover from the history before.

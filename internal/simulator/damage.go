@@ -1,8 +1,10 @@
 package simulator
 
 import (
+	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing/synctest"
@@ -108,7 +110,14 @@ func (s *site) clone() {
 	source := s.source()
 	synctest.Wait()
 	files := readFolder(source.dir)
-	h := s.addHost(cloneName, pki.RoleSource, "source: {targets: ["+founders+"]}")
+	// The list of groups has the paths of the original's images, so the configuration takes its place.
+	delete(files, "data/groups.list")
+	var disks []string
+	for _, d := range s.groupDisks {
+		disks = append(disks, fmt.Sprintf("{name: %s, path: %s}", d.GetName(), filepath.Join(s.root, cloneName, "images", d.GetName())))
+	}
+	h := s.addHost(cloneName, pki.RoleSource, fmt.Sprintf("source: {targets: [%s], groups: [{name: %s, journal: {segment: 1MiB, max: 16MiB}, disks: [%s]}]}",
+		founders, group, strings.Join(disks, ", ")))
 	for _, part := range []string{"data", "images", "identity"} {
 		files.restore(h.dir, part)
 	}

@@ -133,7 +133,10 @@ func (s *site) lastResort(node *host) {
 			return
 		}
 	}
-	if s.reopenProduction(node) {
+	if node != nil && node.group.GetState() == "FailingOver" && s.operate(node.name, []string{"failover", "cancel", group}) {
+		return
+	}
+	if s.restartAsHinted() || s.reopenProduction(node) {
 		return
 	}
 	for old, successor := range s.successors {
@@ -156,10 +159,23 @@ func (s *site) lastResort(node *host) {
 	case s.putBack(source):
 	case s.victim != nil && s.host(s.victim.name) != nil:
 		s.replaceNode(s.victim)
-	case source.group.GetError() != "": // a failed disk is opened again at the next start
-		s.stop(source)
-		s.start(source)
 	}
+}
+
+// restartAsHinted restarts a daemon whose status asks for that, once for each host.
+func (s *site) restartAsHinted() bool {
+	asks := func(r *adminv1.HealthReason) bool {
+		return strings.Contains(r.GetText()+r.GetHint(), "restart redoubtd")
+	}
+	for _, h := range s.named("all") {
+		if !h.restarted && slices.ContainsFunc(h.group.GetHealth().GetReasons(), asks) {
+			h.restarted = true
+			s.stop(h)
+			s.start(h)
+			return true
+		}
+	}
+	return false
 }
 
 // reopenProduction opens the stored point at another node, if the node that has production is lost

@@ -58,8 +58,9 @@ type host struct {
 	retired bool          // it has left the site for good
 	skew    time.Duration // how far its clock is ahead
 
-	process *process // nil while it is off
-	exit    error    // why the daemon last ended by itself
+	process   *process // nil while it is off
+	restarted bool     // by the operator, as a remedy
+	exit      error    // why the daemon last ended by itself
 
 	backup folder         // nil until a "backup" step
 	undo   []func() error // puts back the files that were damaged since the daemon last ran

@@ -116,8 +116,8 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	if name, found := strings.CutPrefix(line, "bookmark "+group+" "); found {
 		s.model.bookmarked(strings.Fields(name)[0], s.writers())
 	}
-	before := s.model.newest(func(*history) bool { return true })
-	alone := len(s.writers()) == 1
+	before := s.model.current(sourceName)
+	alone := slices.Equal(s.writers(), []*host{s.source()})
 	ok, _ = s.redoubt(h, args...)
 	if ok && alone && strings.HasPrefix(line, "failover planned") && !strings.Contains(line, "--no-wait") {
 		s.checkLossless(before)
