@@ -179,6 +179,10 @@ bench-relay: deps build ## lag, and write downtime of a planned failover, with a
 bench-target: deps build ## ingest of one and eight groups beside nbdcopy, and a point into a file; BENCH="-mib 256 -rounds 1" (5 minutes)
 	$(GO) run ./bench/target $(BENCH)
 
+.PHONY: bench-proof
+bench-proof: build ## a repeated proof of 1 TiB with 10 GiB of data, and the cost of a background pass (12 minutes, 30 GiB); BENCH="-data-mib 1024"
+	$(GO) run ./bench/proof $(BENCH)
+
 .PHONY: generate
 generate: ## the admin RPC's code from its schema
 	bash scripts/generate.sh

@@ -100,6 +100,7 @@ var importTable = []importRule{
 	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan"}},
 	{"bench/coldcache", []string{"internal/vfs"}},
 	{"bench/stats", nil},
+	{"bench/proof", []string{"internal/oracle", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
 	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
 	{"systest", []string{".", "internal/oracle", "admin/v1", "demo"}},

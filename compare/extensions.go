@@ -128,8 +128,8 @@ func (p *asked) save(b []byte) ([]byte, error) {
 	return []byte(name), err
 }
 
-// Read returns at most MaxRead bytes of the image in a slot. Only a source may read, and only
-// from an image that it opened without naming a position.
+// Read returns at most MaxRead bytes of the image in a slot. The server allows it only if the
+// image has a method Readable() bool that returns true.
 func (c *Client) Read(slot int, x DiskExtent) ([]byte, error) {
 	b, err := c.call(frameRead, readRequest{Slot: slot, DiskExtent: x}, frameData)
 	if err == nil && uint64(len(b)) != x.Extent.Len {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 	"github.com/redoubt-dr/redoubt/internal/wire"
 )
 
@@ -44,8 +43,14 @@ func (p *asked) open(a Ask) ([]byte, error) {
 		return nil, err
 	}
 	p.group = a.Group
-	p.slot[a.Slot] = &opened{image: im, scanner: scanImage(im, a.Stored), readable: p.peer.Role == pki.RoleSource && !a.Torn && a.At.IsZero()}
+	p.slot[a.Slot] = &opened{image: im, scanner: scanImage(im, a.Stored), readable: isReadable(im)}
 	return json.Marshal(Opened{At: im.Position(), Disks: im.Disks(), Revision: revision})
+}
+
+// isReadable reports whether an image lets the client read its data, and not only its hashes.
+func isReadable(im Image) bool {
+	r, ok := im.(interface{ Readable() bool })
+	return ok && r.Readable()
 }
 
 // of returns the image in a slot, and the disk.

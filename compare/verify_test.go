@@ -202,7 +202,7 @@ func TestBadQuestions(t *testing.T) {
 	open := `{"group":"g","uuid":"u","slot":0}`
 	for name, ask := range map[string]func(c net.Conn){
 		"before opening": func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsAsked{0, 1, 0, 1}.encode()) },
-		"too many":       func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsAsked{0, 1, 0, WindowChunks + 1}.encode()) },
+		"too many":       func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsAsked{0, 1, 0, wideWindow + 1}.encode()) },
 		"beyond the end": func(c net.Conn) {
 			_ = wire.WriteFrame(c, frameOpen, []byte(open))
 			_ = wire.WriteFrame(c, frameSums, sumsAsked{0, 2, 3, 2}.encode())

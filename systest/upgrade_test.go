@@ -68,6 +68,7 @@ func (u *upgrade) targetsFirst() {
 	u.checkHistory(kept) // with the released CLI
 	u.install("redoubt")
 	u.checkHistory(kept)
+	u.verifiedIn(1) // by itself, and without a resynchronisation, which would begin epoch 2
 
 	prod := u.site.Targets[1]
 	point := u.planned(prod, u.background())

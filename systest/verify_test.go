@@ -2,12 +2,14 @@ package systest
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -63,33 +65,34 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// A comparison that a restart has ended is said to have ended, until the next one.
-func TestVerifyEndedByARestart(t *testing.T) {
+// A verification that an operator has begun continues after a restart and after a crash.
+func TestVerifyContinuesAfterARestart(t *testing.T) {
 	b := newBed(t)
+	b.settled()
 	b.reconfigure("      disks:\n", "      verify: {rate: 1MiB}\n      disks:\n")
 	b.must(b.site.Source.Stop(patience))
 	b.must(b.site.Source.Start())
 	b.resynced()
-	for _, end := range []func(){
-		func() { b.must(b.site.Source.Stop(patience)) },
-		func() { b.site.Source.Kill() },
-	} {
-		b.must(b.site.Call(b.ctx, b.site.Source, nil, "verify", groupName, "--no-wait"))
-		end()
-		b.must(b.site.Source.Start())
-		b.resynced()
-		if v := b.sourceGroup().GetVerify(); v.GetRunning() || !strings.Contains(v.GetError(), "a restart of this host ended") || v.GetHint() == "" {
-			t.Fatalf("after the restart: %v", v)
-		}
-	}
+	began := &adminv1.VerifyResponse{}
+	b.must(b.site.Call(b.ctx, b.site.Source, began, "verify", groupName, "--no-wait"))
+	b.site.Source.Kill()
+	b.must(b.site.Source.Start())
+	b.resynced()
 	b.reconfigure("1MiB", "64MiB")
 	b.must(b.site.Source.Stop(patience))
 	b.must(b.site.Source.Start())
-	b.resynced()
-	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "verify", groupName))
-	if v := b.sourceGroup().GetVerify(); v.GetError() != "" || v.GetLast() == nil {
-		t.Fatalf("after another one: %v", v)
-	}
+	b.wait(b.site.Targets[0], "the verification to end", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
+		c, err := admin.Dial("unix:"+b.site.Targets[0].AdminSocket(), nil)
+		b.must(err)
+		defer c.Close()
+		r, err := c.GetVerify(b.ctx, &adminv1.GetVerifyRequest{Group: groupName})
+		for _, v := range r.GetHistory() {
+			if v.Started.AsTime().Equal(began.Status.Started.AsTime()) && v.DifferingBlocks == 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("%v: %v", r, err)
+	})
 }
 
 // spoil changes one byte of a disk's image behind Redoubt's back.

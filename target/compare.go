@@ -52,7 +52,9 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	if a.Torn {
 		return pacedImage{v, s.comparing}, nil
 	}
-	return pointImage{pacedImage{v, s.comparing}, s.Digests(a.Group, v)}, nil
+	// The writer may read what its disks ought to hold now, and nothing of the past.
+	readable := at == g.Committed && g.Writer == catalog.SourceWriter(g.Source)
+	return pointImage{pacedImage{v, s.comparing}, s.Digests(a.Group, v), readable}, nil
 }
 
 // comparedBy returns the group if peer is its source.
@@ -102,8 +104,12 @@ func (i pacedImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off ui
 // pointImage is a recovery point whose chunk sums are stored.
 type pointImage struct {
 	pacedImage
-	digests compare.Digests
+	digests  compare.Digests
+	readable bool
 }
+
+// Readable reports whether the source may read the data, to repair its disks.
+func (i pointImage) Readable() bool { return i.readable }
 
 // Digests returns the stored sums.
 func (i pointImage) Digests() compare.Digests { return i.digests }

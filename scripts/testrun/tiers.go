@@ -127,7 +127,8 @@ var tiers = []*group{
 				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
 				TestUpgradeSecondReleaseEnrolledAfterKill TestUpgradeSecondReleaseEnrolledByReload
 				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
-				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyEndedByARestart TestWatchSite
+				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
+				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
 				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
 				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,

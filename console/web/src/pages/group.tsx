@@ -9,6 +9,7 @@ import { Heading, Tabs } from "../ui/layout";
 import { Notice } from "../ui/notice";
 import { Reasons, State } from "../ui/state";
 import { Ago } from "../ui/time";
+import { Verified } from "../ui/verified";
 import { Failover } from "./failover/page";
 import { Files } from "./files";
 import { mend } from "./remedy";
@@ -48,6 +49,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
           {group.machine && ` · machine ${group.machine.state}`}
         </span>
         <strong>RPO {rpo(group)}</strong>
+        <Verified group={group} />
       </Heading>
       <Reasons of={group.health?.reasons.filter(({ code }) => current !== "Failover" || !ofFailover.includes(code))} />
       <Standing group={group} />

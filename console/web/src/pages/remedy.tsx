@@ -23,7 +23,20 @@ export function mend(group: Group) {
       </Action>
     );
   if (allows(group, "Resynchronise") && (suffers(group, "resync-required") || suffers(group, "differs")))
-    return (
+    return [
+      suffers(group, "differs") && group.state === "Protected" && (
+        <Action
+          key="repair"
+          label="Repair source"
+          title={`Repair ${id} on ${source}`}
+          name={id}
+          run={() => api.verify({ group: id, repair: true })}
+        >
+          <p>
+            The secondary counts as right. The blocks of {source} that differ are saved as a branch and then rewritten.
+          </p>
+        </Action>
+      ),
       <Action
         key="resync"
         label="Resynchronise"
@@ -35,8 +48,8 @@ export function mend(group: Group) {
           The disks of {source} count as right. They are read in full, and what differs is shipped. Older recovery
           points stay.
         </p>
-      </Action>
-    );
+      </Action>,
+    ];
   return undefined;
 }
 

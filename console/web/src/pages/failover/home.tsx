@@ -64,8 +64,23 @@ function CatchingUp({ source, reverse }: { source: string; reverse?: Reverse }) 
   if (reverse.inSync)
     return (
       <Notice tone="good">
-        <strong>{source} is in sync.</strong> A failback will be short.
+        <strong>{source} is in sync.</strong> Its content is proven equal, and a failback will be short.
       </Notice>
+    );
+  const { proof } = reverse;
+  if (proof?.error)
+    return (
+      <Notice tone="warn">
+        <strong>{source} is not proven equal to production.</strong>
+        <Hint text={proof.error} />
+      </Notice>
+    );
+  if (proof?.allBlocks)
+    return (
+      <div>
+        Proving that {source} equals production.
+        <Progress label="Proof of content" done={proof.doneBlocks} total={proof.allBlocks} />
+      </div>
     );
   return (
     <div>

@@ -10,6 +10,7 @@ import { href } from "../../router";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
 import { Remedy } from "../remedy";
+import { Verified } from "../../ui/verified";
 import { LagLine } from "./lagline";
 
 const columns = ["Group", "Health", "RPO now", "RPO, up to a day", "Redundancy", "Production", "Action"];
@@ -87,13 +88,19 @@ function Row({ group, index, lags = [], step }: { group: Group; index: number; l
       <td>
         <State of={group.health?.level} />
         <small title={reason}>
-          {reason
-            ? sentence(reason)
-            : group.lastCheck?.passed && (
+          {reason ? (
+            sentence(reason)
+          ) : (
+            <>
+              <Verified group={group} />
+              {group.lastCheck?.passed && (
                 <>
-                  Check passed <Ago at={group.lastCheck.time} />
+                  {" "}
+                  · check passed <Ago at={group.lastCheck.time} />
                 </>
               )}
+            </>
+          )}
         </small>
       </td>
       <td data-label="RPO ">

@@ -1,0 +1,163 @@
+package systest
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/oracle"
+)
+
+const proofDisk = 4 << 20
+
+func newSmallBed(t *testing.T) *bed {
+	t.Helper()
+	return newBedWith(t, site.Options{}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: proofDisk})
+}
+
+// verifiedIn waits until both sites know of a pass in the epoch that found them equal.
+func (b *bed) verifiedIn(epoch uint64) {
+	b.Helper()
+	for _, n := range []*site.Node{b.site.Source, b.site.Targets[1]} {
+		b.wait(n, "a proof at "+n.Name, func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+			v := g.GetVerify()
+			if v.GetLast().GetEpoch() != epoch || v.Last.DifferingBlocks > 0 || v.FullFinished == nil || v.Suspicion != "" {
+				return fmt.Errorf("%v", v)
+			}
+			return nil
+		})
+	}
+}
+
+// savedBranch returns the ID of the branch in which the source has saved blocks that differed.
+func (b *bed) savedBranch() string {
+	b.Helper()
+	r := &adminv1.ListBranchesResponse{}
+	b.must(b.site.Call(b.ctx, b.site.Source, r, "branch", "list", groupName))
+	for _, branch := range r.Branches {
+		if strings.Contains(branch.Id, "-differing-") {
+			return branch.Id
+		}
+	}
+	b.Fatalf("no branch has the blocks that differed: %v", r)
+	return ""
+}
+
+// A flipped bit is attributed to the source, stays known, blocks a planned failover, and is
+// repaired from the secondary while clients write.
+func TestRepairOfTheSource(t *testing.T) {
+	b := newSmallBed(t)
+	b.verifiedIn(1) // nobody has asked for it
+	point, target := b.settled(), b.site.Targets[0]
+	b.must(b.site.Call(b.ctx, target, nil, "verify", groupName))
+	again := &adminv1.VerifyStatus{}
+	b.must(b.site.Call(b.ctx, target, again, "verify", groupName, "--changed"))
+	if again.Last.ReadBytes != 0 {
+		t.Errorf("a repeated proof read %d bytes, and nothing was written", again.Last.ReadBytes)
+	}
+
+	b.spoil("a", proofDisk)
+	b.differing(target, 1)
+	b.healthSays(target, "differs", "1 of them changed at the source")
+	for range catalog.KeptVerifications + 1 {
+		b.must(b.site.Call(b.ctx, target, nil, "verify", groupName, "--at", point.String(), "--no-wait"))
+		b.until(func() bool { return !b.hashesPoint(target, point) })
+	}
+	b.healthIs(target, "Critical", "differs")
+	b.refusal(target, "differ between the sites", "failover", "planned", groupName)
+
+	stop := b.background()
+	b.must(b.site.Call(b.ctx, target, nil, "repair", groupName))
+	b.must(stop())
+	b.safe()
+	b.judgeSource()
+	b.verifiedIn(1)
+	b.healthIs(target, "Normal", "")
+}
+
+// hashesPoint reports whether a node is computing the root of a point.
+func (b *bed) hashesPoint(n *site.Node, p redoubt.Position) bool {
+	c, err := admin.Dial("unix:"+n.AdminSocket(), nil)
+	b.must(err)
+	defer c.Close()
+	r, err := c.GetVerify(b.ctx, &adminv1.GetVerifyRequest{Group: groupName, At: p.String()})
+	b.must(err)
+	return r.GetStatus().GetRunning()
+}
+
+// Nobody has verified, and the journals say that the sites are equal. The failback finds the
+// changed byte all the same, and the old primary keeps it in a branch.
+func TestFailbackIsProven(t *testing.T) {
+	b := newSmallBed(t)
+	point, prod := b.settled(), b.site.Targets[0]
+	b.must(b.site.Source.Stop(patience))
+	off := b.spoil("a", proofDisk)
+	image, err := os.ReadFile(filepath.Join(b.dir, "a"))
+	b.must(err)
+	b.failover(prod, point)
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	b.must(b.site.Source.Start())
+	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName))
+	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName))
+	b.writable(3)
+	b.judge(b.exported(b.site.Source), point)
+	b.verifiedIn(3)
+
+	r := &adminv1.TestFailoverResponse{}
+	b.must(b.site.Call(b.ctx, prod, r, "failover", "test", groupName, "--branch", b.savedBranch()))
+	c, err := oracle.Dial(b.ctx, r.Export.Disks[0].Socket, r.Export.Disks[0].Export)
+	b.must(err)
+	defer c.Close()
+	block := off / 4096 * 4096
+	saved := make([]byte, 4096)
+	_, err = c.ReadAt(saved, block)
+	b.must(err)
+	if !bytes.Equal(saved, image[block:][:4096]) {
+		t.Error("the branch does not have the block that was overwritten")
+	}
+}
+
+// Production's own file is damaged. That is not copied to the old primary, and only --unproven
+// goes on, with what the clients wrote.
+func TestFailbackFromDamagedProduction(t *testing.T) {
+	b := newSmallBed(t)
+	prod := b.site.Targets[0]
+	up := b.failover(prod, b.settled())
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
+	b.put(up[0], bytes.Repeat([]byte{7}, 4096), 0)
+	want := b.hash(up[0])
+	b.wait(prod, "the old primary to have the write", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if got := g.GetReverse().GetCommitted().GetLsn(); got != g.Head.Lsn || g.Committed.Lsn != got {
+			return fmt.Errorf("it has %d of %d", got, g.Head.Lsn)
+		}
+		return nil
+	})
+	b.must(prod.Stop(patience))
+	files, err := filepath.Glob(filepath.Join(prod.Dir, "data", "exports", groupName, "*", "disk-1.data"))
+	if err != nil || len(files) != 1 {
+		t.Fatal(files, err)
+	}
+	f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
+	b.must(err)
+	_, err = f.WriteAt([]byte{8}, 100)
+	b.must(err)
+	b.must(f.Close())
+	b.must(prod.Start())
+
+	b.healthIs(prod, "Critical", "production-differs")
+	b.refusal(prod, "production's files are damaged", "failback", groupName)
+	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName, "--unproven"))
+	b.writable(3)
+	if got := b.hash(b.source("a")); got != want {
+		t.Errorf("the old primary has %s, the clients wrote %s", got, want)
+	}
+}
