@@ -121,6 +121,10 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	if o == nil || o.Step == "resume" {
 		p.tenant().Stay()
 	}
+	unverified := ""
+	if o != nil && !held {
+		unverified = p.unverified()
+	}
 	switch {
 	case held && (o == nil || o.ID != s.Job):
 		return p.resume(s)
@@ -135,8 +139,8 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 			"the source goes on; see where the job stood, and try again with a longer --stop-limit")
 	case !held && p.authority.identity().added() != "":
 		return p.refuse(o.ID, "disk "+p.authority.identity().added()+" is being added: the secondary does not have all of it", "wait until `redoubt status` shows it as a part of the group, or remove it")
-	case !held && p.unverified() != "":
-		return p.refuse(o.ID, p.unverified(), "redoubt verify "+string(p.cfg.Name)+" shows whether the sites differ, and what to do")
+	case unverified != "":
+		return p.refuse(o.ID, unverified, "redoubt verify "+string(p.cfg.Name)+" shows whether the sites differ, and what to do")
 	case o.Step == "ship":
 		return p.catchUp(ctx, o)
 	case o.Step == "quiesce":
@@ -149,6 +153,9 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 
 // unverified returns why a planned failover might not arrive with what the disks hold, or "".
 func (p *planned) unverified() string {
+	if err := p.verify.inspect(); err != nil {
+		return "the images cannot be inspected: " + err.Error()
+	}
 	switch st := p.verify.status(); {
 	case st.Suspicion != "":
 		return "the disks are not yet verified: " + st.Suspicion

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -40,7 +41,7 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 	at := g.journal.Head()
 	// A proof is about the images, so they must have taken what the journal has.
 	if a.Stored && a.Slot == 0 {
-		if err := g.disks.Drain(ctx); err != nil {
+		if err := errors.Join(g.verify.inspect(), g.imagesInPlace(), g.disks.Drain(ctx)); err != nil {
 			return nil, err
 		}
 	}
@@ -49,6 +50,15 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 		return nil, err
 	}
 	return liveImage{g, at}, nil
+}
+
+// imagesInPlace returns an error while an image has a problem that no comparison would show.
+func (g *Group) imagesInPlace() error {
+	if problems := g.ImageProblems(); len(problems) > 0 {
+		p := problems[0]
+		return &redoubt.Error{Op: "prove the disks of group", Object: string(g.cfg.Name), Err: fmt.Errorf("%s: %w", p.Text, redoubt.ErrFailed), Hint: p.Hint}
+	}
+	return nil
 }
 
 // Note takes the news that production has found the disks equal to itself.

@@ -95,6 +95,8 @@ type verifier struct {
 	copy      *copier
 	branches  *branches
 	digests   *digest.Tracker
+	// inspect looks for interference at once. A decision that relies on the verifier calls it first.
+	inspect func() error
 
 	wake chan struct{} // holds one when the loop should look at the state again
 	news chan struct{} // holds one when the secondary should be told the standing
@@ -109,6 +111,7 @@ type verifier struct {
 
 func newVerifier(g *Group) *verifier {
 	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, branches: g.branches,
+		inspect: func() error { return g.interference.inspect() },
 		wake: make(chan struct{}, 1), news: make(chan struct{}, 1)}
 }
 
@@ -270,6 +273,9 @@ func (v *verifier) cannotCompare() error {
 // request begins a pass that an operator asks for, in place of an automatic one.
 func (v *verifier) request(kind passKind) error {
 	if err := v.cannotCompare(); err != nil {
+		return err
+	}
+	if err := v.inspect(); err != nil {
 		return err
 	}
 	epoch := v.authority.Role().Epoch

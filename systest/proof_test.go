@@ -108,7 +108,7 @@ func TestFailbackIsProven(t *testing.T) {
 	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName))
 	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName))
 	b.writable(3)
-	b.judge(b.exported(b.site.Source), point)
+	b.judge(b.sourceGroup().Disks, point)
 	b.verifiedIn(3)
 
 	r := &adminv1.TestFailoverResponse{}
