@@ -57,6 +57,9 @@ func (s *site) damage(verb string, h *host, rel string) {
 	if readFile(path) == nil || !s.mayDamage(h) {
 		return
 	}
+	if verb != "delete-file" && strings.HasSuffix(rel, ".sst") {
+		return // Badger would end the process. The next start makes a new index, but here there is none.
+	}
 	image := strings.HasPrefix(rel, "images/")
 	if !image {
 		s.stop(h)

@@ -218,6 +218,9 @@ func (s *site) followHint(node *host) bool {
 		for _, r := range h.group.GetHealth().GetReasons() {
 			if m := touchHint.FindStringSubmatch(r.GetHint()); m != nil && strings.HasPrefix(m[1], s.root+"/") && readFile(m[1]) == nil {
 				s.logf("touch %s", m[1])
+				if strings.Contains(r.GetHint(), "move what is in the folder elsewhere") {
+					must(os.RemoveAll(filepath.Join(filepath.Dir(m[1]), "journal")))
+				}
 				must(os.MkdirAll(filepath.Dir(m[1]), 0o700))
 				must(os.WriteFile(m[1], nil, 0o600))
 				s.model.tampered()
