@@ -62,8 +62,8 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.copy = newCopier(a, g.contact, g.leaves)
 	g.bookmarks = &bookmarks{core: c, authority: a, exports: g.exports, copy: g.copy}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
-	g.growth = &growth{core: c, authority: a, senderTurn: make(chan struct{}, 1)}
 	g.verify = newVerifier(g)
+	g.growth = &growth{core: c, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}

@@ -30,6 +30,7 @@ const sizesKey = "sizes"
 type growth struct {
 	*core
 	authority *authority
+	verify    *verifier
 	declared  sync.Map   // DiskID to declaration: the sizes that the stream has told
 	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one
 	// senderTurn is full while the sender runs or is kept from running. It is taken before step.
@@ -167,7 +168,7 @@ func (gr *growth) enlarge(ctx context.Context, from uint64, d redoubt.Disk, zero
 
 // scheduleCopy has the catch-up copy the data that the image holds in a new range.
 func (gr *growth) scheduleCopy(d redoubt.DiskID, added redoubt.Extent) (bytes uint64, err error) {
-	data, err := gr.disks.BackingData(d, added)
+	data, err := gr.dataIn(d, added)
 	cursor := gr.secondary()
 	if err != nil || len(data) == 0 || cursor == nil { // protecting the group again copies everything
 		return 0, err
@@ -179,6 +180,16 @@ func (gr *growth) scheduleCopy(d redoubt.DiskID, added redoubt.Extent) (bytes ui
 		return 0, err
 	}
 	return bytes, gr.journal.MarkDirty(d, data)
+}
+
+// dataIn returns the parts of a new range that may hold data. No record wrote them, so
+// verification is told that they are expected to have changed.
+func (gr *growth) dataIn(d redoubt.DiskID, added redoubt.Extent) ([]redoubt.Extent, error) {
+	data, err := gr.disks.BackingData(d, added)
+	for _, e := range data {
+		gr.verify.digests.Invalidate(d, e)
+	}
+	return data, err
 }
 
 // markTold stores that the growth of d is complete.

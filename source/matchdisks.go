@@ -89,7 +89,7 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 // adoptSize stores a size that the secondary already knows. If the new range holds data, which
 // no journal describes, reverse replication is told to overwrite the whole disk.
 func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
-	data, err := gr.disks.BackingData(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
+	data, err := gr.dataIn(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
 	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {
 		err = gr.authority.changeIdentity(func(id *identity) { id.Foreign = append(without(id.Foreign, d.ID), d.ID) })
 	}

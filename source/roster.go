@@ -186,10 +186,10 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 		if _, taken := id.disk(d.Name); taken {
 			steps = append(steps, fmt.Sprintf("remove the disk of that name first, which this history does not have: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
 		}
-		steps = append(steps, fmt.Sprintf("add disk %s with an image of %d bytes", d.Name, d.Size))
+		steps = append(steps, fmt.Sprintf("name disk %s in the configuration, with an image of %d bytes", d.Name, d.Size))
 	}
 	return &redoubt.Error{Op: "reverse replicate", Object: string(ro.cfg.Name),
 		Err: obstacle("the point that was failed over to has %s, which this host does not have", strings.Join(names, " and ")),
-		Hint: fmt.Sprintf("on %s: %s. The content of an added image will be overwritten. Name it in the configuration and restart redoubtd, or, for a group that a command made, use redoubt disk add",
+		Hint: fmt.Sprintf("on %s: %s; then restart redoubtd. For a group that a command made, use redoubt disk add instead. The content of an added image will be overwritten",
 			ro.host.Name, strings.Join(steps, "; "))}
 }
