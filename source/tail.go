@@ -38,8 +38,12 @@ func (r *reverse) keepTail(role Role) (string, error) {
 			return "", err
 		}
 		f, _ := r.lineage.Find(r.epoch)
+		at := redoubt.Position{Epoch: f.Parent, LSN: f.At}
 		id = branchName(f.Parent, f.At)
-		save = func() error { return r.saveDiffering(g.running, id, redoubt.Position{Epoch: f.Parent, LSN: f.At}) }
+		if _, err := os.Stat(g.branches.dir(id)); err == nil { // it may hold other writes, lost by the same failover
+			id = g.branches.unusedID(at)
+		}
+		save = func() error { return r.saveDiffering(g.running, id, at) }
 	}
 	dir := g.branches.dir(id)
 	if _, err := os.Stat(dir); err == nil { // of an earlier attempt

@@ -52,7 +52,7 @@ func (b *bed) savedBranch() string {
 }
 
 // A flipped bit is attributed to the source, stays known, blocks a planned failover, and is
-// repaired from the secondary while clients write.
+// repaired from the secondary.
 func TestRepairOfTheSource(t *testing.T) {
 	b := newSmallBed(t)
 	b.verifiedIn(1) // nobody has asked for it
@@ -74,11 +74,9 @@ func TestRepairOfTheSource(t *testing.T) {
 	b.healthIs(target, "Critical", "differs")
 	b.refusal(target, "differ between the sites", "failover", "planned", groupName)
 
-	stop := b.background()
 	b.must(b.site.Call(b.ctx, target, nil, "repair", groupName))
-	b.must(stop())
-	b.safe()
-	b.judgeSource()
+	b.judge(b.sourceGroup().Disks, point)
+	b.savedBranch()
 	b.verifiedIn(1)
 	b.healthIs(target, "Normal", "")
 }

@@ -24,11 +24,12 @@ func TestWayBackToADamagedDisk(t *testing.T) {
 			b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
 			b.fenced()
 			b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
-			if found == "after" {
-				b.damageFound()
+			if found == "after" { // the proof may repair it before a verification sees it
+				b.damage()
 			}
 			b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName))
 			b.inStateAt(b.site.Source, "Protected")
+			b.savedBranch()
 			if b.sameAtBothSites(); t.Failed() {
 				return
 			}
@@ -42,12 +43,18 @@ func TestWayBackToADamagedDisk(t *testing.T) {
 	}
 }
 
-// damageFound changes blocks of an image at the source, and has redoubt verify find it.
-func (b *bed) damageFound() {
+// damage changes blocks of an image while the source is stopped.
+func (b *bed) damage() {
 	b.Helper()
 	b.must(b.site.Source.Stop(time.Minute))
 	b.spoilBlocks(20)
 	b.must(b.site.Source.Start())
+}
+
+// damageFound changes blocks of an image at the source, and has redoubt verify find it.
+func (b *bed) damageFound() {
+	b.Helper()
+	b.damage()
 	b.wait(b.site.Source, "verify to find the damage", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
 		if err := b.site.Call(b.ctx, b.site.Source, nil, "verify", groupName); err == nil || !strings.Contains(err.Error(), "KiB differ") {
 			return fmt.Errorf("it says: %v", err)
