@@ -21,6 +21,8 @@ type Site struct {
 	Leftovers  []error // groups that it no longer runs, with writes that their images may lack
 	Documents  []error // one for each document of the catalog that this node cannot decode
 
+	Others []*adminv1.HealthReason // reasons that the caller has found
+
 	Now          time.Time
 	Certificates []*adminv1.Certificate
 	OpenKey      string // file of the node's private key, if everybody on its host may read it
@@ -28,7 +30,7 @@ type Site struct {
 
 // SiteHealth says how well a node can do its part for all groups, and why not better.
 func SiteHealth(s Site) *adminv1.Health {
-	h := &health{}
+	h := &health{reasons: slices.Clone(s.Others)}
 	h.listed(s)
 	for _, err := range s.Leftovers {
 		h.add(true, "unapplied-writes", redoubt.Hint(err), "%v", err)

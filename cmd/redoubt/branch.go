@@ -19,7 +19,8 @@ func branchListCommand(a *app) *cobra.Command {
 	return groupCall(a, "list GROUP", "branches of a group",
 		`A branch of the source holds the writes that only the old primary had. It is opened with
 redoubt failover test GROUP --branch ID, and written into a file with
-redoubt export --to FILE GROUP/DISK --branch ID. A branch in the history is opened like any
+redoubt export --to FILE GROUP/DISK --branch ID. So is a branch of a master target, which holds
+the writes of its former production that were never stored. A branch in the history is opened like any
 point, with --at ID.`,
 		(*admin.Client).ListBranches,
 		func(g string) *adminv1.ListBranchesRequest { return &adminv1.ListBranchesRequest{Group: g} },
@@ -37,7 +38,7 @@ point, with --at ID.`,
 
 func branchDropCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "drop GROUP ID", Short: "delete a branch that the source keeps, for good", Args: args("GROUP", "ID"),
+		Use: "drop GROUP ID", Short: "delete a branch that the source or a master target keeps, for good", Args: args("GROUP", "ID"),
 		Long: "A branch in the history ages and goes by the group's retention policy.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).DropBranch, &adminv1.DropBranchRequest{Group: args[0], Id: args[1]})

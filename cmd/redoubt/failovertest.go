@@ -53,7 +53,7 @@ func (a *app) warnOfMachine(ctx context.Context, group string) {
 
 // branchFlag names a branch instead of a point.
 func branchFlag(c *cobra.Command, id *string) {
-	c.Flags().StringVar(id, "branch", "", "the disks as the old primary had them: the ID of a branch that the source keeps (redoubt branch list)")
+	c.Flags().StringVar(id, "branch", "", "the disks as a former writer had them: the ID of a branch that the source or a master target keeps (redoubt branch list)")
 	c.MarkFlagsMutuallyExclusive("branch", "at")
 }
 

@@ -46,16 +46,21 @@ type allocLog struct {
 	end int64
 }
 
-func openAllocLog(path string) (*allocLog, *roaring64.Bitmap, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+// openAllocLog opens a log whose first synced bytes are known to have been durable.
+func openAllocLog(path string, create bool, synced int64) (*allocLog, *roaring64.Bitmap, error) {
+	flags := os.O_RDWR
+	if create {
+		flags |= os.O_CREATE
+	}
+	f, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, asDamage(path, err)
 	}
 	b, err := io.ReadAll(f)
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	if len(b) < allocHeader { // new, or a crash while it was made: it holds nothing yet
+	if len(b) < allocHeader && create { // new, or a crash while it was made: it holds nothing yet
 		l := &allocLog{f: f, end: allocHeader}
 		if err := l.begin(path); err != nil {
 			return nil, nil, errors.Join(err, f.Close())
@@ -63,10 +68,13 @@ func openAllocLog(path string) (*allocLog, *roaring64.Bitmap, error) {
 		return l, roaring64.New(), nil
 	}
 	own, end, err := parseAllocLog(b)
-	if err != nil {
-		return nil, nil, errors.Join(&redoubt.Error{Op: "open overlay", Object: path, Err: err}, f.Close())
+	if err == nil && end < synced {
+		err = damaged(path, "it ends at byte %d instead of %d: it is truncated or an older copy", end, synced)
 	}
-	if err := f.Truncate(end); err != nil {
+	if err != nil {
+		return nil, nil, errors.Join(asDamage(path, err), f.Close())
+	}
+	if err := errors.Join(f.Truncate(end), f.Sync()); err != nil { // the journal will record this end as durable
 		return nil, nil, errors.Join(err, f.Close())
 	}
 	return &allocLog{f: f, end: end}, own, nil

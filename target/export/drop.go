@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 )
 
 // drop deletes the closed instance in dir: what it wrote, then its pin, last its
@@ -29,12 +31,14 @@ func drop(dir string, s Spec, unpin func(*Spec) error) error {
 
 func (m *Manager) drop(dir string, s Spec) error { return drop(dir, s, m.unpin) }
 
-// sweep deletes folders of instances in root that have no spec: a crash came
-// before it was written, and nobody was told of them.
+// sweep deletes the folders in root that a crash left before their spec was written. A folder that
+// has other files has lost its spec, and stays.
 func sweep(root string) error {
 	dirs, err := filepath.Glob(filepath.Join(root, "*", "*"))
 	for _, d := range dirs {
-		if _, serr := os.Lstat(filepath.Join(d, specFile)); errors.Is(serr, os.ErrNotExist) {
+		entries, unreadable := os.ReadDir(d)
+		used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !strings.Contains(e.Name(), specFile) || e.Name() == specFile })
+		if unreadable == nil && !used {
 			err = errors.Join(err, os.RemoveAll(d))
 		}
 	}

@@ -53,6 +53,10 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 	}
 	// The points to choose from are those of the history before the failover.
 	at.Before = g.Before
+	if _, _, err := m.o.Store.History().Resolve(ctx, id, at); err != nil {
+		return nil, err // before the clients are stopped
+	}
+	defer m.storeLastWrites(ctx, id)()
 	return m.promote(ctx, g, catalog.JobChange, catalog.PromoteChange, at, hydrate)
 }
 
@@ -161,6 +165,9 @@ func (m *Manager) Cancel(ctx context.Context, id redoubt.GroupID) (catalog.Group
 		return catalog.Group{}, err
 	}
 	defer unlock()
+	if g.State == catalog.StateFailoverCommitPending {
+		defer m.storeLastWrites(ctx, id)()
+	}
 	r, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCancel, Note: fmt.Sprintf("epoch %d, back to %s", g.Epoch+1, catalog.SourceWriter(g.Source)),
 		Do: catalog.CancelFailover{Group: id, NewEpoch: g.Epoch + 1, Now: m.o.Now().UnixNano()}})
 	if err != nil {
@@ -196,7 +203,7 @@ func (m *Manager) callOff(ctx context.Context, id redoubt.GroupID) (g catalog.Gr
 	return now, over && now.Epoch == g.Epoch, err
 }
 
-// dropProduction closes and deletes the group's production of this node, if any.
+// dropProduction closes the group's production of this node, if any, and discards it.
 func (m *Manager) dropProduction(id redoubt.GroupID) error {
 	m.mu.Lock()
 	p := m.prod[id]

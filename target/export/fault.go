@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -27,6 +28,9 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		return fault(err, redoubt.Hint(err), true)
 	}
 	if p, err := m.production(g.ID); err == nil {
+		if err := p.checkFiles(); err != nil {
+			return fault(err, "stop the clients and wait until redoubt status shows no lag. Then restart redoubtd there, and "+wayOn(g), false)
+		}
 		if err := p.parted(); err != nil {
 			return fault(err, redoubt.Hint(err), false)
 		}
@@ -39,7 +43,28 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 	if errors.Is(err, errOlder) {
 		return fault(err, "it is not served. Is data_dir the right one? Restart redoubtd with the newest. If that is lost, "+wayOn(g), true)
 	}
+	if errors.Is(err, errDamaged) {
+		return fault(fmt.Errorf("production is not served: %w", err), "if you have the file as it was when redoubtd stopped, put it back and restart redoubtd. Otherwise "+wayOn(g), true)
+	}
 	return fault(fmt.Errorf("production is not served: %w", err), "its log says more. If that cannot be mended, stop redoubtd there, and at another master target "+wayOn(g), false)
+}
+
+// lost reports whether an instance that failed to open with err stays closed until a restart. Another
+// node may take over such a production.
+func lost(err error) bool { return errors.Is(err, errOlder) || errors.Is(err, errDamaged) }
+
+// DamagedTests returns, by ID, why test failovers of the group could not be opened again on this node.
+func (m *Manager) DamagedTests(id redoubt.GroupID) map[string]error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	out := map[string]error{}
+	for dir, err := range m.closed {
+		name := filepath.Base(dir)
+		if _, test := TestNode(name); test && dir == m.dir(Spec{Group: id, ID: name}) && errors.Is(err, errDamaged) {
+			out[name] = err
+		}
+	}
+	return out
 }
 
 // noteClosed keeps why the instance in dir could not be opened again; nil forgets it.

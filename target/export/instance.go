@@ -52,6 +52,8 @@ type Spec struct {
 	Filling bool   `json:"filling,omitempty"`
 	// Check names the recovery check that opened it, and ends it; "": an operator did.
 	Check string `json:"check,omitempty"`
+	// Opened: the journal and the overlays have been created, so it is an error if one is missing.
+	Opened bool `json:"opened,omitempty"`
 	// Over: it is being deleted, and is not opened again.
 	Over bool `json:"over,omitempty"`
 	// Label of a test failover: see LabelledTest.
@@ -102,21 +104,12 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 			err = errors.Join(err, in.close())
 		}
 	}()
-	var members []blockdev.Member
-	for _, d := range spec.Disks {
-		o, err := OpenOverlay(filepath.Join(dir, "disk-"+d.ID.String()), viewDisk{v, d.ID}, d.Size)
-		if err != nil {
-			return nil, err
-		}
-		in.overlays, in.loose = append(in.overlays, o), append(in.loose, o)
-		members = append(members, blockdev.Member{Disk: d, Backing: o})
-	}
-	in.journal, err = journal.Open(filepath.Join(dir, "journal"), journal.Options{
-		Create: true, Start: redoubt.Position{Epoch: spec.Epoch, LSN: spec.Point.LSN}, Logger: log,
-		SegmentSize: 16 << 20, MaxBytes: journalMax,
-	})
-	if err != nil {
+	if err := in.openFiles(func(d redoubt.DiskID) Base { return viewDisk{v, d} }, journalMax, log); err != nil {
 		return nil, err
+	}
+	var members []blockdev.Member
+	for i, d := range spec.Disks {
+		members = append(members, blockdev.Member{Disk: d, Backing: in.overlays[i]})
 	}
 	if err := vet(in); err != nil {
 		return nil, err
@@ -127,7 +120,9 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 	}
 	in.digests = digest.NewTracker(sums, func() { _ = in.disks.Err() }) // Err takes the lock under which a record becomes visible
 	in.loose = nil                                                      // OpenGroup owns them, also when it fails
-	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, OnRecord: in.digests.Note}); err != nil {
+	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
+		return nil, asDamage(journalPath(dir), err)
+	} else if err != nil {
 		return nil, err
 	}
 	if err := in.serve(listen, log); err != nil {
@@ -251,6 +246,25 @@ func writeSpec(dir string, s Spec) error {
 		return err
 	}
 	return vfs.WriteAtomic(vfs.OS, filepath.Join(dir, specFile), append(b, '\n'))
+}
+
+// loadSpec is readSpec, but returns errDamaged if the spec is missing or corrupt. With any error it
+// returns what the folder's name tells of the instance.
+func loadSpec(dir string) (Spec, error) {
+	s, err := readSpec(dir)
+	if err == nil && s.Group == "" {
+		err = fmt.Errorf("it names no group: %w", redoubt.ErrCorrupt)
+	}
+	if err == nil {
+		return s, nil
+	}
+	s = Spec{Version: specVersion, Kind: KindTest, Group: redoubt.GroupID(filepath.Base(filepath.Dir(dir))), ID: filepath.Base(dir), Opened: true}
+	for _, format := range []string{"epoch-%d", unstoredPrefix + "%d"} {
+		if _, bad := fmt.Sscanf(s.ID, format, &s.Epoch); bad == nil {
+			s.Kind = KindFailover
+		}
+	}
+	return s, asDamage(filepath.Join(dir, specFile), err)
 }
 
 func readSpec(dir string) (Spec, error) {

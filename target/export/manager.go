@@ -3,7 +3,6 @@ package export
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
 	"net"
 	"os"
@@ -102,15 +101,18 @@ func Open(o Options) (*Manager, error) {
 	}
 	m := &Manager{o: o, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, busy: map[redoubt.GroupID]chan struct{}{}, asking: map[redoubt.GroupID]bool{}, closed: map[string]error{}}
 	m.ctx, m.end = context.WithCancel(context.Background())
-	dirs, err := filepath.Glob(filepath.Join(o.Dir, "*", "*", specFile))
+	dirs, err := filepath.Glob(filepath.Join(o.Dir, "*", "*"))
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range dirs {
-		m.wg.Go(func() { m.reopen(filepath.Dir(f)) })
+	for _, dir := range dirs {
+		if fi, err := os.Stat(dir); err == nil && fi.IsDir() && !IsUnstored(filepath.Base(dir)) {
+			m.wg.Go(func() { m.reopen(dir) })
+		}
 	}
 	m.jobs = operation.Open(m.ctx, operation.Options{ID: o.ID, Cluster: o.Node, Kind: m.jobKind(), Logger: o.Logger, Now: o.Now})
 	m.wg.Go(m.reverseByItself)
+	m.wg.Go(m.tidy)
 	o.Store.Peers().TellFaults(m.ownFaults)
 	return m, nil
 }
@@ -179,24 +181,31 @@ func (m *Manager) group(ctx context.Context, id redoubt.GroupID) (catalog.Group,
 // reopen opens the instance in dir again after a restart, trying until the
 // catalog and the history are there, or removes it if it is over.
 func (m *Manager) reopen(dir string) {
-	spec, err := readSpec(dir)
+	spec, err := loadSpec(dir)
+	if _, test := TestNode(spec.ID); err != nil && spec.Kind == KindTest && !test {
+		return // not an instance's folder
+	}
 	if err != nil {
-		if !errors.Is(err, fs.ErrNotExist) {
-			m.o.Logger.Error("an export cannot be opened again", "dir", dir, "err", err)
-			m.noteClosed(dir, err)
+		m.o.Logger.Error("an export cannot be opened again", "dir", dir, "err", err)
+		if m.noteClosed(dir, err); !errors.Is(err, errDamaged) {
+			return
 		}
-		return
 	}
 	log := m.o.Logger.With("group", string(spec.Group), "export", spec.ID)
 	for {
 		over, err := m.tryReopen(spec, dir)
-		m.noteClosed(dir, err)
+		if !lost(m.whyClosed(dir)) || over { // else it stays lost, whatever else fails meanwhile
+			m.noteClosed(dir, err)
+		}
 		if over && err == nil {
-			err = m.drop(dir, spec)
+			err = m.retire(dir, spec)
 		}
 		switch {
 		case over && err == nil:
-			log.Info("the export is over; its writes are dropped")
+			log.Info("the export is over")
+			return
+		case spec.Kind == KindTest && errors.Is(err, errDamaged):
+			log.Error("the test failover cannot be opened again", "err", err, "hint", "redoubt failover cleanup deletes it")
 			return
 		case over:
 			log.Error("the export is over, and could not be deleted", "dir", dir, "err", err)
@@ -224,13 +233,13 @@ func (m *Manager) tryReopen(spec Spec, dir string) (over bool, err error) {
 		return false, err
 	}
 	// The name has gone to another group, or nobody was told of it yet, or not any more.
-	if g.UUID != spec.UUID || spec.Filling || spec.Over {
+	if g.UUID != spec.UUID && spec.UUID != "" || spec.Filling || spec.Over {
 		return true, nil
 	}
 	if spec.Kind == KindFailover && (g.Writer != catalog.TargetWriter(m.o.ID) || g.Epoch != spec.Epoch) {
 		return true, nil
 	}
-	if err := m.whyClosed(dir); errors.Is(err, errOlder) {
+	if err := m.whyClosed(dir); lost(err) {
 		return false, err // the others are told that they may take it
 	}
 	if over, err := m.outlive(spec); over || err != nil {

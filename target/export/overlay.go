@@ -3,6 +3,7 @@ package export
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2/roaring64"
@@ -33,6 +34,9 @@ type Overlay struct {
 	data *pieces
 	log  *allocLog
 
+	ledger *ledger // nil if no journal belongs to the overlay
+	syncs  uint64  // guarded by syncing
+
 	writing sync.Mutex // held by who changes the data file
 	syncing sync.Mutex // one Sync at a time: the log has one end
 
@@ -42,17 +46,48 @@ type Overlay struct {
 	err   error             // latched: after a failed sync nothing succeeds
 }
 
-// OpenOverlay opens or makes the overlay files path.data and path.alloc.
+// OpenOverlay opens or makes the overlay files path.data and path.alloc. It is an error if one of
+// them is missing and the other has been used.
 func OpenOverlay(path string, base Base, size uint64) (*Overlay, error) {
-	data, err := openPieces(path+".data", roundUp(size))
+	_, dataErr := os.Stat(path + ".data")
+	fi, logErr := os.Stat(path + ".alloc")
+	unused := logErr == nil && fi.Size() <= allocHeader
+	return openOverlay(path, base, size, unused || dataErr != nil && logErr != nil, nil)
+}
+
+// openOverlay creates missing files only if create is set. If l is not nil, it checks the files
+// against the journal, and records every sync there.
+func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_ *Overlay, err error) {
+	var want progress
+	if l != nil {
+		if want, err = l.load(); err != nil {
+			return nil, err
+		}
+	}
+	create = create && want == progress{}
+	data, err := openPieces(path+".data", roundUp(size), create)
 	if err != nil {
 		return nil, err
 	}
-	log, own, err := openAllocLog(path + ".alloc")
+	if data.oldest.syncs < want.syncs {
+		err = damaged(data.Name(), "it is from sync %d instead of %d: it is truncated or an older copy", data.oldest.syncs, want.syncs)
+	} else if l != nil && l.journal.Head().LSN < data.newest.lsn {
+		err = damaged(data.Name(), "it has writes up to LSN %d, but the journal ends at %d: the journal is an older copy", data.newest.lsn, l.journal.Head().LSN)
+	}
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	return &Overlay{base: base, size: size, data: data, log: log, own: own, fresh: roaring64.New()}, nil
+	log, own, err := openAllocLog(path+".alloc", create, want.logEnd)
+	if err != nil {
+		return nil, errors.Join(err, data.Close())
+	}
+	o := &Overlay{base: base, size: size, data: data, log: log, ledger: l, syncs: data.newest.syncs, own: own, fresh: roaring64.New()}
+	if data.oldest.syncs == 0 { // the files are new, or an older version wrote them
+		if err := o.sync(o.fresh); err != nil {
+			return nil, errors.Join(err, o.Close())
+		}
+	}
+	return o, nil
 }
 
 func roundUp(n uint64) uint64 { return (n + overlayBlock - 1) / overlayBlock * overlayBlock }
@@ -212,13 +247,31 @@ func (o *Overlay) Sync() error {
 	if err != nil {
 		return err
 	}
-	if err := o.data.Sync(); err != nil {
+	if err := o.data.checkLength(); err != nil { // a new stamp would hide a truncation
 		return o.latch(err)
 	}
-	if err := o.log.append(fresh); err != nil {
+	if err := o.sync(fresh); err != nil {
 		return o.latch(err)
 	}
 	return nil
+}
+
+func (o *Overlay) sync(fresh *roaring64.Bitmap) error {
+	o.syncs++
+	s := stamp{syncs: o.syncs}
+	if o.ledger != nil {
+		s.lsn = o.ledger.journal.Durable()
+	}
+	if err := o.data.stamp(s); err != nil {
+		return err
+	}
+	if err := o.data.Sync(); err != nil {
+		return err
+	}
+	if err := o.log.append(fresh); err != nil || o.ledger == nil {
+		return err
+	}
+	return o.ledger.store(progress{o.syncs, o.log.end})
 }
 
 // Bytes returns how much the overlay holds, in whole blocks.

@@ -13,15 +13,19 @@ import (
 // file of 16 TiB.
 const pieceSize = 8 << 40
 
-// pieces is a sparse file in several parts: path, path.1, path.2 and so on.
+// pieces is a sparse file in several parts: path, path.1, path.2 and so on. Each ends with a stamp.
 type pieces struct {
-	each  uint64 // bytes of all files but the last
+	size  uint64
+	each  uint64 // bytes of all files but the last, without the stamp
 	files []*os.File
+
+	oldest, newest stamp // of those that the files had when they were opened
 }
 
-func openPieces(path string, size uint64) (*pieces, error) {
-	p := &pieces{each: pieceSize}
-	if fi, err := os.Stat(path); err == nil && fi.Size() > pieceSize {
+// openPieces opens the files. Unless create is set, one that is missing or too short is an error.
+func openPieces(path string, size uint64, create bool) (*pieces, error) {
+	p := &pieces{size: size, each: pieceSize}
+	if fi, err := os.Stat(path); err == nil && fi.Size() > pieceSize+stampSize {
 		p.each = redoubt.MaxDiskSize // made before there were pieces
 	}
 	for at := uint64(0); at < size || at == 0; at += p.each {
@@ -29,16 +33,71 @@ func openPieces(path string, size uint64) (*pieces, error) {
 		if at > 0 {
 			name = fmt.Sprintf("%s.%d", path, at/p.each)
 		}
-		f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
-		if err != nil {
-			return nil, errors.Join(err, p.Close())
-		}
-		p.files = append(p.files, f)
-		if err := f.Truncate(int64(min(size-at, p.each))); err != nil {
-			return nil, errors.Join(err, p.Close())
+		if err := p.openNext(name, create); err != nil {
+			return nil, errors.Join(asDamage(name, err), p.Close())
 		}
 	}
 	return p, nil
+}
+
+func (p *pieces) openNext(name string, create bool) error {
+	flags := os.O_RDWR
+	if create {
+		flags |= os.O_CREATE
+	}
+	f, err := os.OpenFile(name, flags, 0o600)
+	if err != nil {
+		return err
+	}
+	i := len(p.files)
+	p.files = append(p.files, f)
+	fi, err := f.Stat()
+	switch {
+	case err != nil:
+		return err
+	case fi.Size() < p.length(i) && create:
+		err = f.Truncate(p.length(i))
+	case fi.Size() < p.length(i):
+		err = damaged(name, "it has %d bytes instead of %d", fi.Size(), p.length(i))
+	}
+	if err != nil {
+		return err
+	}
+	s, err := readStamp(f, p.length(i))
+	if i == 0 || s.syncs < p.oldest.syncs {
+		p.oldest = s
+	}
+	if s.syncs > p.newest.syncs {
+		p.newest = s
+	}
+	return err
+}
+
+// length returns how many bytes of the disk file number i holds.
+func (p *pieces) length(i int) int64 { return int64(min(p.size-uint64(i)*p.each, p.each)) }
+
+// checkLength fails if a file was truncated since it was opened and stamped.
+func (p *pieces) checkLength() error {
+	for i, f := range p.files {
+		fi, err := f.Stat()
+		if err != nil {
+			return err
+		}
+		if fi.Size() < p.length(i)+stampSize {
+			return fmt.Errorf("%s was truncated while it was in use: %w", f.Name(), errDamaged)
+		}
+	}
+	return nil
+}
+
+// stamp writes s to the end of all files. The next Sync makes it durable.
+func (p *pieces) stamp(s stamp) error {
+	for i, f := range p.files {
+		if _, err := f.WriteAt(s.encode(), p.length(i)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // parts calls fn for the parts of [off, off+n); done is where the part

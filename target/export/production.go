@@ -148,8 +148,12 @@ func (p *production) close() error {
 	return p.Instance.close()
 }
 
-// discard ends the production and deletes what the node kept of it.
+// discard ends the production and deletes its folder, unless that has writes that are not stored.
 func (p *production) discard() error {
 	p.stop()
-	return errors.Join(p.Instance.close(), p.m.drop(p.dir, p.Spec))
+	err := p.Instance.close()
+	if p.Head().LSN <= p.m.stored(&p.Spec, p.store.Acked()).LSN {
+		return errors.Join(err, p.m.drop(p.dir, p.Spec))
+	}
+	return errors.Join(err, p.m.retire(p.dir, p.Spec))
 }

@@ -102,7 +102,17 @@ func (m *Manager) Cleanup(id redoubt.GroupID, test string) (ids []string, freed 
 		}
 	}
 	m.mu.Unlock()
-	if len(ended) == 0 && test != "" {
+	for name := range m.DamagedTests(id) {
+		if s := (Spec{Version: specVersion, Kind: KindTest, Group: id, ID: name}); test == "" || name == test {
+			if bad := m.drop(m.dir(s), s); bad != nil {
+				err = errors.Join(err, bad)
+			} else {
+				m.noteClosed(m.dir(s), nil)
+			}
+			ids = append(ids, name)
+		}
+	}
+	if len(ended)+len(ids) == 0 && test != "" {
 		return nil, 0, &redoubt.Error{Op: "clean up test failover", Object: test, Err: redoubt.ErrNotFound, Hint: "`redoubt export list` names what is open"}
 	}
 	for _, in := range ended {

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -33,11 +34,14 @@ func (s *branches) ListBranches(ctx context.Context, r *adminv1.ListBranchesRequ
 	if g := protectedHere(s.source, id); g != nil {
 		return s.keptBranches(g)
 	}
+	out := &adminv1.ListBranchesResponse{Branches: s.unstoredBranches(id)}
 	stretches, err := s.target.Store.History().Branches(id)
+	if errors.Is(err, redoubt.ErrNotFound) && len(out.Branches) > 0 {
+		return out, nil // they have outlived their group
+	}
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.ListBranchesResponse{}
 	for _, b := range stretches {
 		out.Branches = append(out.Branches, &adminv1.Branch{Id: redoubt.Position{Epoch: b.Epoch, LSN: b.To}.String(), KeptBy: "history",
 			Epoch: uint64(b.Epoch), AfterLsn: uint64(b.From), HeadLsn: uint64(b.To)})
@@ -86,8 +90,11 @@ func (s *branches) branchesAtSource(ctx context.Context, id redoubt.GroupID) ([]
 	return r.GetBranches(), err
 }
 
-// tail returns a branch that the source keeps, in a form that can be opened.
+// tail returns a branch that the source or a master target keeps, in a form that can be opened.
 func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) (export.Tail, error) {
+	if export.IsUnstored(branch) {
+		return s.unstoredTail(ctx, id, branch)
+	}
 	bs, err := s.branchesAtSource(ctx, id)
 	if err != nil {
 		return export.Tail{}, err
@@ -109,9 +116,12 @@ func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) 
 	return export.Tail{}, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + branch, Err: redoubt.ErrNotFound, Hint: "`redoubt branch list` names the branches; those in the history are opened with --at"}
 }
 
-// DropBranch deletes a branch that the source keeps.
+// DropBranch deletes a branch that the source or a master target keeps.
 func (s *branches) DropBranch(ctx context.Context, r *adminv1.DropBranchRequest) (*adminv1.DropBranchResponse, error) {
 	id := redoubt.GroupID(r.GetGroup())
+	if s.target != nil && export.IsUnstored(r.GetId()) {
+		return s.dropUnstored(ctx, r)
+	}
 	if g := protectedHere(s.source, id); g != nil {
 		b, err := g.DropBranch(r.GetId())
 		if err != nil {
@@ -132,13 +142,9 @@ func (s *branches) DropBranch(ctx context.Context, r *adminv1.DropBranchRequest)
 	return out, s.target.Exports.UnpinBranch(ctx, id, r.GetId())
 }
 
-// StreamBranch streams the writes of a branch that this source keeps.
+// StreamBranch streams the writes of a branch that this source or master target keeps.
 func (s *branches) StreamBranch(ctx context.Context, r *adminv1.StreamBranchRequest, out *connect.ServerStream[adminv1.StreamBranchResponse]) error {
-	g, err := s.source.Group(redoubt.GroupID(r.GetGroup()))
-	if err != nil {
-		return err
-	}
-	err = g.ReadBranch(ctx, r.GetId(), func(ws []redoubt.Write) error {
+	err := s.readKept(ctx, redoubt.GroupID(r.GetGroup()), r.GetId(), func(ws []redoubt.Write) error {
 		m := &adminv1.StreamBranchResponse{}
 		for i := range ws {
 			w := &ws[i]

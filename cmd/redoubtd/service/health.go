@@ -71,6 +71,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
+		site.Others = s.unstoredWithoutGroup()
 		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {
 			site.NoMajority = q.Leaderless
@@ -87,6 +88,7 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
 	if s.target != nil && g.GetRole() == "target" {
 		b.Unreadable, b.WayOut = s.unreadable(redoubt.GroupID(g.GetId()))
+		b.Site = slices.Concat(b.Site, s.leftovers(redoubt.GroupID(g.GetId())))
 		b.Site = slices.Concat(b.Site, reasons(s.noNewPoints(redoubt.GroupID(g.GetId()))), s.unfit(redoubt.GroupID(g.GetId())), reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
 	}
 	if s.source == nil || g.GetRole() != "source" {

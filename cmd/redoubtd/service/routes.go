@@ -4,6 +4,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+	"github.com/redoubt-dr/redoubt/target/export"
 )
 
 type client = adminv1connect.AdminServiceClient
@@ -39,6 +40,12 @@ var (
 	// protectorOrTarget is for what both sites know a part of: a master target asks the source.
 	protectorOrTarget = role{has: func(r *router, request any) bool { return r.target != nil || r.protects(subject(request)) },
 		why: "this host does not protect the group, and is not a master target", hint: "ask a node of the secondary site: --server https://HOST:PORT"}
+
+	// branchKeeper has the writes of a branch: a master target those of its former production.
+	branchKeeper = role{why: protector.why, hint: protector.hint, has: func(r *router, request any) bool {
+		branch, _ := request.(*adminv1.StreamBranchRequest)
+		return r.target != nil && export.IsUnstored(branch.GetId()) || protector.has(r, request)
+	}}
 
 	// comparer begins a comparison of both sites, or asks the source to.
 	comparer = role{has: protectorOrTarget.has, is: redoubt.ErrNotFound,
@@ -109,7 +116,7 @@ var routes = map[string]route{
 	"GetLossReceipt": {protectorOrTarget, "loss receipt", nil},
 	"ListBranches":   {protectorOrTarget, "list branches", nil},
 	"DropBranch":     {protectorOrTarget, "drop branch", nil},
-	"StreamBranch":   {protector, "read branch", nil},
+	"StreamBranch":   {branchKeeper, "read branch", nil},
 
 	"Verify":         {comparer, "verify group", to(client.Verify, toSource)},
 	"Verify --at":    {masterTarget, "verify point of", nil},

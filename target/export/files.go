@@ -1,0 +1,134 @@
+package export
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
+)
+
+// The files of an instance are only valid together, so each is checked against the others when the
+// instance is opened:
+//
+//   - The spec says whether the other files have been created. From then on, a missing one is an
+//     error and is never created again.
+//   - The journal records how far each overlay was synced, before it forgets the writes that the
+//     sync covered. A data file with an earlier stamp, or a shorter allocation log, lacks writes.
+//   - Each data file's stamp records how far the journal was durable. A shorter journal lacks writes.
+//
+// An older copy of the whole folder passes these checks; see vet for that.
+
+// errDamaged means that a file of an instance is missing, truncated, or older than the others.
+var errDamaged = fmt.Errorf("the export's folder is damaged: %w", redoubt.ErrCorrupt)
+
+func damaged(path, why string, v ...any) error {
+	return &redoubt.Error{Op: "open", Object: path, Err: fmt.Errorf("%s: %w", fmt.Sprintf(why, v...), errDamaged)}
+}
+
+// asDamage turns an error that says that path is missing or corrupt into errDamaged.
+func asDamage(path string, err error) error {
+	switch {
+	case errors.Is(err, errDamaged):
+		return err
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, redoubt.ErrNotFound):
+		return damaged(path, "it is missing")
+	case errors.Is(err, redoubt.ErrCorrupt):
+		return damaged(path, "%v", err)
+	}
+	return err
+}
+
+// progress says how far an overlay's files have been synced.
+type progress struct {
+	syncs  uint64 // the data files' stamps count at least as many
+	logEnd int64  // the allocation log has at least as many bytes
+}
+
+// ledger keeps the progress of one overlay in the instance's journal.
+type ledger struct {
+	journal *journal.Journal
+	key     string
+}
+
+// load returns zero for an overlay that is new, or that an older version wrote.
+func (l *ledger) load() (progress, error) {
+	b, ok, err := l.journal.State(l.key)
+	if err != nil || !ok {
+		return progress{}, err
+	}
+	if len(b) != 16 {
+		return progress{}, fmt.Errorf("the journal's state %s has %d bytes: %w", l.key, len(b), redoubt.ErrCorrupt)
+	}
+	return progress{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))}, nil
+}
+
+func (l *ledger) store(p progress) error {
+	return l.journal.PutState(l.key, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.syncs), uint64(p.logEnd)))
+}
+
+func overlayPath(dir string, d redoubt.DiskID) string { return filepath.Join(dir, "disk-"+d.String()) }
+func journalPath(dir string) string                   { return filepath.Join(dir, "journal") }
+
+// openFiles opens the instance's journal and overlays, and creates them if the instance is new.
+func (in *Instance) openFiles(base func(redoubt.DiskID) Base, journalMax int64, log *slog.Logger) (err error) {
+	create := !in.Opened && !hasAllocatedBlocks(in.dir) // the specs of older versions never say Opened
+	in.journal, err = journal.Open(journalPath(in.dir), journal.Options{
+		Create: create, Start: redoubt.Position{Epoch: in.Epoch, LSN: in.Point.LSN}, Logger: log,
+		SegmentSize: 16 << 20, MaxBytes: journalMax,
+	})
+	if err != nil {
+		return asDamage(journalPath(in.dir), err)
+	}
+	create = create && in.journal.Applied() <= in.Point.LSN
+	for _, d := range in.Disks {
+		path := overlayPath(in.dir, d.ID)
+		o, err := openOverlay(path, base(d.ID), d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()})
+		if err != nil {
+			return asDamage(path, err)
+		}
+		in.overlays, in.loose = append(in.overlays, o), append(in.loose, o)
+	}
+	if in.Opened {
+		return nil
+	}
+	in.Opened = true
+	return writeSpec(in.dir, in.Spec)
+}
+
+// hasAllocatedBlocks reports whether an overlay in dir has ever synced a block.
+func hasAllocatedBlocks(dir string) bool {
+	entries, _ := os.ReadDir(dir) // if it cannot be read, neither can its files be opened
+	for _, e := range entries {
+		if fi, err := e.Info(); err == nil && filepath.Ext(e.Name()) == ".alloc" && fi.Size() > allocHeader {
+			return true
+		}
+	}
+	return false
+}
+
+// checkFiles fails if the open instance could not be opened again, because a file was deleted,
+// replaced or truncated meanwhile.
+func (in *Instance) checkFiles() error {
+	for _, o := range in.overlays {
+		if err := o.data.checkLength(); errors.Is(err, errDamaged) {
+			return err
+		}
+		for _, f := range append([]*os.File{o.log.f}, o.data.files...) {
+			open, err := f.Stat()
+			named, gone := os.Stat(f.Name())
+			if err == nil && (errors.Is(gone, fs.ErrNotExist) || gone == nil && !os.SameFile(open, named)) {
+				return fmt.Errorf("%s was deleted or replaced while it was in use: %w", f.Name(), errDamaged)
+			}
+		}
+	}
+	if _, err := os.Stat(journalPath(in.dir)); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s was deleted while it was in use: %w", journalPath(in.dir), errDamaged)
+	}
+	return nil
+}

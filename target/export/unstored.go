@@ -1,0 +1,249 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/journal"
+)
+
+// Production acknowledges a write when it is in the node's own journal, and stores it in the history
+// afterwards. If production ends in between, the node has the only copy. So the folder of a
+// production that is over is deleted only if all its writes are stored. Otherwise it is renamed to
+// unstored-EPOCH-RANDOM and stays until an operator drops it.
+//
+// The folders are the truth. A document in the catalog describes each of them, so that every node
+// can report it, also while its holder is down. To an operator, such a folder is a branch.
+
+// Unstored describes acknowledged writes that only the folder of a former production has.
+type Unstored struct {
+	ID        string           `json:"id"`
+	Group     redoubt.GroupID  `json:"group"`
+	UUID      string           `json:"uuid"` // of the group; empty if the folder has lost its spec
+	Node      redoubt.NodeID   `json:"node"`
+	Dir       string           `json:"dir"`
+	After     redoubt.Position `json:"after"` // the stored point that the writes follow
+	Head      redoubt.LSN      `json:"head"`
+	Writes    uint64           `json:"writes"`
+	Bytes     uint64           `json:"bytes"`
+	FirstTime int64            `json:"first_time"` // Unix nanoseconds
+	LastTime  int64            `json:"last_time"`
+	// Problem says why the writes cannot be counted or opened as a branch; empty if they can.
+	Problem string `json:"problem,omitempty"`
+}
+
+var unstoredTable = document.Versioned[Unstored]("unstored-writes") // by ID
+
+const (
+	unstoredPrefix = "unstored-"
+	tailBatch      = 1 << 20 // bytes of writes that are passed on at a time
+)
+
+// IsUnstored reports whether a branch's ID names Unstored writes.
+func IsUnstored(branch string) bool { return strings.HasPrefix(branch, unstoredPrefix) }
+
+// Unstored returns what all nodes of the site keep, sorted by ID.
+func (m *Manager) Unstored() []*Unstored {
+	all, _ := unstoredTable.All(m.o.Node.Catalog()) // the site's health reports those that cannot be read
+	return all
+}
+
+// FindUnstored returns the group's Unstored writes with that ID.
+func (m *Manager) FindUnstored(ctx context.Context, group redoubt.GroupID, id string) (*Unstored, error) {
+	if err := m.o.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	u, err := unstoredTable.Get(m.o.Node.Catalog(), id)
+	if err == nil && (u == nil || u.Group != group) {
+		err = &redoubt.Error{Op: "find branch", Object: string(group) + "/" + id, Err: redoubt.ErrNotFound, Hint: "`redoubt branch list` names the branches"}
+	}
+	return u, err
+}
+
+// retire disposes of the closed instance in dir, which is over.
+func (m *Manager) retire(dir string, s Spec) error {
+	if s.Kind != KindFailover || s.Over {
+		return m.drop(dir, s)
+	}
+	u := m.describe(dir, s)
+	if u.Writes == 0 && u.Problem == "" {
+		return m.drop(dir, s)
+	}
+	kept := filepath.Join(filepath.Dir(dir), fmt.Sprintf("%s%d-%s", unstoredPrefix, s.Epoch, strings.ToLower(rand.Text()[:8])))
+	if err := os.Rename(dir, kept); err != nil {
+		return err
+	}
+	m.o.Logger.Warn("a former production has writes that were never stored; they are kept", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
+	return vfs.OS.SyncDir(filepath.Dir(dir))
+}
+
+// stored returns the last position of the production s that the history has, or had until an
+// operator deleted it. acked is what its journal knows to be stored.
+func (m *Manager) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
+	c := m.o.Node.Catalog()
+	g, ok := c.Group(s.Group)
+	sameGroup := ok && (g.UUID == s.UUID || s.UUID == "")
+	if sameGroup && c.Standing(g.ID).Erased > s.Epoch || !sameGroup && c.Forgotten(s.UUID) {
+		return redoubt.Position{Epoch: s.Epoch, LSN: max(acked, s.Point.LSN)}
+	}
+	// A catalog from a backup may not know the epoch, or may have given its number to another one.
+	f, known := g.Lineage.Find(s.Epoch)
+	sameFork := s.Point.IsZero() || s.Point == redoubt.Position{Epoch: f.Parent, LSN: f.At}
+	otherWriter := g.Epoch == s.Epoch && g.Writer != catalog.TargetWriter(m.o.ID)
+	if !sameGroup || !known || !sameFork || otherWriter {
+		return s.Point
+	}
+	head, _ := c.Head(g.ID, s.Epoch)
+	return g.Written(redoubt.Position{Epoch: s.Epoch, LSN: max(head, f.At)})
+}
+
+// describe counts the writes of the closed production in dir that are not stored.
+func (m *Manager) describe(dir string, s Spec) *Unstored {
+	u := &Unstored{ID: filepath.Base(dir), Group: s.Group, UUID: s.UUID, Node: m.o.ID, Dir: dir, After: m.stored(&s, 0)}
+	err := m.withJournal(dir, func(j *journal.Journal) error {
+		u.After, u.Head = m.stored(&s, j.Cursors()[storeCursor]), j.Head().LSN
+		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
+			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to %d", u.Head, seen)
+		}
+		if u.Head <= u.After.LSN {
+			return nil
+		}
+		return j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
+			if w.Kind == redoubt.KindWrite || w.Kind.Zeroes() {
+				u.Writes, u.Bytes = u.Writes+1, u.Bytes+w.Extent.Len
+				u.FirstTime, u.LastTime = cmp.Or(u.FirstTime, w.Time), w.Time
+			}
+			return nil
+		})
+	})
+	neverServed := errors.Is(err, redoubt.ErrNotFound) && !s.Opened && !hasAllocatedBlocks(dir)
+	if err != nil && !neverServed {
+		u.Problem = err.Error()
+	}
+	return u
+}
+
+// lastStampedLSN returns the highest LSN in the stamps of the data files that can be read.
+func lastStampedLSN(dir string, disks []redoubt.Disk) (lsn redoubt.LSN) {
+	for _, d := range disks {
+		if p, err := openPieces(overlayPath(dir, d.ID)+".data", roundUp(d.Size), false); err == nil {
+			lsn = max(lsn, p.newest.lsn)
+			_ = p.Close() // nothing was written
+		}
+	}
+	return lsn
+}
+
+// withJournal calls fn with the journal of a closed instance.
+func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error {
+	j, err := journal.OpenBranch(journalPath(dir), journal.Options{MaxBytes: m.o.JournalMax, Logger: m.o.Logger})
+	if err != nil {
+		return err
+	}
+	return errors.Join(fn(j), j.Close())
+}
+
+// publishUnstored describes in the catalog the kept folders that it does not know yet, and pins the
+// points that their writes follow.
+func (m *Manager) publishUnstored(ctx context.Context) error {
+	dirs, err := filepath.Glob(filepath.Join(m.o.Dir, "*", unstoredPrefix+"*"))
+	for _, dir := range dirs {
+		if u, bad := unstoredTable.Get(m.o.Node.Catalog(), filepath.Base(dir)); u == nil && bad == nil {
+			err = errors.Join(err, m.publish(ctx, dir))
+		}
+	}
+	return err
+}
+
+func (m *Manager) publish(ctx context.Context, dir string) error {
+	unlock, err := m.lock(ctx, redoubt.GroupID(dir)) // no group has such a name
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if _, err := os.Stat(dir); err != nil {
+		return nil // it was dropped meanwhile
+	}
+	if err := m.o.Node.Barrier(ctx); err != nil {
+		return err
+	}
+	s, _ := loadSpec(dir) // without a spec, the journal still tells what there is
+	u := m.describe(dir, s)
+	if g, ok := m.o.Node.Catalog().Group(u.Group); !ok || u.UUID != "" && g.UUID != u.UUID {
+		u.Problem = cmp.Or(u.Problem, "the site no longer has the group")
+	} else if err := m.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {
+		return err
+	} else if err != nil {
+		m.o.Logger.Warn("the point that unstored writes follow cannot be pinned", "group", string(u.Group), "branch", u.ID, "err", err)
+	}
+	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, u) })
+}
+
+// UnstoredTail returns u in the form that TestBranch opens. It can be read at u.Node only.
+func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
+	problem := u.Problem
+	if g, _ := m.o.Node.Catalog().Group(u.Group); u.UUID != "" && g.UUID != u.UUID {
+		problem = "the site no longer has the group"
+	}
+	if problem != "" {
+		return Tail{}, &redoubt.Error{Op: "open branch", Object: string(u.Group) + "/" + u.ID, Err: fmt.Errorf("%s: %w", problem, redoubt.ErrState),
+			Hint: fmt.Sprintf("its files are in %s on node %s; each disk-N.data has the written blocks at their offsets on the disk", u.Dir, u.Node)}
+	}
+	return Tail{ID: u.ID, After: u.After, Head: u.Head, Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
+		dir := m.unstoredDir(u)
+		unlock, err := m.lock(ctx, redoubt.GroupID(dir))
+		if err != nil {
+			return err
+		}
+		defer unlock()
+		return m.withJournal(dir, func(j *journal.Journal) error {
+			var batch []redoubt.Write
+			size := 0
+			return j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
+				batch, size = append(batch, *w), size+max(len(w.Data), redoubt.SectorSize)
+				if size < tailBatch && w.LSN < u.Head {
+					return ctx.Err()
+				}
+				full := batch
+				batch, size = nil, 0
+				return fn(full)
+			})
+		})
+	}}, nil
+}
+
+func (m *Manager) unstoredDir(u *Unstored) string {
+	return filepath.Join(m.o.Dir, filepath.Base(string(u.Group)), filepath.Base(u.ID))
+}
+
+// DropUnstored deletes u for good, on an operator's order. Call it at u.Node, or at any node if that
+// one is no longer a member.
+func (m *Manager) DropUnstored(ctx context.Context, u *Unstored) error {
+	dir := m.unstoredDir(u)
+	unlock, err := m.lock(ctx, redoubt.GroupID(dir))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := m.UnpinBranch(ctx, u.Group, u.ID); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	if err := vfs.OS.SyncDir(filepath.Dir(dir)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	m.o.Logger.Warn("unstored writes were deleted on an operator's order", "group", string(u.Group), "branch", u.ID, "writes", u.Writes)
+	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, nil) })
+}
