@@ -79,6 +79,11 @@ func (s *verifyState) newGeneration(now time.Time) generation {
 	return s.Current
 }
 
+// dropPass ends the pass under way without a result. A quick one is owed again.
+func (s *verifyState) dropPass() {
+	s.Owed, s.Pass = s.Owed || s.Pass != nil && s.Pass.Kind == passQuick, nil
+}
+
 // overdue returns when a full pass is overdue, or the zero time without a schedule.
 func (s *verifyState) overdue(every time.Duration) time.Time {
 	if every == 0 {
@@ -317,8 +322,8 @@ func (v *verifier) abandonLocked(cause error) {
 		v.st.Err = cause
 		v.log.Error("the comparison with the secondary failed", "err", cause, "hint", redoubt.Hint(cause))
 	}
-	if err := v.changeLocked(func(s *verifyState) { s.Pass = nil }); err != nil {
-		v.state.Pass = nil // the next start runs it again, which does no harm
+	if err := v.changeLocked((*verifyState).dropPass); err != nil {
+		v.state.dropPass() // the next start runs it again, which does no harm
 	}
 }
 

@@ -82,6 +82,7 @@ func (v *verifier) beginLocked(kind passKind, epoch redoubt.Epoch) error {
 		signal(v.news) // the secondary learns when the first proof is overdue
 	}
 	return v.changeLocked(func(s *verifyState) {
+		s.dropPass()
 		s.Pass = &pass{Kind: kind, Epoch: epoch, Trusts: s.Trusted, Started: now.UnixNano()}
 		if kind.full() {
 			s.Pass.Trusts = s.newGeneration(now)

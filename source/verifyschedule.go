@@ -148,7 +148,7 @@ func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
 	switch {
 	case now.Before(v.notBefore):
 		return passQuick, v.notBefore.Sub(now)
-	case s.Owed || newEpoch || s.Pass != nil && s.Pass.Kind == passQuick:
+	case s.Owed || s.Suspicion != "" || newEpoch || s.Pass != nil && s.Pass.Kind == passQuick:
 		return passQuick, 0
 	case every == 0:
 		return passScheduled, verifyIdle

@@ -159,3 +159,31 @@ func TestFailbackFromDamagedProduction(t *testing.T) {
 		t.Errorf("the old primary has %s, the clients wrote %s", got, want)
 	}
 }
+
+// The first pass over a disk runs in parts. Each restart continues it and reads nothing twice.
+func TestBackgroundPassContinuesAfterRestarts(t *testing.T) {
+	const size = 80 << 20
+	b := layBed(t, site.Options{}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: size})
+	b.must(os.WriteFile(filepath.Join(b.dir, "a"), bytes.Repeat([]byte{1}, size), 0o600))
+	b.start()
+	first := b.wait(b.site.Source, "the first part", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if v := g.GetVerify(); !v.GetBackground() || v.DoneBlocks == 0 {
+			return fmt.Errorf("%v", v)
+		}
+		return nil
+	}).Verify
+	var v *adminv1.VerifyStatus
+	for v.GetLast() == nil {
+		b.must(b.site.Source.Stop(patience))
+		b.must(b.site.Source.Start())
+		v = b.wait(b.site.Source, "another part", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+			if now := g.GetVerify(); now.GetLast() == nil && now.GetDoneBlocks() <= v.GetDoneBlocks() {
+				return fmt.Errorf("%v", now)
+			}
+			return nil
+		}).Verify
+	}
+	if !v.Last.Started.AsTime().Equal(first.Started.AsTime()) || v.Last.ReadBytes > size || v.Last.DifferingBlocks > 0 || v.Suspicion != "" {
+		t.Errorf("the pass began at %s and ended with %v", first.Started.AsTime(), v)
+	}
+}
