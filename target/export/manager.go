@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -123,13 +124,15 @@ func (m *Manager) Close() error {
 	m.end()
 	m.jobs.Wait()
 	m.wg.Wait()
+	// Closing a production waits for goroutines that take m.mu, so it must not be held.
 	m.mu.Lock()
-	defer m.mu.Unlock()
+	tests, productions := maps.Clone(m.tests), maps.Clone(m.prod)
+	m.mu.Unlock()
 	var err error
-	for _, in := range m.tests {
+	for _, in := range tests {
 		err = errors.Join(err, in.close())
 	}
-	for _, p := range m.prod {
+	for _, p := range productions {
 		err = errors.Join(err, p.close())
 	}
 	return err
