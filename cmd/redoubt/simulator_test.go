@@ -140,28 +140,15 @@ func hunt(t *testing.T, runner *simulator.Runner) {
 	if h.FirstSeed == 0 {
 		h.FirstSeed = 1 + rand.Uint64N(1e12)
 	}
-	failures, err := h.Run(t.Context())
-	if err != nil {
+	if *simBroken != "" {
+		h.Control = newRunner(t, "")
+	}
+	switch failures, err := h.Run(t.Context()); {
+	case err != nil:
 		t.Fatal(err)
+	case *simBroken != "" && len(failures) == 0:
+		t.Errorf("the broken build %s was not detected", *simBroken)
+	case *simBroken == "" && len(failures) > 0:
+		t.Errorf("%d runs failed; to see the logs, save the steps in a file and run: make simulate REPLAY=FILE", len(failures))
 	}
-	if *simBroken == "" {
-		if len(failures) > 0 {
-			t.Errorf("%d runs failed; to see the logs, save the steps in a file and run: make simulate REPLAY=FILE", len(failures))
-		}
-		return
-	}
-	// A failure proves something only if the same steps pass with the fix.
-	whole := newRunner(t, "")
-	for _, f := range failures {
-		o, err := whole.Run(t.Context(), f.Seed, f.Steps)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if o.Kind == "" {
-			t.Logf("%s is detected: the steps of seed %d pass with the fix", *simBroken, f.Seed)
-			return
-		}
-		t.Logf("this also fails with the fix: %v", o)
-	}
-	t.Errorf("%s was not detected", *simBroken)
 }

@@ -19,8 +19,21 @@ type edit struct{ file, old, broken string }
 var breakages = map[string][]edit{
 	// The old source goes on writing after a failover.
 	"fence": {{"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"}},
-	// Reverse replication forgets what the old primary wrote alone.
-	"orphans": {{"target/export/reverse.go", "union.add(dirty)", "_ = dirty"}},
+	// A failback trusts the journals, and does not compare the old primary with production.
+	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary()", "equal = true"}},
+	// A failover just after a group was protected again leaves production without recovery points.
+	"no-points": {
+		{"target/export/failover.go", "point = m.o.Node.Catalog().FailoverPoint(&g, point)", ""},
+		{"target/points.go", "if !s.catalog.ProductionHidden(g) {", "if true {"},
+	},
+	// A restored secondary gets the copy of an added disk again, and old points show later writes.
+	"future-points": {{"ship/gap.go", "if p.x.rereads(w) {", "if false {"}},
+	// disk grow discards what the image holds in the new space.
+	"grow-zeroes": {{"source/grow.go", "if zero {", "if true {"}},
+	// A host that was reinstalled with other disks is not fenced.
+	"reinstalled": {{"target/resync.go", "(h.Inquires() || failedOver || ", "(h.Inquires() || failedOver && false || "}},
+	// A host that was restored to before a disk grew or was added cannot be resynchronised.
+	"restored-disks": {{"source/resync.go", "if err := m.matchForResync(w); err != nil {", "if err := error(nil); err != nil {"}},
 }
 
 // BuildBroken builds the test binary of the package pkg with the named fix disabled, and returns

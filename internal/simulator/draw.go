@@ -37,6 +37,8 @@ var themes = []theme{
 		{2, "", "trim|zero DISK PLACE"},
 		{3, "", "wait 100ms|1s|5s"},
 		{3, "Protected", "redoubt s1 bookmark g NAME"},
+		{2, "Protected", "add-disk logs"},
+		{1, "Protected", "grow-disk DISK empty"},
 		{5, "", "start all"},
 	}},
 	{"failover", true, []move{
@@ -172,7 +174,6 @@ var themes = []theme{
 	{"new host", false, []move{
 		{8, atSecondary, "reinstall same|reversed|larger"},
 		{1, "", "reinstall same"},
-		{3, "", "add-disk logs"},
 	}},
 	{"cloned host", false, []move{
 		{4, "", "clone"},
@@ -199,7 +200,7 @@ func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
 
 // drawThemes returns the themes of a run.
 func (s *site) drawThemes() (chosen []theme) {
-	optional := 1 + s.rand.IntN(3)
+	optional := 1 + s.rand.IntN(5)
 	for _, i := range s.rand.Perm(len(themes)) {
 		if t := themes[i]; t.basic {
 			chosen = append(chosen, t)

@@ -20,6 +20,10 @@ type Hunt struct {
 	Failures  int           // it stops after so many
 	Shrinking time.Duration // how long each failure may be shrunk
 	Output    io.Writer
+
+	// Control runs the program without the breakage, in a hunt with a broken build. A failure then
+	// counts only if the same steps pass there.
+	Control *Runner
 }
 
 // Run reports each failure as it is found and again when it is shrunk, and returns the failures.
@@ -42,9 +46,15 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 				if err != nil {
 					return err
 				}
+				other, err := h.control(running, o)
+				if err != nil {
+					return err
+				}
 				mu.Lock()
 				runs, steps, cpu = runs+1, steps+len(o.Steps), cpu+o.CPU
-				if o.Kind != "" {
+				if other.Kind != "" {
+					h.printf("IGNORED, because it fails with the fix too: %v\n", other)
+				} else if o.Kind != "" {
 					failures = append(failures, o)
 					h.printf("FOUND after %s (%s of CPU, %d runs): %v\n", time.Since(began).Round(time.Second), cpu.Round(time.Second), runs, o)
 				}
@@ -67,6 +77,14 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 		}
 	}
 	return failures, nil
+}
+
+// control replays a failure with h.Control, if there is one.
+func (h *Hunt) control(ctx context.Context, o Outcome) (Outcome, error) {
+	if o.Kind == "" || h.Control == nil {
+		return Outcome{}, nil
+	}
+	return h.Control.Run(ctx, o.Seed, o.Steps)
 }
 
 func (h *Hunt) printf(format string, args ...any) {
