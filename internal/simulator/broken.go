@@ -28,6 +28,10 @@ var breakages = map[string][]edit{
 	},
 	// A restored secondary gets the copy of an added disk again, and old points show later writes.
 	"future-points": {{"ship/gap.go", "if p.x.rereads(w) {", "if false {"}},
+	// A missing file of production at the secondary is created again, and served as zeros.
+	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
+	// A node that has lost production deletes the writes that only it has.
+	"unstored-deleted": {{"target/export/unstored.go", `if u.Writes == 0 && u.Problem == "" {`, "if true {"}},
 	// disk grow discards what the image holds in the new space.
 	"grow-zeroes": {{"source/grow.go", "if zero {", "if true {"}},
 	// A host that was reinstalled with other disks is not fenced.

@@ -182,7 +182,13 @@ func caughtUp(g *adminv1.Group) bool {
 	return g.GetState() == "Protected" && !copying && position(g.GetCommitted()) == position(g.GetHead())
 }
 
-func normal(g *adminv1.Group) bool { return g.GetHealth().GetLevel() == admin.HealthNormal }
+// normal reports whether health is Normal, but for leftovers that wait for an operator to drop them.
+func normal(g *adminv1.Group) bool {
+	matters := func(r *adminv1.HealthReason) bool {
+		return r.GetCode() != "unstored-writes" && r.GetCode() != "test-damaged"
+	}
+	return g.GetHealth() != nil && !slices.ContainsFunc(g.Health.GetReasons(), matters)
+}
 
 // checkAfterVerification waits for one period of verification without mishaps. Then a site that
 // says Normal must have equal copies and readable points, and there must be one writer at most.

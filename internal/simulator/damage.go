@@ -60,6 +60,9 @@ func (s *site) damage(verb string, h *host, rel string) {
 	if verb != "delete-file" && strings.HasSuffix(rel, ".sst") {
 		return // Badger would end the process. The next start makes a new index, but here there is none.
 	}
+	if verb == "flip-bit" && strings.HasSuffix(rel, ".data") {
+		return // Production's blocks have no checksums, and the model has no place for a changed block.
+	}
 	image := strings.HasPrefix(rel, "images/")
 	if !image {
 		s.stop(h)

@@ -139,16 +139,6 @@ func (f *file) write(path string) error {
 	return errors.Join(append(errs, out.Close())...)
 }
 
-// contains reports whether any file has these bytes.
-func (f folder) contains(b []byte) bool {
-	for _, file := range f {
-		if file != nil && slices.ContainsFunc(slices.Collect(maps.Values(file.data)), func(data []byte) bool { return bytes.Contains(data, b) }) {
-			return true
-		}
-	}
-	return false
-}
-
 // fileSystems are the folders of a host that can fill up separately.
 var fileSystems = []string{"data", "images"}
 

@@ -7,7 +7,6 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
 // write is one block that a client wrote, or cleared if the stamp is zeros.
@@ -106,11 +105,9 @@ func (s *site) checkLosses(node *host) {
 		found(c)
 	}
 	for _, st := range slices.Sorted(maps.Keys(missing)) {
-		// A node that lost production keeps its files for the operator.
-		if w := missing[st]; w.host.role != pki.RoleTarget || !readFolder(w.host.path("data")).contains(st.block()) {
-			fail("lost write", "write %d to place %d of %s, which %s acknowledged in epoch %d, is neither in production nor in a receipt or branch",
-				st, w.off/placeSize, w.disk, w.host.name, w.epoch)
-		}
+		w := missing[st]
+		fail("lost write", "write %d to place %d of %s, which %s acknowledged in epoch %d, is neither in production nor in a receipt or branch",
+			st, w.off/placeSize, w.disk, w.host.name, w.epoch)
 	}
 }
 

@@ -157,6 +157,10 @@ func (s *site) lastResort(node *host) {
 	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
 		s.reinstall("same")
 	case s.putBack(source):
+	case source.group.GetState() == "Failed" && strings.Contains(source.group.GetError(), "open journal"):
+		s.goOnWithoutJournal()
+	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
+		// The source was fenced by a failover that the restored secondary has forgotten.
 	case s.victim != nil && s.host(s.victim.name) != nil:
 		s.replaceNode(s.victim)
 	}
@@ -217,14 +221,7 @@ func (s *site) followHint(node *host) bool {
 		}
 		for _, r := range h.group.GetHealth().GetReasons() {
 			if m := touchHint.FindStringSubmatch(r.GetHint()); m != nil && strings.HasPrefix(m[1], s.root+"/") && readFile(m[1]) == nil {
-				s.logf("touch %s", m[1])
-				if strings.Contains(r.GetHint(), "move what is in the folder elsewhere") {
-					must(os.RemoveAll(filepath.Join(filepath.Dir(m[1]), "journal")))
-				}
-				must(os.MkdirAll(filepath.Dir(m[1]), 0o700))
-				must(os.WriteFile(m[1], nil, 0o600))
-				s.model.tampered()
-				s.model.restored([]*host{s.source()})
+				s.touch(m[1])
 				return true
 			}
 			if m := hostHint.FindString(r.GetHint()); m != "" && r.GetCode() == "refused" && node != nil && s.operate(node.name, strings.Fields(m)) {
@@ -240,6 +237,24 @@ func (s *site) followHint(node *host) bool {
 		}
 	}
 	return false
+}
+
+// touch creates a file by which an operator lets the source go on without something.
+func (s *site) touch(path string) {
+	s.logf("touch %s", path)
+	must(os.MkdirAll(filepath.Dir(path), 0o700))
+	must(os.WriteFile(path, nil, 0o600))
+	s.model.tampered()
+	s.model.restored([]*host{s.source()})
+}
+
+// goOnWithoutJournal gives up a journal that the source cannot open.
+func (s *site) goOnWithoutJournal() {
+	source := s.source()
+	s.stop(source)
+	must(os.RemoveAll(source.path("data", "groups", group, "journal")))
+	s.touch(source.path("data", "groups", group, "without-journal"))
+	s.start(source)
 }
 
 // restoreMissingDisks gives the source the disks that production has and it lacks, and enlarges

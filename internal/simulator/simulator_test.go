@@ -1,6 +1,8 @@
 package simulator
 
 import (
+	"bytes"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -84,7 +86,7 @@ func TestRestoreKeepsInodes(t *testing.T) {
 	backup.restore(dir, "")
 	after, err := os.Stat(image)
 	must(err)
-	if now := readFolder(dir); len(now) != 1 || !now.contains(stamp(1).block()) || now.contains(stamp(2).block()) || !os.SameFile(before, after) || after.Size() != mib {
+	if now := readFolder(dir); len(now) != 1 || !maps.EqualFunc(now["image"].data, backup["image"].data, bytes.Equal) || !os.SameFile(before, after) || after.Size() != mib {
 		t.Errorf("the folder is not what it was: %v", listFolder(dir))
 	}
 }
