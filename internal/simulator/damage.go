@@ -21,12 +21,23 @@ func (s *site) backup(hosts []*host) {
 }
 
 // mayDamage reports whether a mishap may destroy files of this host. Redoubt promises to survive
-// the loss of one node only.
+// the loss of one node only, and only if the other two have their shards.
 func (s *site) mayDamage(h *host) bool {
-	if h.role == pki.RoleTarget && s.victim == nil {
-		s.victim = h
+	if h.role != pki.RoleTarget {
+		return true
 	}
-	return h.role != pki.RoleTarget || s.victim == h
+	if s.victim != nil && s.victim != h {
+		return false
+	}
+	for _, node := range s.named("secondary") {
+		g := s.refresh(node)
+		r := g.GetRedundancy()
+		if node != h && (g == nil || r.GetDegradedSegments()+r.GetBareSegments()+r.GetLostSegments() > 0) {
+			return false
+		}
+	}
+	s.victim = h
+	return true
 }
 
 // restore stops the hosts and puts their backups back, or only the file or folder at part.

@@ -34,7 +34,9 @@ func (s *site) do(words []string) {
 	case "add-node":
 		s.addNode()
 	case "replace-node": // HOST
-		s.each(args[0], s.replaceNode)
+		if h := s.host(args[0]); h != nil && s.mayDamage(h) {
+			s.replaceNode(h)
+		}
 	case "go-alone": // HOST
 		s.each(args[0], s.goAlone)
 	case "rescue":
@@ -150,9 +152,6 @@ func (s *site) runningNode() *host {
 
 // replaceNode gives a node up for lost, and has a new one take its place.
 func (s *site) replaceNode(old *host) {
-	if !s.mayDamage(old) {
-		return
-	}
 	s.stop(old)
 	s.model.forgive()
 	if s.runningNode() == nil {
