@@ -4,17 +4,27 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
 )
 
 // again looks at the blocks that were put off, until none is left or they have
 // been looked at often enough: a block that is written to without a pause is
 // never seen at rest.
 func (v *verification) again(ctx context.Context) error {
+	deadline, caughtUp := time.Now().Add(v.o.CatchUp), false
 	for range laterPasses {
 		if v.kept == 0 {
 			return nil
+		}
+		reached, err := v.awaitServer(ctx, deadline)
+		if err != nil {
+			return err
+		}
+		if caughtUp = caughtUp || reached; !reached {
+			deadline = time.Time{}
 		}
 		v.rec.Passes++
 		for _, d := range v.base.Disks {
@@ -23,12 +33,35 @@ func (v *verification) again(ctx context.Context) error {
 			}
 		}
 	}
-	for _, chunks := range v.later {
-		for _, m := range chunks {
+	v.behind = v.kept > 0 && !caughtUp
+	for _, d := range v.base.Disks {
+		for _, c := range slices.Sorted(maps.Keys(v.later[d.ID])) {
+			m := v.later[d.ID][c]
 			v.rec.Unsettled += m.Count()
+			m.each(d, c, func(x DiskExtent) { v.skipped = AppendExtent(v.skipped, x, MaxExtents) })
 		}
 	}
 	return nil
+}
+
+// awaitServer reports whether the server receives, by the deadline, all that has been written here so far.
+func (v *verification) awaitServer(ctx context.Context, deadline time.Time) (bool, error) {
+	head, last, moved := v.o.Writes.Newest().LSN, redoubt.LSN(0), time.Now()
+	for wait := time.Millisecond; ; wait = min(2*wait, settlePause) {
+		at, err := v.renew()
+		if err != nil || at >= head {
+			return err == nil, err
+		}
+		if at != last {
+			last, moved = at, time.Now()
+		}
+		if !time.Now().Before(deadline) || time.Since(moved) >= stalled {
+			return false, nil
+		}
+		if err := uptime.Sleep(ctx, wait); err != nil {
+			return false, err
+		}
+	}
 }
 
 func (v *verification) pass(ctx context.Context, d redoubt.Disk) error {

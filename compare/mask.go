@@ -1,6 +1,10 @@
 package compare
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/redoubt-dr/redoubt"
+)
 
 // Mask says for each leaf of a chunk whether it is meant.
 type Mask [chunkLeafs / 64]uint64
@@ -29,6 +33,15 @@ func (m *Mask) Count() (n uint64) {
 func (m *Mask) setRange(from, to uint64) {
 	for l := from / LeafSize; l < (to+LeafSize-1)/LeafSize; l++ {
 		m.Set(int(l))
+	}
+}
+
+// each calls fn for each block that is meant in a chunk of the disk.
+func (m *Mask) each(d redoubt.Disk, chunk uint64, fn func(DiskExtent)) {
+	for l := range chunkLeafs {
+		if off := chunk*ChunkSize + uint64(l)*LeafSize; m.Has(l) {
+			fn(DiskExtent{d.ID, redoubt.Extent{Off: off, Len: min(LeafSize, d.Size-off)}})
+		}
 	}
 }
 

@@ -93,17 +93,12 @@ func (v *verification) differ(d redoubt.Disk, chunk uint64, blocks Mask) {
 			v.rec.ChangedRemotely += blocks.Count()
 		}
 	}
-	for l := range chunkLeafs {
-		if !blocks.Has(l) {
-			continue
-		}
-		off := chunk*ChunkSize + uint64(l)*LeafSize
-		e := redoubt.Extent{Off: off, Len: min(LeafSize, d.Size-off)}
-		v.rec.differ(d.ID, e)
+	blocks.each(d, chunk, func(x DiskExtent) {
+		v.rec.differ(x.Disk, x.Extent)
 		if v.o.OnDiffer != nil {
-			v.o.OnDiffer(DiskExtent{d.ID, e})
+			v.o.OnDiffer(x)
 		}
-	}
+	})
 }
 
 // keep puts blocks off to the end.

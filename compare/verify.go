@@ -51,6 +51,9 @@ type Options struct {
 	// Common limits the comparison to the disks and lengths that both sides have. Otherwise
 	// different disks are an error.
 	Common bool
+	// CatchUp is how long, in all, to wait for the server to receive writes that keep blocks from
+	// being compared.
+	CatchUp time.Duration
 	// OnDiffer, if set, is called for each block that differs.
 	OnDiffer func(DiskExtent)
 }
@@ -68,6 +71,11 @@ type Part struct {
 	Done   bool   // the part reaches to the end of the last disk
 	Passed uint64 // blocks before Next
 	Cost   uint64 // bytes that were read here, with holes at a discount
+
+	// Skipped lists the unsettled blocks, up to MaxExtents ranges. Behind says that they are
+	// unsettled because the server lacks older writes, and not because clients keep writing to them.
+	Skipped []DiskExtent
+	Behind  bool
 }
 
 const (
@@ -83,6 +91,8 @@ const (
 	renewEvery = 5 * time.Second
 	// settlePause is how often that is looked for.
 	settlePause = 200 * time.Millisecond
+	// stalled is how long a server's position stands still before waiting for it ends.
+	stalled = 3 * time.Second
 	// maxLater bounds the chunks that are looked at again: 16 MiB of memory.
 	maxLater = 256 << 10
 )
@@ -115,7 +125,9 @@ type verification struct {
 	kept  int                                // chunks in later
 	done  uint64                             // blocks
 
-	budget uint64 // of the scanner's cost; 0: none
+	skipped []DiskExtent
+	behind  bool
+	budget  uint64 // of the scanner's cost; 0: none
 
 	renewed time.Time // when slotFresh was opened last
 }
@@ -150,7 +162,7 @@ func VerifyPart(ctx context.Context, c *Client, o Options, from Place, budget ui
 		v.rec.Root = v.roots.Sum()
 	}
 	v.rec.Finished, v.rec.HashBytes, v.rec.ReadBytes = o.Now().UnixNano(), c.HashBytes(), v.l.dataBytes
-	return Part{Record: v.rec, Next: next, Done: done, Passed: v.done, Cost: v.l.cost()}, nil
+	return Part{Record: v.rec, Next: next, Done: done, Passed: v.done, Cost: v.l.cost(), Skipped: v.skipped, Behind: v.behind}, nil
 }
 
 // disks compares window after window until the budget is spent or the last disk ends.

@@ -97,7 +97,7 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	if err != nil {
 		return err
 	}
-	return g.branches.saveBlocks(ctx, id, role.position(base), r.shared(), changed)
+	return r.saveBlocks(ctx, id, role.position(base), changed)
 }
 
 // position returns the position of l in the history that leads to r's epoch.
@@ -156,7 +156,22 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 	if err != nil {
 		return err
 	}
-	return r.group.branches.saveBlocks(ctx, id, at, r.shared(), changed)
+	return r.saveBlocks(ctx, id, at, changed)
+}
+
+// saveBlocks makes a branch of the changed blocks, and of all that a disk has beyond the size
+// that it has in the stream, because Begin erases that.
+func (r *reverse) saveBlocks(ctx context.Context, id string, at redoubt.Position, changed map[redoubt.DiskID][]redoubt.Extent) error {
+	own, disks := r.group.authority.identity().Disks, r.shared()
+	all := map[redoubt.DiskID][]redoubt.Extent{}
+	for i, d := range disks {
+		for _, e := range changed[d.ID] {
+			all[d.ID] = append(all[d.ID], e.Intersect(redoubt.Extent{Len: d.Size}))
+		}
+		disks[i] = own[slices.IndexFunc(own, func(k redoubt.Disk) bool { return k.ID == d.ID })]
+		all[d.ID] = append(all[d.ID], redoubt.Extent{Off: d.Size, Len: disks[i].Size - d.Size})
+	}
+	return r.group.branches.saveBlocks(ctx, id, at, disks, all)
 }
 
 // saveDiffering keeps what the disks hold in the extents as a new branch on the point at, before a

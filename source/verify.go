@@ -117,7 +117,7 @@ type verifier struct {
 func newVerifier(g *Group) *verifier {
 	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, branches: g.branches,
 		inspect: func() error { return g.interference.inspect() },
-		wake: make(chan struct{}, 1), news: make(chan struct{}, 1)}
+		wake:    make(chan struct{}, 1), news: make(chan struct{}, 1)}
 }
 
 func signal(c chan<- struct{}) {

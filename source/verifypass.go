@@ -33,6 +33,8 @@ const (
 	holeSamples = 256
 	// holeRate is the most bytes a second of holes that a scheduled pass reads, over its duration.
 	holeRate = 64 << 20
+	// verifyCatchUp is how long a pass waits for the secondary to receive recent writes.
+	verifyCatchUp = 30 * time.Second
 	// verifySettle is how long a requested pass waits for a point with the disks that there are
 	// here: for the commit after one has joined, for all that was written before one left.
 	verifySettle = 30 * time.Second
@@ -159,8 +161,12 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	switch {
 	case err != nil:
 		return 0, err
+	case part.Differing == 0 && v.leavesDoubt(part):
+		return 0, &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name),
+			Err:  fmt.Errorf("%d blocks that may differ were written to and cannot be compared yet: %w", part.Unsettled, redoubt.ErrState),
+			Hint: "the secondary must receive these writes first: resume replication or wait until it has caught up, and try again"}
 	case part.Done:
-		return 0, v.finish(a, c, addPart(p, part.Record))
+		return 0, v.finish(a, c, addPart(p, part.Record), part.Behind && p.Kind.requested())
 	case part.Differing > 0: // the rest should not take days
 		return 0, v.suspect(fmt.Sprintf("background verification found %d blocks of 4 KiB that differ", part.Differing))
 	}
@@ -180,11 +186,25 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	return wait, v.putState(verifyStateKey, v.state)
 }
 
+// leavesDoubt reports whether a part has skipped blocks that are known or suspected to differ.
+// It must then not count as a proof.
+func (v *verifier) leavesDoubt(part compare.Part) bool {
+	st := v.status()
+	if st.Last == nil || st.Last.Differing == 0 {
+		return part.Behind && st.Suspicion != ""
+	}
+	return part.Behind || slices.ContainsFunc(part.Skipped, func(skipped compare.DiskExtent) bool {
+		return slices.ContainsFunc(st.Last.Extents, func(x compare.DiskExtent) bool {
+			return x.Disk == skipped.Disk && !x.Extent.Intersect(skipped.Extent).Empty()
+		})
+	})
+}
+
 func (v *verifier) compareOptions(p *pass, writes compare.Writes) compare.Options {
 	o := compare.Options{
 		Group: v.cfg.Name, UUID: v.authority.uuid(), Names: func() []redoubt.Disk { return v.authority.identity().members() },
 		Disks: uncachedDisks{v.disks}, Writes: writes, Rate: v.settings().CompareRate, Now: v.host.Now,
-		Digests: v.digests.Since(p.Trusts.Number), Stored: !p.Kind.full(), Witness: v.digests, HoleStride: v.holeStride(p),
+		Digests: v.digests.Since(p.Trusts.Number), Stored: !p.Kind.full(), Witness: v.digests, CatchUp: verifyCatchUp, HoleStride: v.holeStride(p),
 		// A replica keeps the disks and sizes that it got after the point of the failover.
 		Common: v.authority.Role().Mode == ModeReplica,
 		Progress: func(done, all uint64) {
@@ -231,8 +251,9 @@ func addPart(p *pass, r compare.Record) compare.Record {
 	return r
 }
 
-// finish records the result of a pass at both sites.
-func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record) error {
+// finish records the result of a pass at both sites. again says that blocks were skipped for
+// which a quick pass is owed.
+func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again bool) error {
 	p := a.pass
 	if role := v.authority.Role(); role.Epoch != p.Epoch || role.Mode == ModeFenced {
 		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("another writer took over meanwhile: %w", redoubt.ErrState)}
@@ -269,9 +290,10 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record) error
 			s.FullSince, s.FullFinished = p.Trusts, r.Finished
 		}
 		if p.Trusts.Number >= s.Trusted.Number {
-			// All sums are now at least that recent. One that is owed may show a repair.
+			// All sums are now at least that recent. After a difference, an owed pass may show its repair.
 			s.Trusted, s.Suspicion, s.Owed = p.Trusts, "", s.Owed && r.Differing > 0
 		}
+		s.Owed = s.Owed || again
 	})
 }
 

@@ -214,6 +214,10 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	if st.Last == nil && !st.Background && st.Suspicion == "" {
 		return nil // nothing has begun, and the first pass will signal
 	}
+	// A clone of the host, or one that was restored, must not replace what the real source has said.
+	if w := v.contact.heard().welcome; w == nil || w.Refused() || w.Lost != "" {
+		return redoubt.ErrDenied
+	}
 	c, err := v.contact.dialCompare(ctx)
 	if err != nil {
 		return err

@@ -64,7 +64,7 @@ func TestRepairOfTheSource(t *testing.T) {
 		t.Errorf("a repeated proof read %d bytes, and nothing was written", again.Last.ReadBytes)
 	}
 
-	b.spoil("a", proofDisk)
+	off := b.spoil("a", proofDisk)
 	b.differing(target, 1)
 	b.healthSays(target, "differs", "1 of them changed at the source")
 	for range catalog.KeptVerifications + 1 {
@@ -74,11 +74,30 @@ func TestRepairOfTheSource(t *testing.T) {
 	b.healthIs(target, "Critical", "differs")
 	b.refusal(target, "differ between the sites", "failover", "planned", groupName)
 
+	// A write to the damaged block that is not replicated yet keeps it from being compared.
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
+	b.inStateAt(b.site.Source, "Paused")
+	b.rewriteSector(uint64(off) ^ 512)
+	b.refusal(target, "cannot be compared yet", "repair", groupName)
+	b.healthIs(b.site.Source, "Critical", "differs")
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "resume", groupName))
+
 	b.must(b.site.Call(b.ctx, target, nil, "repair", groupName))
 	b.judge(b.sourceGroup().Disks, point)
 	b.savedBranch()
 	b.verifiedIn(1)
 	b.healthIs(target, "Normal", "")
+}
+
+// rewriteSector writes to the sector of disk a at off what it already has.
+func (b *bed) rewriteSector(off uint64) {
+	c, err := oracle.Dial(b.ctx, b.socket(), "a")
+	b.must(err)
+	defer c.Close()
+	sector := make([]byte, 512)
+	_, err = c.ReadAt(sector, int64(off&^511))
+	b.must(err)
+	b.must(c.Write(sector, off&^511, true))
 }
 
 // hashesPoint reports whether a node is computing the root of a point.
@@ -185,5 +204,27 @@ func TestBackgroundPassContinuesAfterRestarts(t *testing.T) {
 	}
 	if !v.Last.Started.AsTime().Equal(first.Started.AsTime()) || v.Last.ReadBytes > size || v.Last.DifferingBlocks > 0 || v.Suspicion != "" {
 		t.Errorf("the pass began at %s and ended with %v", first.Started.AsTime(), v)
+	}
+}
+
+// The old primary grew a disk and wrote to the new range, and the failover lost both. The way back
+// erases the range, so the branch must have it.
+func TestBranchOfAGrownDisk(t *testing.T) {
+	b := newSmallBed(t)
+	point, prod := b.settled(), b.site.Targets[0]
+	b.must(os.Truncate(filepath.Join(b.dir, "a"), 2*proofDisk))
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "disk", "grow", groupName, "a"))
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
+	b.inStateAt(b.site.Source, "Paused")
+	b.put(b.source("a"), bytes.Repeat([]byte{7}, 4096), proofDisk+4096)
+	want := b.hash(b.source("a"))
+	b.failover(prod, point)
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
+	branches, opened := &adminv1.ListBranchesResponse{}, &adminv1.TestFailoverResponse{}
+	b.must(b.site.Call(b.ctx, b.site.Source, branches, "branch", "list", groupName))
+	b.must(b.site.Call(b.ctx, prod, opened, "failover", "test", groupName, "--branch", branches.Branches[0].Id))
+	if got := b.hash(opened.Export.Disks[0]); got != want {
+		t.Errorf("the branch has %s, the old primary had %s", got, want)
 	}
 }

@@ -155,7 +155,10 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 		if v.UnsettledBlocks > 0 {
 			unsettled = fmt.Sprintf("%d blocks (%s) were written to each time and not compared", v.UnsettledBlocks, iec(v.UnsettledBlocks*verifyBlock))
 		}
-		if result = "equal"; v.DifferingBlocks > 0 {
+		if result = "equal"; v.UnsettledBlocks > 0 {
+			result = "equal, except for the unsettled blocks"
+		}
+		if v.DifferingBlocks > 0 {
 			result = fmt.Sprintf("%d blocks (%s) DIFFER", v.DifferingBlocks, iec(v.DifferingBlocks*verifyBlock))
 		}
 	}

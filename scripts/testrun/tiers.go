@@ -129,7 +129,7 @@ var tiers = []*group{
 				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
 				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
 				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
-				TestBackgroundPassContinuesAfterRestarts
+				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk
 				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
 				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,

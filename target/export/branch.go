@@ -36,12 +36,34 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 		Version: specVersion, Kind: KindTest, Group: id, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(id, point), Branch: tail.ID, Filling: true,
 		Point: point, Epoch: point.Epoch, Time: when, Created: m.o.Now(), Hydrate: hydrate || m.o.Hydrate == HydrateAll,
 	}
+	in, err := m.openBranch(ctx, spec, tail)
+	if !errors.Is(err, redoubt.ErrOutOfRange) {
+		return in, err
+	}
+	// A disk has grown within the tail. That is rare, so only now is the tail read for the sizes.
+	spec.Disks = slices.Clone(spec.Disks)
+	err = tail.Read(ctx, func(ws []redoubt.Write) error {
+		for _, w := range ws {
+			if i := slices.IndexFunc(spec.Disks, func(d redoubt.Disk) bool { return d.ID == w.Disk }); i >= 0 {
+				spec.Disks[i].Size = max(spec.Disks[i].Size, w.Extent.End())
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return m.openBranch(ctx, spec, tail)
+}
+
+// openBranch opens the spec's point and writes the tail over it.
+func (m *Manager) openBranch(ctx context.Context, spec Spec, tail Tail) (*Instance, error) {
 	return m.openTest(ctx, &spec, func(in *Instance) error {
 		if err := tail.Read(ctx, func(ws []redoubt.Write) error { return in.disks.Replicate(spec.Epoch, onDisks(ws, spec.Disks)) }); err != nil {
 			return err
 		}
-		if head := in.journal.Head().LSN; head != max(tail.Head, point.LSN) {
-			return &redoubt.Error{Op: "open branch", Object: string(id) + "/" + tail.ID, Err: fmt.Errorf("it ends at LSN %d instead of %d: %w", head, tail.Head, redoubt.ErrGap)}
+		if head := in.journal.Head().LSN; head != max(tail.Head, spec.Point.LSN) {
+			return &redoubt.Error{Op: "open branch", Object: string(spec.Group) + "/" + tail.ID, Err: fmt.Errorf("it ends at LSN %d instead of %d: %w", head, tail.Head, redoubt.ErrGap)}
 		}
 		if err := in.journal.Sync(ctx, in.journal.Head().LSN); err != nil {
 			return err

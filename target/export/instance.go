@@ -78,22 +78,6 @@ type Instance struct {
 	digests  *digest.Tracker // of what a proof has read since the instance was opened
 }
 
-// viewDisk is one disk of a View.
-type viewDisk struct {
-	view *view.View
-	disk redoubt.DiskID
-}
-
-func (d viewDisk) ReadAt(p []byte, off uint64) error { return d.view.ReadAt(d.disk, p, off) }
-
-func (d viewDisk) ReadThrough(p []byte, off uint64) error {
-	return d.view.ReadThrough(d.disk, p, off)
-}
-
-func (d viewDisk) NextData(from uint64) (redoubt.Extent, bool, error) {
-	return d.view.NextData(d.disk, from)
-}
-
 // openInstance opens spec in dir over v, which it owns from then on, and
 // serves its disks on socket. hydrateRate is in bytes a second. vet may refuse it when
 // its journal is open.
@@ -104,7 +88,7 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 			err = errors.Join(err, in.close())
 		}
 	}()
-	if err := in.openFiles(func(d redoubt.DiskID) Base { return viewDisk{v, d} }, journalMax, log); err != nil {
+	if err := in.openFiles(func(d redoubt.DiskID) Base { return diskOf(v, d) }, journalMax, log); err != nil {
 		return nil, err
 	}
 	var members []blockdev.Member
@@ -131,7 +115,7 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 	if spec.Hydrate {
 		var bases []hydrationBase
 		for _, d := range spec.Disks {
-			bases = append(bases, viewDisk{v, d.ID})
+			bases = append(bases, diskOf(v, d.ID))
 		}
 		in.hydrator = newHydrator(in.overlays, bases, hydrateRate, log)
 		in.hydrator.start()

@@ -165,11 +165,15 @@ func (r *reverse) verify(c *compare.Client, onDiffer func(compare.DiskExtent)) (
 	defer writes.Close()
 	part, err := compare.VerifyPart(r.ctx, c, compare.Options{
 		Group: p.Group, UUID: p.UUID, Names: func() []redoubt.Disk { return p.Disks }, Common: true,
-		Disks: p.disks, Writes: writes, Digests: p.chunkSums(), Stored: true, Rate: proofRate, Now: p.m.o.Now, OnDiffer: onDiffer,
+		Disks: p.disks, Writes: writes, Digests: p.chunkSums(), Stored: true, Rate: proofRate, Now: p.m.o.Now, OnDiffer: onDiffer, CatchUp: maxProofRetry,
 		Progress: func(done, all uint64) { r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all }) },
 	}, compare.Place{}, 0)
 	if err != nil {
 		return part.Record, err
+	}
+	if part.Behind && part.Differing == 0 {
+		return part.Record, &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy does not keep up with the writes: %w", redoubt.ErrUnavailable),
+			Hint: "it is tried again; fewer writes or a faster link help"}
 	}
 	all := uint64(0)
 	for _, d := range p.Disks {
@@ -221,7 +225,17 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	}
 	r.p.log.Warn("the old primary differs from production and is repaired", "position", found.At.String(), "blocks", found.Differing, "branch", branch)
 	r.prover.change(func(pr *Proof) { pr.Branch = branch })
-	return false, r.ship(differing)
+	if err := r.ship(differing); err != nil {
+		return false, err
+	}
+	// The branch is named after the point under it, without which it cannot be opened.
+	var base redoubt.Position
+	if _, err := fmt.Sscanf(branch, "%d-after-%d", &base.Epoch, &base.LSN); err == nil {
+		if err := r.p.m.pinBranch(r.ctx, r.p.Group, branchPin(branch), base); err != nil {
+			r.p.log.Warn("the point under the old primary's branch could not be pinned", "point", base.String(), "err", err)
+		}
+	}
+	return false, nil
 }
 
 // ship copies extents to the old primary and waits until they are there.
