@@ -34,6 +34,24 @@ func (g *Group) ReadUncached(d redoubt.DiskID, p []byte, off uint64) error {
 	return err
 }
 
+// DropCache makes later reads of the images come from the medium. It is for a copy of disks that
+// may have changed underneath the page cache.
+func (g *Group) DropCache() {
+	for _, v := range g.present() {
+		if u, ok := v.disk.backing.(uncachedReader); ok {
+			u.dropCache()
+		}
+	}
+}
+
+// dropCache implements uncachedReader.
+func (im *Image) dropCache() {
+	if im.use("drop the cache of disk") == nil {
+		defer im.life.RUnlock()
+		_ = unix.Fadvise(im.fd, 0, 0, unix.FADV_DONTNEED) // if it fails, verification shows the difference
+	}
+}
+
 // readUncached implements uncachedReader. The kernel writes dirty pages of the range
 // back before a direct read, so the result includes every completed write.
 func (im *Image) readUncached(p []byte, off uint64) error {

@@ -44,6 +44,22 @@ func (v *verification) again(ctx context.Context) error {
 	return nil
 }
 
+// putOff adds ranges to those that are looked at in the end, as far as the disks have them.
+func (v *verification) putOff(extents []DiskExtent) {
+	for _, d := range v.base.Disks {
+		for _, x := range extents {
+			e := x.Extent.Intersect(redoubt.Extent{Len: d.Size})
+			for c := e.Off / ChunkSize; x.Disk == d.ID && !e.Empty() && c*ChunkSize < e.End(); c++ {
+				m, known := v.later[d.ID][c]
+				m.setRange(max(e.Off, c*ChunkSize)-c*ChunkSize, min(e.End()-c*ChunkSize, ChunkSize))
+				if v.later[d.ID][c] = m; !known {
+					v.kept++
+				}
+			}
+		}
+	}
+}
+
 // awaitServer reports whether the server receives, by the deadline, all that has been written here so far.
 func (v *verification) awaitServer(ctx context.Context, deadline time.Time) (bool, error) {
 	head, last, moved := v.o.Writes.Newest().LSN, redoubt.LSN(0), time.Now()

@@ -128,3 +128,24 @@ func TestNewRequestsAreNotSentToAReleasedServer(t *testing.T) {
 		}
 	}
 }
+
+// A block with a write that has not arrived is skipped and named, and can be compared alone later.
+func TestSkippedBlockIsComparedLater(t *testing.T) {
+	w := newWorld(t, smallDisk)
+	w.write(seeded.Rand(t), 10, ChunkSize)
+	w.ship(0)
+	x := redoubt.Write{LSN: 11, Disk: 1, Kind: redoubt.KindWrite, Extent: redoubt.Extent{Off: 2 * ChunkSize, Len: 512}, Data: make([]byte, 512)}
+	w.now[1][2*chunkLeafs] = &block{LeafSize - 1: 1} // damage in the block, outside the write
+	w.now.write(x)
+	w.log = append(w.log, x)
+	o := w.options()
+	p, err := VerifyPart(t.Context(), w.dial(), o, Place{}, 0)
+	if err != nil || p.Differing != 0 || !p.Behind || len(p.Skipped) != 1 {
+		t.Fatalf("%+v: %v", p, err)
+	}
+	w.ship(0)
+	o.Only = p.Skipped
+	if p, err = VerifyPart(t.Context(), w.dial(), o, Place{}, 0); err != nil || p.Differing != 1 || p.ReadBytes != ChunkSize {
+		t.Errorf("%+v: %v", p, err)
+	}
+}

@@ -54,6 +54,8 @@ type Options struct {
 	// CatchUp is how long, in all, to wait for the server to receive writes that keep blocks from
 	// being compared.
 	CatchUp time.Duration
+	// Only, if not nil, limits the comparison to the blocks in these ranges. There is no root then.
+	Only []DiskExtent
 	// OnDiffer, if set, is called for each block that differs.
 	OnDiffer func(DiskExtent)
 }
@@ -158,7 +160,7 @@ func VerifyPart(ctx context.Context, c *Client, o Options, from Place, budget ui
 	if err != nil {
 		return Part{Record: v.rec}, err
 	}
-	if done && from == (Place{}) {
+	if done && from == (Place{}) && o.Only == nil {
 		v.rec.Root = v.roots.Sum()
 	}
 	v.rec.Finished, v.rec.HashBytes, v.rec.ReadBytes = o.Now().UnixNano(), c.HashBytes(), v.l.dataBytes
@@ -167,6 +169,10 @@ func VerifyPart(ctx context.Context, c *Client, o Options, from Place, budget ui
 
 // disks compares window after window until the budget is spent or the last disk ends.
 func (v *verification) disks(ctx context.Context, from Place) (next Place, done bool, err error) {
+	if v.o.Only != nil {
+		v.putOff(v.o.Only)
+		return next, true, nil
+	}
 	before := uint64(0) // blocks of the earlier disks
 	for _, d := range v.base.Disks {
 		v.roots.Disk(d)

@@ -50,6 +50,8 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
+	noted redoubt.Position // in the images' traces
+
 	inspecting sync.Mutex // held by inspect; guards the fields of each watchedImage
 
 	mu       sync.Mutex
@@ -85,6 +87,7 @@ func (in *interference) run(ctx context.Context) {
 		if err := in.inspect(); err != nil {
 			in.complain("cannot record that an image was changed by another program", "err", err)
 		}
+		in.noteProgress()
 		pause(ctx, inspectEvery)
 	}
 }

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
 
 	"github.com/redoubt-dr/redoubt/blockdev"
 )
@@ -119,6 +122,37 @@ func TestChangesWhileStopped(t *testing.T) {
 			c.do(b)
 			b.live(b.signalled(c.cause, c.pass))
 		})
+	}
+}
+
+// A copy of the journal that still has a write to apply must not put it over a later one.
+func TestOlderJournalIsNotReplayed(t *testing.T) {
+	for _, end := range []string{"clean close", "crash"} {
+		b := newVerifiedBed(t)
+		b.live(b.write('a'))
+		b.savedTrace()
+		saved := filepath.Join(t.TempDir(), "saved")
+		var traceAtCrash []byte
+		b.live(func(g *Group) {
+			b.write('b')(g)
+			b.must(os.CopyFS(saved, os.DirFS(b.journal)))
+			b.write('c')(g)
+			b.must(g.flush(g.journal.Head().LSN))
+			g.interference.noteProgress()
+			traceAtCrash = b.savedTrace()
+		})
+		if end == "crash" {
+			b.must(unix.Setxattr(b.image(), traceName, traceAtCrash, 0))
+		}
+		b.must(errors.Join(os.RemoveAll(b.journal), os.Rename(saved, b.journal)))
+		h, err := Open(b.cfg)
+		if err == nil {
+			err = h.Close()
+		}
+		image, readErr := os.ReadFile(b.image())
+		if !errors.Is(err, redoubt.ErrState) || readErr != nil || slices.Contains(image, 'b') {
+			t.Errorf("%s: open says %v; the image has the old write: %t, %v", end, err, slices.Contains(image, 'b'), readErr)
+		}
 	}
 }
 

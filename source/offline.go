@@ -2,6 +2,7 @@ package source
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
@@ -46,6 +47,9 @@ func (in *interference) open(o *opening) error {
 		if lastStart == 0 || !known && !o.id.settled(d.Name) {
 			continue // it is new to the journal
 		}
+		if err := o.refuseOlderJournal(im.Path()); err != nil {
+			return err
+		}
 		if state.Start != lastStart {
 			record.Stamp = nil
 		}
@@ -72,6 +76,19 @@ func (in *interference) open(o *opening) error {
 	return nil
 }
 
+// refuseOlderJournal keeps a journal that was restored from a copy from replaying its writes over
+// newer ones in the image.
+func (o *opening) refuseOlderJournal(image string) error {
+	t, head := o.traceAt(image, o.store), o.journal.Head()
+	if !t.after(head) || o.journal.Applied() == head.LSN {
+		return nil
+	}
+	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
+		Err: fmt.Errorf("it is an older copy: it ends at %s, and %s has seen writes up to %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
+		Hint: "replaying it would overwrite newer data. Put the right data_dir back, or move what is in the journal's folder elsewhere. " +
+			"To go on without it, and lose the writes that had not come to the disks: " + touch(filepath.Join(o.folder(), withoutFile))}
+}
+
 // offlineChange describes the evidence that an image does not hold what the journal wrote
 // to it, to follow the image's name. It returns "" if there is none.
 func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageRecord, stamp blockdev.Stamp) (string, error) {
@@ -86,7 +103,7 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 		return "is another file or device than before", nil
 	case t.Start < before.Trace && mark.Inode != 0:
 		return "was rolled back to an earlier state", nil
-	case t.Epoch > head.Epoch || t.Epoch == head.Epoch && t.Applied > head.LSN:
+	case t.after(head):
 		return fmt.Sprintf("has writes up to %d:%d, but the journal ends at %s: data_dir was restored from an earlier copy", t.Epoch, t.Applied, head), nil
 	case before.Stamp != nil && stamp.WrittenSince(*before.Stamp):
 		return "was modified while redoubtd was stopped", nil
@@ -103,8 +120,26 @@ func (in *interference) begin(store string, start uint64) error {
 	if err := in.putState(imageStateKey, state); err != nil {
 		return err
 	}
-	in.store, in.start = store, start
+	in.store, in.start, in.noted = store, start, in.journal.Head()
 	return nil
+}
+
+// noteProgress writes the journal's durable position to the images' traces, so that an older copy
+// of the journal is recognised after a crash too. Only a writer does: a replica's position can go back.
+func (in *interference) noteProgress() {
+	in.inspecting.Lock()
+	defer in.inspecting.Unlock()
+	at := redoubt.Position{Epoch: in.journal.Epoch(), LSN: in.journal.Durable()}
+	if at == in.noted || in.authority.Role().Mode != ModeWriter || at.Epoch != in.journal.Epoch() {
+		return
+	}
+	in.noted = at
+	images := in.watched()
+	for _, d := range in.authority.identity().Disks {
+		if im := images[d.ID]; im != nil && !im.last.Detached {
+			in.leaveTrace(DiskConfig{Name: d.Name, Path: im.Path()}, trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, unsynced: true})
+		}
+	}
 }
 
 // close records a clean close. The images are closed, and hold all that the journal has.

@@ -91,6 +91,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	if err := m.disks.Reset(ctx, redoubt.Position{Epoch: r.Epoch, LSN: r.Base.LSN}); err != nil {
 		return err
 	}
+	m.disks.DropCache()
 	role, err := m.authority.Role().after(evCompared, r.cause())
 	if err != nil {
 		return err

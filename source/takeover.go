@@ -155,6 +155,7 @@ func (m writer) beginHistory(in newHistory) error {
 	} else if err := m.tie(); err != nil {
 		return err
 	}
+	m.disks.DropCache()
 	// Beneath a history that is kept, a hole must be shipped as zeros.
 	if err := m.copy.restart(in.At > 0); err != nil {
 		return err

@@ -27,11 +27,18 @@ type trace struct {
 	Start   uint64 `json:"start"` // journalMark.Start
 	Inode   uint64 `json:"inode"` // 0: of a device
 	Device  string `json:"device,omitempty"`
-	// Epoch and Applied are the last record that the image holds. Only a clean close sets them.
+	// Epoch and Applied are a position that the journal has reached. After a clean close it is the
+	// last record that the image holds.
 	Epoch   redoubt.Epoch `json:"epoch,omitempty"`
 	Applied redoubt.LSN   `json:"applied,omitempty"`
 
-	disk string
+	disk     string
+	unsynced bool // it is written without a sync, which would write back the whole image
+}
+
+// after reports whether the trace names a later position than the journal's head.
+func (t trace) after(head redoubt.Position) bool {
+	return t.Epoch > head.Epoch || t.Epoch == head.Epoch && t.Applied > head.LSN
 }
 
 const (
@@ -75,6 +82,9 @@ func writeTrace(path string, t trace) error {
 		return err
 	}
 	err = unix.Fsetxattr(int(f.Fd()), traceName, b, 0)
+	if t.unsynced {
+		return errors.Join(err, f.Close())
+	}
 	// The sync also makes the file's mtime durable, which the next start compares.
 	return errors.Join(err, f.Sync(), f.Close())
 }
@@ -115,7 +125,7 @@ func (c *core) leaveTrace(d DiskConfig, t trace) {
 		err = c.host.writeDeviceTrace(t)
 	}
 	if err != nil && !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
-		c.log.Warn("the disk could not be marked: a data_dir that is not mounted would not be found out", "disk", d.Name, "err", err)
+		c.complain("the disk could not be marked: a data_dir that is not mounted would not be found out", "disk", d.Name, "err", err)
 	}
 }
 

@@ -72,6 +72,8 @@ type verifyState struct {
 	FullFinished int64      `json:"full_finished,omitempty"`
 
 	Pass *pass `json:"pass,omitempty"` // the one under way
+	// Skipped are blocks that passes could not compare because clients kept writing to them.
+	Skipped []compare.DiskExtent `json:"skipped,omitempty"`
 }
 
 func (s *verifyState) newGeneration(now time.Time) generation {
@@ -112,6 +114,7 @@ type verifier struct {
 	attempt   *attempt     // nil unless the loop works on state.Pass
 	suspended bool
 	notBefore time.Time // automatic passes wait until then
+	skippedAt time.Time // state.Skipped is not tried again before then
 }
 
 func newVerifier(g *Group) *verifier {
@@ -209,7 +212,7 @@ func (v *verifier) suspect(cause string) error {
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.
-func (v *verifier) hurry() error { return v.distrust(v.settings().VerifyEvery > 0, "") }
+func (v *verifier) hurry() error { return v.distrust(true, "") }
 
 func (v *verifier) distrust(owed bool, suspicion string) error {
 	v.mu.Lock()

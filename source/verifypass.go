@@ -20,11 +20,14 @@ const (
 	passQuick          passKind = "quick"           // automatic, at full rate
 	passRequested      passKind = "requested"       // full, at full rate
 	passRequestedQuick passKind = "requested-quick" // at full rate
+	passSkipped        passKind = "skipped"         // only verifyState.Skipped; it is never stored and has no result
 	passRepair         passKind = "repair"          // repairs what differs, and then is a quick pass
 )
 
-func (k passKind) requested() bool { return k != passScheduled && k != passQuick }
-func (k passKind) full() bool      { return k == passScheduled || k == passRequested }
+func (k passKind) requested() bool {
+	return k == passRequested || k == passRequestedQuick || k == passRepair
+}
+func (k passKind) full() bool { return k == passScheduled || k == passRequested }
 
 const (
 	// partBytes is how much a scheduled pass reads over one connection before it pauses.
@@ -95,8 +98,8 @@ func (v *verifier) beginLocked(kind passKind, epoch redoubt.Epoch) error {
 	})
 }
 
-func (v *verifier) newAttemptLocked(ctx context.Context) *attempt {
-	a := &attempt{pass: v.state.Pass, done: make(chan struct{})}
+func (v *verifier) newAttemptLocked(ctx context.Context, p *pass) *attempt {
+	a := &attempt{pass: p, done: make(chan struct{})}
 	a.ctx, a.cancel = context.WithCancel(ctx)
 	v.attempt = a
 	return a
@@ -120,7 +123,7 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 		return err
 	}
 	switch a.pass.Kind {
-	case passScheduled:
+	case passScheduled, passSkipped:
 		err = v.host.verifying.scheduled.do(a.ctx, run)
 	case passQuick:
 		err = v.host.verifying.quick.do(a.ctx, run)
@@ -147,6 +150,9 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	}
 	defer c.Close()
 	o := v.compareOptions(p, writes)
+	if p.Kind == passSkipped {
+		return 0, v.compareSkipped(a.ctx, c, o)
+	}
 	if p.Kind == passRepair {
 		if err := v.repair(a.ctx, c, o); err != nil {
 			return 0, err
@@ -158,6 +164,9 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	}
 	passedBefore := v.status().Done
 	part, err := compare.VerifyPart(a.ctx, c, o, p.Next, budget)
+	if err == nil {
+		err = v.noteSkipped(part.Skipped)
+	}
 	switch {
 	case err != nil:
 		return 0, err

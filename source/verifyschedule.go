@@ -110,12 +110,14 @@ func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
 	}
 	if p := v.state.Pass; p != nil && p.Kind.requested() {
 		if obstacle == nil {
-			return v.newAttemptLocked(ctx), 0
+			return v.newAttemptLocked(ctx, p), 0
 		}
 		v.abandonLocked(obstacle)
 	}
 	kind, wait := v.dueLocked(role.Epoch)
 	switch {
+	case wait > 0 && len(v.state.Skipped) > 0 && replicating && !v.host.Now().Before(v.notBefore):
+		return v.retrySkippedLocked(ctx, role.Epoch, wait)
 	case wait > 0:
 		return nil, min(wait, verifyIdle)
 	case !replicating:
@@ -126,7 +128,7 @@ func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
 			return nil, maxVerifyRetry
 		}
 	}
-	return v.newAttemptLocked(ctx), 0
+	return v.newAttemptLocked(ctx, v.state.Pass), 0
 }
 
 // replicating reports whether the secondary has, or is about to have, what the disks hold.
