@@ -18,9 +18,8 @@ func (h *health) verification() {
 		}
 		h.add(true, "differs", hint, "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
 	}
-	if p := h.g.GetReverse().GetProof(); p.GetProductionDamaged() {
-		h.add(true, "production-differs", p.Hint, "%s", p.Error)
-	} else if p.GetError() != "" && h.g.GetReverse().GetConnected() {
+	// Damaged production is the reason "failed" already.
+	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
 		h.add(false, "unproven", p.Hint, "a failback would wait, because the old primary cannot be proven equal: %s", p.Error)
 	}
 	// In the other states the sites are known not to be equal, and that is a reason already.

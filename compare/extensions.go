@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/pki"
@@ -31,6 +32,8 @@ type Standing struct {
 	Full      int64   `json:"full,omitempty"`      // when the last pass over all data finished
 	Overdue   int64   `json:"overdue,omitempty"`   // when the next one is overdue; 0: never
 	Suspicion string  `json:"suspicion,omitempty"` // why the disks may have changed since
+	// Every is the period of verification, 0 for none. It is nil for a released source.
+	Every *time.Duration `json:"every,omitempty"`
 }
 
 // StandingStore is a Store that keeps what sources tell it.

@@ -230,6 +230,10 @@ func (g *Group) openJournal() (err error) {
 		Now: g.host.Now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
 		Create: true, Start: redoubt.Position{Epoch: 1},
 	})
+	if errors.Is(err, redoubt.ErrCorrupt) {
+		return &redoubt.Error{Op: "open group", Object: string(g.cfg.Name), Err: err, Hint: redoubt.Hint(err) +
+			". To go on without the journal, and lose the writes that had not come to the disks: move " + g.journalDir() + " elsewhere, then " + touch(filepath.Join(g.folder(), withoutFile))}
+	}
 	if err != nil {
 		return err
 	}

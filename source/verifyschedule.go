@@ -206,14 +206,15 @@ func (v *verifier) tellStandings(ctx context.Context) {
 
 func (v *verifier) tellStanding(ctx context.Context) error {
 	st := v.status()
-	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion}
+	every := v.settings().VerifyEvery
+	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Every: &every}
 	if !st.Full.IsZero() {
 		standing.Full = st.Full.UnixNano()
 	}
 	if !st.Overdue.IsZero() {
 		standing.Overdue = st.Overdue.UnixNano()
 	}
-	if st.Last == nil && !st.Background && st.Suspicion == "" {
+	if st.Last == nil && !st.Background && st.Suspicion == "" && every > 0 {
 		return nil // nothing has begun, and the first pass will signal
 	}
 	// A clone of the host, or one that was restored, must not replace what the real source has said.

@@ -170,7 +170,7 @@ func TestFailbackFromDamagedProduction(t *testing.T) {
 	b.must(f.Close())
 	b.must(prod.Start())
 
-	b.healthIs(prod, "Critical", "production-differs")
+	b.healthSays(prod, "failed", "production's files are damaged")
 	b.refusal(prod, "production's files are damaged", "failback", groupName)
 	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName, "--unproven"))
 	b.writable(3)

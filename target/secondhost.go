@@ -61,7 +61,7 @@ const claimSilent = 3 * time.Second
 func (s *Store) answered(st *stream) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c := s.claims[st.group]; c != nil && c.life != st.life && st.number > c.stream {
+	if c := s.claims[st.group]; c != nil && st.life != "" && c.life != st.life && st.number > c.stream {
 		c.proven = true
 	}
 }

@@ -31,6 +31,12 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		if err := p.checkFiles(); err != nil {
 			return fault(err, "stop the clients and wait until redoubt status shows no lag. Then restart redoubtd there, and "+wayOn(g), false)
 		}
+		if err := p.damaged.Load(); err != nil {
+			return fault(*err, redoubt.Hint(*err), false)
+		}
+		if err := p.disks.Err(); err != nil {
+			return fault(err, redoubt.Hint(err), false)
+		}
 		if err := p.parted(); err != nil {
 			return fault(err, redoubt.Hint(err), false)
 		}

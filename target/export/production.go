@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -30,6 +31,8 @@ type production struct {
 	log   *slog.Logger
 	store *journal.Cursor
 
+	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
+
 	ctx context.Context // ends with stop
 	end context.CancelFunc
 	wg  sync.WaitGroup
@@ -51,6 +54,7 @@ func (m *Manager) adopt(in *Instance, g catalog.Group) error {
 	p := &production{Instance: in, m: m, log: m.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage}
 	p.ctx, p.end = context.WithCancel(m.ctx)
 	p.wg.Go(p.ship)
+	p.wg.Go(p.keepVerified)
 	p.wg.Go(p.follow)
 	m.mu.Lock()
 	m.prod[g.ID] = p

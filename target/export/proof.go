@@ -53,7 +53,7 @@ type prover struct {
 	mu       sync.Mutex
 	proof    Proof
 	lapses   uint64 // counts the events that make a proof void
-	doubt    string // what the old primary last reported against its disks
+	doubt    string // what verification last had against the copies
 	unproven bool   // the operator fails back without a proof
 }
 
@@ -92,13 +92,16 @@ func (pr *prover) require(proof bool) {
 	}
 }
 
-// heedOldPrimary lets the proof lapse if the old primary has reported a new difference or suspicion.
-func (r *reverse) heedOldPrimary() {
+// heedDoubts lets the proof lapse if verification has found a new difference or suspicion.
+func (r *reverse) heedDoubts() {
 	g, _ := r.p.m.o.Node.Catalog().Group(r.p.Group)
 	standing, _ := r.p.m.o.Store.Verified(&g) // health reports a document that cannot be read
 	doubt := standing.Suspicion
 	if last := standing.Last; last != nil && last.Differing > 0 {
 		doubt += fmt.Sprint(last.Finished)
+	}
+	if r.p.damaged.Load() != nil {
+		doubt += " production is damaged"
 	}
 	r.prover.mu.Lock()
 	news := doubt != "" && doubt != r.prover.doubt
@@ -112,7 +115,7 @@ func (r *reverse) heedOldPrimary() {
 // keepProven makes a proof whenever there is none, until the stream ends.
 func (r *reverse) keepProven() {
 	for retry := time.Duration(0); r.ctx.Err() == nil; {
-		r.heedOldPrimary()
+		r.heedDoubts()
 		wait := askEvery
 		switch s := r.p.reverseStatus(); {
 		case s == nil || !s.Connected || !s.resynced:
@@ -142,7 +145,7 @@ func (r *reverse) prove() error {
 	pr.mu.Lock()
 	lapses, failedBefore := pr.lapses, pr.proof.Err != nil
 	pr.mu.Unlock()
-	equal, err := false, r.compareWithHistory()
+	equal, err := false, r.p.compareWithHistory(r.ctx, compare.Options{Progress: r.proofProgress})
 	if err == nil {
 		equal, err = r.compareWithOldPrimary()
 	}
@@ -158,48 +161,8 @@ func (r *reverse) prove() error {
 	return err
 }
 
-// verify compares production with the other side of c.
-func (r *reverse) verify(c *compare.Client, onDiffer func(compare.DiskExtent)) (compare.Record, error) {
-	p := r.p
-	writes := p.digests.Watch(p.journal)
-	defer writes.Close()
-	part, err := compare.VerifyPart(r.ctx, c, compare.Options{
-		Group: p.Group, UUID: p.UUID, Names: func() []redoubt.Disk { return p.Disks }, Common: true,
-		Disks: p.disks, Writes: writes, Digests: p.chunkSums(), Stored: true, Rate: proofRate, Now: p.m.o.Now, OnDiffer: onDiffer, CatchUp: maxProofRetry,
-		Progress: func(done, all uint64) { r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all }) },
-	}, compare.Place{}, 0)
-	if err != nil {
-		return part.Record, err
-	}
-	if part.Behind && part.Differing == 0 {
-		return part.Record, &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy does not keep up with the writes: %w", redoubt.ErrUnavailable),
-			Hint: "it is tried again; fewer writes or a faster link help"}
-	}
-	all := uint64(0)
-	for _, d := range p.Disks {
-		all += (d.Size + compare.LeafSize - 1) / compare.LeafSize
-	}
-	if part.Blocks != all {
-		err = &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy lacks a disk or has a smaller one: %w", redoubt.ErrState)}
-	}
-	return part.Record, err
-}
-
-func (r *reverse) compareWithHistory() error {
-	p := r.p
-	if err := p.disks.Drain(r.ctx); err != nil { // chunkSums asks the overlays what was written
-		return err
-	}
-	c := compare.NewDirectClient(r.ctx, p.m.o.Store.Comparisons(), p.source())
-	defer c.Close()
-	found, err := r.verify(c, nil)
-	if err != nil || found.Differing == 0 {
-		return err
-	}
-	return &redoubt.Error{Op: "compare production with the recovery point", Object: found.At.String(),
-		Err: fmt.Errorf("%d blocks of 4 KiB differ: %w", found.Differing, ErrProductionDiffers),
-		Hint: "check the storage of " + p.dir + ". The recovery points have what clients wrote. To return to it: redoubt failback " + string(p.Group) +
-			" --unproven, and then redoubt repair " + string(p.Group) + " if the old primary differs"}
+func (r *reverse) proofProgress(done, all uint64) {
+	r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all })
 }
 
 func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
@@ -209,12 +172,13 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	}
 	defer c.Close()
 	var differing []compare.DiskExtent
-	found, err := r.verify(c, func(x compare.DiskExtent) { differing = compare.AppendExtent(differing, x, compare.MaxSaved) })
+	found, err := r.p.verify(r.ctx, c, compare.Options{Progress: r.proofProgress,
+		OnDiffer: func(x compare.DiskExtent) { differing = compare.AppendExtent(differing, x, compare.MaxSaved) }})
 	if err != nil {
 		return false, err
 	}
 	if len(differing) == 0 {
-		_ = c.Report(found) // it only hurries the old primary's own pass, and a released one refuses it
+		_ = c.Report(found.Record) // it only hurries the old primary's own pass, and a released one refuses it
 		return true, nil
 	}
 	branch, err := c.Save(differing)
@@ -263,33 +227,4 @@ func (r *reverse) connectToCompare(ctx context.Context) (*compare.Client, error)
 		return nil, err
 	}
 	return compare.NewClient(ctx, conn)
-}
-
-// productionSums are the stored sums of production's disks.
-type productionSums struct {
-	compare.Digests                 // of the chunks that were read from production
-	base            compare.Digests // of the point under the overlays
-	in              *Instance
-}
-
-func (p *production) chunkSums() compare.Digests {
-	return productionSums{p.digests.Since(0), p.m.o.Store.Digests(p.Group, p.view), p.Instance}
-}
-
-// Sum uses the sum of the underlying point for a chunk that production reads from that point.
-func (s productionSums) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
-	if sum, ok := s.Digests.Sum(d, chunk); ok || s.in.digests.Written(d.ID, chunk) {
-		return sum, ok
-	}
-	off := chunk * compare.ChunkSize
-	size := min(compare.ChunkSize, d.Size-off)
-	for i, k := range s.in.Disks {
-		if k.ID != d.ID {
-			continue
-		}
-		if n, own := s.in.overlays[i].run(off, size); !own && n == size {
-			return s.base.Sum(d, chunk)
-		}
-	}
-	return compare.Sum{}, false
 }

@@ -1,0 +1,164 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/uptime"
+)
+
+// Production is a writer, and is verified as a source is: once in each period, the chunks that it
+// keeps in its own files are compared with the stored history. It reads the others from that history.
+
+const (
+	// defaultVerifyEvery is the period until the group's source has told its own.
+	defaultVerifyEvery = 7 * 24 * time.Hour
+	// firstVerification bounds the wait after a start, so that restarts cannot starve verification.
+	firstVerification = time.Hour
+	// verifyBatch chunks are compared at a time, with a pause of at most verifyPause after them.
+	verifyBatch = 32
+	verifyPause = 16 * time.Second
+)
+
+// verifyEvery returns the group's period of verification, or 0 if it has none.
+func (p *production) verifyEvery() time.Duration {
+	g, _ := p.m.o.Node.Catalog().Group(p.Group)
+	if standing, _ := p.m.o.Store.Verified(&g); standing.Every != nil {
+		return *standing.Every
+	}
+	return defaultVerifyEvery
+}
+
+// keepVerified runs a pass in each period until production ends.
+func (p *production) keepVerified() {
+	began, limit := time.Now(), firstVerification
+	for uptime.Sleep(p.ctx, 5*time.Second) == nil {
+		if every := p.verifyEvery(); every > 0 && time.Since(began) >= min(every, limit) {
+			began, limit = time.Now(), every
+			if err := p.verifyOwnChunks(every / 2); err != nil && p.ctx.Err() == nil {
+				p.log.Warn("verification of production failed", "err", err, "hint", redoubt.Hint(err))
+				limit = firstVerification
+			}
+		}
+	}
+}
+
+// verifyOwnChunks compares the chunks in production's files, spread over at most the given time.
+func (p *production) verifyOwnChunks(within time.Duration) error {
+	batches := time.Duration(p.Bytes()/(verifyBatch*compare.ChunkSize) + 1)
+	for i, d := range p.Disks {
+		for from := uint64(0); ; {
+			var batch []compare.DiskExtent
+			for _, c := range p.overlays[i].ownChunks(from, verifyBatch) {
+				batch, from = append(batch, compare.DiskExtent{Disk: d.ID, Extent: redoubt.Extent{Off: c * compare.ChunkSize, Len: compare.ChunkSize}}), c+1
+			}
+			if len(batch) == 0 {
+				break
+			}
+			if err := p.compareWithHistory(p.ctx, compare.Options{Only: batch}); err != nil {
+				return err
+			}
+			if len(batch) == verifyBatch && uptime.Sleep(p.ctx, min(verifyPause, within/batches)) != nil {
+				return p.ctx.Err()
+			}
+		}
+	}
+	p.damaged.Store(nil)
+	return nil
+}
+
+// ownChunks returns the first n chunks, at or after from, in which the overlay holds a block.
+func (o *Overlay) ownChunks(from uint64, n int) (chunks []uint64) {
+	const blocksPerChunk = compare.ChunkSize / overlayBlock
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	for blocks := o.own.Iterator(); len(chunks) < n; from++ {
+		if blocks.AdvanceIfNeeded(from * blocksPerChunk); !blocks.HasNext() {
+			break
+		}
+		from = blocks.PeekNext() / blocksPerChunk
+		chunks = append(chunks, from)
+	}
+	return chunks
+}
+
+// verify compares production with the other side of c. It adds to o what names production.
+func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Options) (compare.Part, error) {
+	writes := p.digests.Watch(p.journal)
+	defer writes.Close()
+	o.Group, o.UUID, o.Names, o.Common = p.Group, p.UUID, func() []redoubt.Disk { return p.Disks }, true
+	o.Disks, o.Writes, o.Digests, o.Stored = p.disks, writes, p.chunkSums(), true
+	o.Rate, o.Now, o.CatchUp = proofRate, p.m.o.Now, maxProofRetry
+	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
+	all := uint64(0)
+	for _, d := range p.Disks {
+		all += (d.Size + compare.LeafSize - 1) / compare.LeafSize
+	}
+	switch {
+	case err != nil:
+	case part.Blocks != all:
+		err = &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy lacks a disk or has a smaller one: %w", redoubt.ErrState)}
+	case part.Behind && part.Differing == 0:
+		err = &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy does not keep up with the writes: %w", redoubt.ErrUnavailable),
+			Hint: "it is tried again; fewer writes or a faster link help"}
+	}
+	return part, err
+}
+
+// compareWithHistory compares production with its newest recovery point. A difference is an
+// error, and a fault of production until a comparison of everything finds none.
+func (p *production) compareWithHistory(ctx context.Context, o compare.Options) error {
+	if o.Only == nil { // chunkSums asks the overlays what was written
+		if err := p.disks.Drain(ctx); err != nil {
+			return err
+		}
+	}
+	c := compare.NewDirectClient(ctx, p.m.o.Store.Comparisons(), p.source())
+	defer c.Close()
+	found, err := p.verify(ctx, c, o)
+	if err == nil && found.Differing > 0 {
+		err = &redoubt.Error{Op: "compare production with the recovery point", Object: found.At.String(),
+			Err: fmt.Errorf("%d blocks of 4 KiB differ: %w", found.Differing, ErrProductionDiffers),
+			Hint: "check the storage of " + p.dir + ". The recovery points have what clients wrote. To return to it: redoubt reverse " + string(p.Group) +
+				", redoubt failback " + string(p.Group) + " --unproven, and then redoubt repair " + string(p.Group) + " if the old primary differs"}
+	}
+	if errors.Is(err, ErrProductionDiffers) {
+		p.damaged.Store(&err)
+	} else if err == nil && o.Only == nil {
+		p.damaged.Store(nil)
+	}
+	return err
+}
+
+// productionSums are the stored sums of production's disks.
+type productionSums struct {
+	compare.Digests                 // of the chunks that were read from production
+	base            compare.Digests // of the point under the overlays
+	in              *Instance
+}
+
+func (p *production) chunkSums() compare.Digests {
+	return productionSums{p.digests.Since(0), p.m.o.Store.Digests(p.Group, p.view), p.Instance}
+}
+
+// Sum uses the sum of the underlying point for a chunk that production reads from that point.
+func (s productionSums) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
+	if sum, ok := s.Digests.Sum(d, chunk); ok || s.in.digests.Written(d.ID, chunk) {
+		return sum, ok
+	}
+	off := chunk * compare.ChunkSize
+	size := min(compare.ChunkSize, d.Size-off)
+	for i, k := range s.in.Disks {
+		if k.ID != d.ID {
+			continue
+		}
+		if n, own := s.in.overlays[i].run(off, size); !own && n == size {
+			return s.base.Sum(d, chunk)
+		}
+	}
+	return compare.Sum{}, false
+}
