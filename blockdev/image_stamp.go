@@ -40,7 +40,7 @@ func stampOf(st *unix.Stat_t) Stamp {
 	if st.Mode&unix.S_IFMT != unix.S_IFBLK {
 		return Stamp{Modified: st.Mtim.Nano(), Changed: st.Ctim.Nano()}
 	}
-	device := fmt.Sprintf("%d:%d", unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev)))
+	device := fmt.Sprintf("%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev))
 	attribute := func(name string) []string {
 		b, _ := os.ReadFile("/sys/dev/block/" + device + "/" + name) // without sysfs the stamp never changes
 		return strings.Fields(string(b))

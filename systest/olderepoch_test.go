@@ -60,7 +60,8 @@ func wayHomeFromAnOlderEpoch(t *testing.T, alive bool) {
 	branches := &adminv1.ListBranchesResponse{}
 	b.must(b.site.Call(b.ctx, src, branches, "branch", "list", groupName))
 	if !slices.ContainsFunc(branches.Branches, func(x *adminv1.Branch) bool {
-		return x.GetKeptBy() == "source/"+src.Name && x.GetAfterLsn() == uint64(good.LSN) && x.GetHeadLsn() > x.GetAfterLsn()
+		// It begins later than the fork if the journal has trimmed what the secondary has.
+		return x.GetKeptBy() == "source/"+src.Name && x.GetAfterLsn() >= uint64(good.LSN) && x.GetHeadLsn() > x.GetAfterLsn()
 	}) {
 		t.Errorf("branches: %v", branches.Branches)
 	}

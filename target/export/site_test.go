@@ -94,8 +94,11 @@ func (s *oneNode) protect(dir, addr string, cred *pki.Credentials) {
 			return netmux.Dial(ctx, addr, netmux.ProtoShip, cred, pki.RoleTarget)
 		}})
 	ctx, cancel := context.WithCancel(s.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- sender.Run(ctx) }()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = sender.Run(ctx) // it ends with the cancel below
+	}()
 	s.until("the first point", func() bool { return s.group().State == catalog.StateProtected })
 	cancel()
 	<-ended
