@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/crashpoint"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -128,7 +127,6 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 	if err := gr.setSize(out.After); err != nil {
 		return out, err
 	}
-	crashpoint.Here("source.grow.identity")
 	if out.CopyBytes, err = gr.enlarge(ctx, out.Before.Size, out.After, o.Zero); err != nil {
 		return out, err
 	}
@@ -157,7 +155,6 @@ func (gr *growth) enlarge(ctx context.Context, from uint64, d redoubt.Disk, zero
 		return 0, gr.disks.Grow(ctx, d.ID, from, d.Size, done)
 	}
 	err = gr.disks.Extend(ctx, d.ID, from, d.Size, func() (err error) {
-		crashpoint.Here("source.grow.journaled")
 		if copied, err = gr.scheduleCopy(d.ID, redoubt.Extent{Off: from, Len: d.Size - from}); err != nil {
 			return err
 		}

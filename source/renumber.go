@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/crashpoint"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -120,7 +119,6 @@ func (o *opening) renumber() error {
 	if err := journal.Remove(o.journalDir()); err != nil {
 		return err
 	}
-	crashpoint.Here("source.renumber.journal")
 	o.log.Warn("the disks get the numbers that the secondary uses, and a new journal", "numbers", o.authority.identity().Renumber)
 	if err := o.authority.changeIdentity((*identity).renumber); err != nil {
 		return err

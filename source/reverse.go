@@ -75,7 +75,8 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 	if err != nil {
 		return err
 	}
-	if !r.start.mixture && g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch {
+	hasTail := g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch
+	if !r.start.mixture && (hasTail || role.Unrelated) {
 		if next.Branch, err = r.keepTail(role); err != nil {
 			return err
 		}

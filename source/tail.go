@@ -3,14 +3,12 @@ package source
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // noBranchFile, in the group's folder, is an operator's word that reverse replication
@@ -34,8 +32,8 @@ func (r *reverse) keepTail(role Role) (string, error) {
 		}
 	}
 	if role.Unrelated { // its records fit on no point: the branch has all that differs from the failover's
-		if written, err := g.everWritten(); err != nil || !written {
-			return "", err
+		if !r.holdsData() { // a new disk
+			return "", nil
 		}
 		f, _ := r.lineage.Find(r.epoch)
 		at := redoubt.Position{Epoch: f.Parent, LSN: f.At}
@@ -53,23 +51,22 @@ func (r *reverse) keepTail(role Role) (string, error) {
 		g.log.Warn("the writes that the failover has lost are overwritten without a branch", "because", word)
 		return "", nil
 	}
-	if err := save(); err != nil {
+	if err := save(); errors.Is(err, errNothingDiffers) {
+		return "", nil
+	} else if err != nil {
 		return "", &redoubt.Error{Op: "keep the lost writes as branch", Object: dir, Err: err,
 			Hint: "nothing is overwritten, and it is tried again. To go on without these writes, on " + g.host.Name + ": " + touch(word)}
 	}
 	return dir, nil
 }
 
-// everWritten reports whether a client may have written since the journal was made.
-func (c *core) everWritten() (written bool, err error) {
-	if c.journal.Tail() > 1 {
-		return true, nil
-	}
-	err = c.journal.Replay(1, func(w *redoubt.Write) error {
-		written = written || w.Kind == redoubt.KindWrite || w.Kind.Zeroes()
-		return nil
+// holdsData reports whether any disk may hold anything but zeros. Without the journal that wrote
+// them, its blocks may be the only copy of acknowledged writes.
+func (r *reverse) holdsData() bool {
+	return slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool {
+		_, data := r.group.disks.NextData(d.ID, 0)
+		return data
 	})
-	return written, err
 }
 
 // saveTail lays the branch on a point of the secondary. The journal's records do if
@@ -137,14 +134,16 @@ func (r *reverse) withPoint(ctx context.Context, at redoubt.Position, fn func(*c
 	return fn(d)
 }
 
+var errNothingDiffers = errors.New("the disks equal the point")
+
 // saveDiffering makes a branch of the blocks whose hashes differ from a point's.
 func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Position) error {
 	r.group.log.Warn("the disks are compared, to keep the lost writes as a branch", "point", at.String())
-	changed := map[redoubt.DiskID][]redoubt.Extent{}
+	changed, differs := map[redoubt.DiskID][]redoubt.Extent{}, false
 	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
 		for _, d := range r.shared() {
 			err := differ.Each(ctx, d, 0, func(found []redoubt.Extent, _ uint64) error {
-				changed[d.ID] = append(changed[d.ID], found...)
+				changed[d.ID], differs = append(changed[d.ID], found...), differs || len(found) > 0
 				return nil
 			})
 			if err != nil {
@@ -155,6 +154,13 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 	})
 	if err != nil {
 		return err
+	}
+	grown := slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool {
+		_, data := r.group.disks.NextData(d.ID, d.Size)
+		return data
+	})
+	if !differs && !grown && r.group.authority.Role().Unrelated {
+		return errNothingDiffers
 	}
 	return r.saveBlocks(ctx, id, at, changed)
 }
@@ -172,89 +178,4 @@ func (r *reverse) saveBlocks(ctx context.Context, id string, at redoubt.Position
 		all[d.ID] = append(all[d.ID], redoubt.Extent{Off: d.Size, Len: disks[i].Size - d.Size})
 	}
 	return r.group.branches.saveBlocks(ctx, id, at, disks, all)
-}
-
-// saveDiffering keeps what the disks hold in the extents as a new branch on the point at, before a
-// repair overwrites it. It returns the branch's ID, which is empty if the operator wants none.
-func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, extents []compare.DiskExtent) (string, error) {
-	word := filepath.Join(br.folder(), noBranchFile)
-	if os.Remove(word) == nil {
-		br.log.Warn("the blocks that differ are overwritten without a branch", "because", word)
-		return "", nil
-	}
-	changed := map[redoubt.DiskID][]redoubt.Extent{}
-	for _, x := range extents {
-		changed[x.Disk] = append(changed[x.Disk], x.Extent)
-	}
-	id := br.unusedID(at)
-	if err := br.saveBlocks(ctx, id, at, br.authority.identity().Disks, changed); err != nil {
-		return "", &redoubt.Error{Op: "save the blocks that differ as branch", Object: br.dir(id), Err: err,
-			Hint: "nothing is overwritten. To go on without a copy of these blocks, on " + br.host.Name + ": " + touch(word)}
-	}
-	return id, nil
-}
-
-// unusedID returns an ID for a branch of differing blocks on the point at.
-func (br *branches) unusedID(at redoubt.Position) string {
-	for n := 1; ; n++ {
-		id := fmt.Sprintf("%s-differing-%d", branchName(at.Epoch, at.LSN), n)
-		if _, err := os.Stat(br.dir(id)); err != nil {
-			return id
-		}
-	}
-}
-
-// branchReserve is what a branch of blocks leaves free of its file system, in bytes:
-// nothing but the disks bounds its size, and other groups write there.
-const branchReserve = 128 << 20
-
-// saveBlocks makes a branch on the point at, of what the disks hold in the extents.
-func (br *branches) saveBlocks(ctx context.Context, id string, at redoubt.Position, disks []redoubt.Disk, changed map[redoubt.DiskID][]redoubt.Extent) error {
-	var ws []redoubt.Write
-	var need uint64
-	for _, d := range disks {
-		for _, e := range changed[d.ID] {
-			for e = e.Intersect(redoubt.Extent{Len: d.Size}); !e.Empty(); {
-				w := redoubt.Write{Disk: d.ID, Kind: redoubt.KindZero, Extent: e}
-				if data, ok := br.disks.NextData(d.ID, e.Off); ok && data.Off > e.Off {
-					w.Extent.Len = min(e.Len, data.Off-e.Off)
-				} else if ok {
-					w.Kind, w.Extent.Len = redoubt.KindWrite, min(e.Len, redoubt.MaxWriteData)
-					need += w.Extent.Len
-				}
-				ws = append(ws, w)
-				e.Off, e.Len = w.Extent.End(), e.Len-w.Extent.Len
-			}
-		}
-	}
-	need += need/16 + uint64(len(ws))*4096 + branchReserve // the ends of segments, and a page for each record
-	if err := os.MkdirAll(br.dir(""), 0o700); err != nil {
-		return err
-	}
-	if err := vfs.OS.SyncDir(br.folder()); err != nil {
-		return err
-	}
-	info, err := br.journal.MakeBranch(br.dir(id), at, func(add func(redoubt.Write) error) error {
-		if free, _, err := vfs.Space(br.dir("")); err == nil && free < need {
-			return fmt.Errorf("it needs %d MiB of its file system, and %d are free: %w", need>>20, free>>20, redoubt.ErrState)
-		}
-		buf := make([]byte, redoubt.MaxWriteData)
-		for _, w := range ws {
-			if w.Kind == redoubt.KindWrite {
-				w.Data = buf[:w.Extent.Len]
-				if err := br.disks.ReadCurrent(w.Disk, w.Data, w.Extent.Off); err != nil {
-					return err
-				}
-				w.CRC = redoubt.Checksum(w.Data)
-			}
-			if err := errors.Join(ctx.Err(), add(w)); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return noteBranch(br.dir(id), info)
 }

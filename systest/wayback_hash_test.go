@@ -48,6 +48,11 @@ func TestWayBackToALostJournal(t *testing.T) {
 			}
 			return nil
 		})
+		branches := &adminv1.ListBranchesResponse{}
+		b.must(b.site.Call(b.ctx, b.site.Source, branches, "branch", "list", groupName))
+		if len(branches.Branches) == 0 || branches.Branches[0].Bytes < differ*4096 {
+			t.Errorf("%d bytes were only in the image, and the branches are %v", differ*4096, branches.Branches)
+		}
 		// What was found before a kill of the secondary's node is not counted again.
 		if c := g.GetReverse().GetBytesToCopy(); c > differ*4096+1<<20 {
 			t.Errorf("%d bytes differed, %d were written: %d were found", differ*4096, written, c)

@@ -1,0 +1,120 @@
+package source
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/vfs"
+)
+
+// saveDiffering keeps what the disks hold in the extents as a new branch on the point at, before a
+// repair overwrites it. It returns the branch's ID, which is empty if the operator wants none.
+func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, extents []compare.DiskExtent) (string, error) {
+	word := filepath.Join(br.folder(), noBranchFile)
+	if os.Remove(word) == nil {
+		br.log.Warn("the blocks that differ are overwritten without a branch", "because", word)
+		return "", nil
+	}
+	changed := map[redoubt.DiskID][]redoubt.Extent{}
+	for _, x := range extents {
+		changed[x.Disk] = append(changed[x.Disk], x.Extent)
+	}
+	id := br.unusedID(at)
+	if err := br.saveBlocks(ctx, id, at, br.authority.identity().Disks, changed); err != nil {
+		return "", &redoubt.Error{Op: "save the blocks that differ as branch", Object: br.dir(id), Err: err,
+			Hint: "nothing is overwritten. To go on without a copy of these blocks, on " + br.host.Name + ": " + touch(word)}
+	}
+	return id, nil
+}
+
+// unusedID returns an ID for a branch of differing blocks on the point at.
+func (br *branches) unusedID(at redoubt.Position) string {
+	for n := 1; ; n++ {
+		id := fmt.Sprintf("%s-differing-%d", branchName(at.Epoch, at.LSN), n)
+		if _, err := os.Stat(br.dir(id)); err != nil {
+			return id
+		}
+	}
+}
+
+// branchReserve is what a branch of blocks leaves free of its file system, in bytes:
+// nothing but the disks bounds its size, and other groups write there.
+const branchReserve = 128 << 20
+
+// saveBlocks makes a branch on the point at, of what the disks hold in the extents.
+func (br *branches) saveBlocks(ctx context.Context, id string, at redoubt.Position, disks []redoubt.Disk, changed map[redoubt.DiskID][]redoubt.Extent) error {
+	buf := make([]byte, redoubt.MaxWriteData)
+	var ws []redoubt.Write
+	var need uint64
+	for _, d := range disks {
+		for _, e := range changed[d.ID] {
+			for e = e.Intersect(redoubt.Extent{Len: d.Size}); !e.Empty(); {
+				w, err := br.nextRecord(d.ID, e, buf)
+				if err = errors.Join(err, ctx.Err()); err != nil {
+					return err
+				}
+				if n := len(ws) - 1; n >= 0 && w.Kind == redoubt.KindZero && ws[n].Kind == w.Kind && ws[n].Disk == w.Disk && ws[n].Extent.End() == e.Off {
+					ws[n].Extent.Len += w.Extent.Len
+				} else if ws = append(ws, w); w.Kind == redoubt.KindWrite {
+					need += w.Extent.Len
+				}
+				e.Off, e.Len = w.Extent.End(), e.Len-w.Extent.Len
+			}
+		}
+	}
+	need += need/16 + uint64(len(ws))*4096 + branchReserve // the ends of segments, and a page for each record
+	if err := os.MkdirAll(br.dir(""), 0o700); err != nil {
+		return err
+	}
+	if err := vfs.OS.SyncDir(br.folder()); err != nil {
+		return err
+	}
+	info, err := br.journal.MakeBranch(br.dir(id), at, func(add func(redoubt.Write) error) error {
+		if free, _, err := vfs.Space(br.dir("")); err == nil && free < need {
+			return fmt.Errorf("it needs %d MiB of its file system, and %d are free: %w", need>>20, free>>20, redoubt.ErrState)
+		}
+		for _, w := range ws {
+			if w.Kind == redoubt.KindWrite {
+				w.Data = buf[:w.Extent.Len]
+				if err := br.disks.ReadCurrent(w.Disk, w.Data, w.Extent.Off); err != nil {
+					return err
+				}
+				w.CRC = redoubt.Checksum(w.Data)
+			}
+			if err := errors.Join(ctx.Err(), add(w)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return noteBranch(br.dir(id), info)
+}
+
+// nextRecord returns the record, without data, that saves the beginning of e. It reads the data
+// to find zeros, because a new block device reports no holes.
+func (br *branches) nextRecord(d redoubt.DiskID, e redoubt.Extent, buf []byte) (redoubt.Write, error) {
+	w := redoubt.Write{Disk: d, Kind: redoubt.KindZero, Extent: e}
+	data, ok := br.disks.NextData(d, e.Off)
+	if !ok {
+		return w, nil
+	}
+	if data.Off > e.Off {
+		w.Extent.Len = min(e.Len, data.Off-e.Off)
+		return w, nil
+	}
+	p := buf[:min(e.Len, uint64(len(buf)))]
+	err := br.disks.ReadCurrent(d, p, e.Off)
+	if w.Extent.Len = uint64(len(p)); p[0] != 0 || !bytes.Equal(p[:len(p)-1], p[1:]) {
+		w.Kind = redoubt.KindWrite
+	}
+	return w, err
+}
