@@ -67,7 +67,12 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 			return &redoubt.Error{Op: "begin reverse replication", Object: string(g.cfg.Name), Err: redoubt.ErrGap,
 				Hint: fmt.Sprintf("this side goes on at LSN %d, the stream at %d", want, start)}
 		}
-		return nil
+		// A crash may have come before the last records were released. If they fill the journal,
+		// no later record could come and release them.
+		if err := g.flush(start - 1); err != nil {
+			return err
+		}
+		return g.secondary().Ack(start - 1)
 	}
 	g.receipts.overtaken(r.lineage)
 	role := g.authority.Role()

@@ -82,3 +82,18 @@ func TestReverseWithoutABranch(t *testing.T) {
 		t.Error("the word stays for the next failover")
 	}
 }
+
+// A crash can lose the release of the last records. If they stayed, they could fill the journal.
+func TestReplicaReleasesItsRecordsWhenAStreamBegins(t *testing.T) {
+	h, g := openOne(t, nbdConfig(t, ""))
+	defer h.Close()
+	w := fencedBy(g)
+	reverseTo(t, g, w)
+	head := g.journal.Head().LSN + 1
+	if err := g.disks.Replicate(w.Epoch, []redoubt.Write{{LSN: head, Time: 1, Kind: redoubt.KindBaseline}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := reverseTo(t, g, w).Begin(head + 1); err != nil || g.shipped() != head {
+		t.Errorf("the journal keeps what follows %d, and its head is %d: %v", g.shipped(), head, err)
+	}
+}
