@@ -194,14 +194,35 @@ func (v *verifier) tellStandings(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for wait := 250 * time.Millisecond; ctx.Err() == nil; wait = min(2*wait, maxVerifyRetry) {
+		for wait := 50 * time.Millisecond; ctx.Err() == nil; wait = min(2*wait, maxVerifyRetry) {
 			err := v.host.verifying.standing.do(ctx, func() error { return v.tellStanding(ctx) })
 			if err == nil || errors.Is(err, redoubt.ErrVersion) {
 				break
 			}
-			pause(ctx, wait)
+			timer := time.NewTimer(wait)
+			select {
+			case <-timer.C:
+			case <-v.news: // such as a new connection
+				wait = 25 * time.Millisecond
+			case <-ctx.Done():
+			}
+			timer.Stop()
 		}
 	}
+}
+
+// accepted reports whether the secondary takes this host for the group's source. A clone, or a host
+// that was restored, must not replace what the real source has said. The answer to a probe does not
+// show that, so a stream must be open, unless replication is paused.
+func (v *verifier) accepted() bool {
+	if w := v.contact.heard().welcome; w == nil || w.Refused() || w.Lost != "" {
+		return false
+	}
+	if mode := v.authority.Role().Mode; mode != ModeWriter {
+		return mode == ModeReplica
+	}
+	sender, hold := v.contact.sending(), v.authority.held()
+	return sender != nil && sender.Status().Connected || !hold.none()
 }
 
 func (v *verifier) tellStanding(ctx context.Context) error {
@@ -217,8 +238,7 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	if st.Last == nil && !st.Background && st.Suspicion == "" && every > 0 {
 		return nil // nothing has begun, and the first pass will signal
 	}
-	// A clone of the host, or one that was restored, must not replace what the real source has said.
-	if w := v.contact.heard().welcome; w == nil || w.Refused() || w.Lost != "" {
+	if !v.accepted() {
 		return redoubt.ErrDenied
 	}
 	c, err := v.contact.dialCompare(ctx)
