@@ -66,7 +66,8 @@ test-all: deps ## before a release: every test at full size, race, all broken bu
 .PHONY: simulate
 simulate: ## random commands and mishaps on a whole site in one process: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
 	$(GO) test -trimpath -count=1 -v -timeout 0 ./cmd/redoubt -run '^TestSimulator$$' -args -sim.minutes=$(or $(MINUTES),10) \
-		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m)
+		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m) \
+		-sim.folder=$(abspath bin/simulate)
 
 .PHONY: fsstress
 fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root

@@ -29,6 +29,7 @@ var (
 	simBroken   = flag.String("sim.broken", "", "disable this fix, and expect a failure")
 	simReplay   = flag.String("sim.replay", "", "take the steps in this file, and show all logs")
 	simFailures = flag.Int("sim.failures", 1, "stop after so many failures")
+	simFolder   = flag.String("sim.folder", os.TempDir(), "where to save the steps and logs of failures")
 	simShrink   = flag.Duration("sim.shrink", 5*time.Minute, "how long to shrink each failure")
 )
 
@@ -40,8 +41,7 @@ func TestSimulator(t *testing.T) {
 	runner := newRunner(t, *simBroken)
 	switch {
 	case *simReplay != "":
-		runner.Verbose = true
-		replay(t, runner, *simReplay)
+		fmt.Print(replay(t, runner, *simReplay))
 	case *simMinutes > 0:
 		hunt(t, runner)
 	default:
@@ -104,7 +104,7 @@ func newRunner(t *testing.T, broken string) *simulator.Runner {
 	return &simulator.Runner{Program: []string{program, "-test.run=^TestSimulator$", "-test.timeout=0"}}
 }
 
-func replay(t *testing.T, runner *simulator.Runner, file string) {
+func replay(t *testing.T, runner *simulator.Runner, file string) (log string) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -114,8 +114,9 @@ func replay(t *testing.T, runner *simulator.Runner, file string) {
 		t.Fatal(err)
 	}
 	if o.Kind != "" {
-		t.Fatal(o)
+		t.Error(o)
 	}
+	return o.Log
 }
 
 // runFixedSeed fails only for a failure that a replay repeats. A seed does not fix the interleaving
@@ -136,7 +137,7 @@ func runFixedSeed(t *testing.T, runner *simulator.Runner, seed uint64) {
 
 func hunt(t *testing.T, runner *simulator.Runner) {
 	h := simulator.Hunt{Runner: runner, FirstSeed: *simSeed, Time: time.Duration(*simMinutes * float64(time.Minute)),
-		Workers: runtime.GOMAXPROCS(0), Failures: *simFailures, Shrinking: *simShrink, Output: os.Stdout}
+		Workers: runtime.GOMAXPROCS(0), Failures: *simFailures, Shrinking: *simShrink, Output: os.Stdout, Folder: *simFolder}
 	if h.FirstSeed == 0 {
 		h.FirstSeed = 1 + rand.Uint64N(1e12)
 	}
@@ -149,6 +150,6 @@ func hunt(t *testing.T, runner *simulator.Runner) {
 	case *simBroken != "" && len(failures) == 0:
 		t.Errorf("the broken build %s was not detected", *simBroken)
 	case *simBroken == "" && len(failures) > 0:
-		t.Errorf("%d runs failed; to see the logs, save the steps in a file and run: make simulate REPLAY=FILE", len(failures))
+		t.Errorf("%d runs failed; their steps and logs are in %s. To repeat one: make simulate REPLAY=FILE", len(failures), h.Folder)
 	}
 }

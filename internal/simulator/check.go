@@ -60,7 +60,7 @@ func (s *site) checkServed(h *host) bool {
 		fail("wrong production", "%s serves at %s %v\nbut %s %v", h.name, position(g.Head), got, why, want[len(want)-1])
 	}
 	if h.role == pki.RoleTarget && s.model.newest(func(*history) bool { return true }).host == sourceName {
-		s.model.unproven = false // the proof for a failback comes after all mishaps so far
+		s.model.unproven = s.model.silent // the proof for a failback comes after all mishaps that leave a signal
 	}
 	s.model.served(h.name, g.Head, got)
 	s.groupDisks = g.Disks
@@ -77,7 +77,7 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	case m.rolledBack[h.name]:
 		return m.seen, m.doubt, "production never had that; its last content was"
 	case own != nil && own.epoch == g.Head.GetEpoch():
-		if h.role == pki.RoleSource {
+		if h.role == pki.RoleSource || m.corruptProduction {
 			doubt = m.doubt
 		}
 		return own.now, doubt, "its clients wrote"
@@ -88,7 +88,7 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	atSecondary := from != nil && !strings.HasPrefix(from.host, sourceName)
 	switch {
 	case atSecondary && direct:
-		if m.unproven {
+		if m.unproven || m.corruptProduction {
 			doubt = m.doubt
 		}
 		return from.now, doubt, "before the failback " + from.host + " served"
@@ -194,6 +194,9 @@ func normal(g *adminv1.Group) bool {
 // says Normal must have equal copies and readable points, and there must be one writer at most.
 func (s *site) checkAfterVerification() {
 	s.endMishaps()
+	if s.model.silent {
+		s.redoubt(s.source(), "group", "set", group, "verify.every="+verifyPeriod.String())
+	}
 	time.Sleep(verifyPeriod + 15*time.Second)
 	s.checkProduction()
 	s.checkOneWriter()

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -19,8 +20,6 @@ import (
 type Runner struct {
 	// Program is the command line of a test that calls RunJob.
 	Program []string
-	// Verbose shows the daemons' logs and the commands' output on standard error.
-	Verbose bool
 
 	noMounts atomic.Bool // this user may not have a mount namespace
 }
@@ -32,6 +31,7 @@ type Outcome struct {
 	Kind    string // of the failure; empty if the run passed
 	Message string
 	CPU     time.Duration
+	Log     string // what the daemons logged and the commands printed
 }
 
 // Run runs the steps, or draws them from the seed if steps is nil. An error means that the run
@@ -44,7 +44,7 @@ func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcom
 		}
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	j := job{Seed: seed, Steps: steps, Mounts: !r.noMounts.Load(), Verbose: r.Verbose}
+	j := job{Seed: seed, Steps: steps, Mounts: !r.noMounts.Load()}
 	text, err := json.Marshal(j)
 	if err != nil {
 		return Outcome{}, err
@@ -52,9 +52,6 @@ func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcom
 	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, r.Program[0], r.Program[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &stdout, &stderr
-	if r.Verbose {
-		cmd.Stderr = os.Stderr
-	}
 	// One thread makes runs cheaper and more repeatable; a hunt uses the cores for several runs.
 	// The post-quantum key exchange would double the cost of the many TLS handshakes.
 	cmd.Env = append(os.Environ(), jobVariable+"="+string(text), "TMPDIR="+dir, "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0", "GOGC="+cmp.Or(os.Getenv("GOGC"), "200"))
@@ -71,7 +68,7 @@ func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcom
 		return Outcome{}, runErr
 	}
 	o := parseReport(stdout.String(), stderr.String(), runErr)
-	o.Seed, o.CPU = seed, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()
+	o.Seed, o.CPU, o.Log = seed, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime(), stderr.String()
 	return o, nil
 }
 
@@ -97,7 +94,8 @@ func parseReport(stdout, stderr string, exit error) (o Outcome) {
 	case failed:
 		o.Kind, o.Message, _ = strings.Cut(strings.TrimSpace(failure), ": ")
 	case exit != nil || !strings.HasSuffix(report, passedLine+"\n"):
-		o.Kind, o.Message = "panic", fmt.Sprintf("%v\n%s", exit, stderr[:min(len(stderr), 4000)])
+		trace := stderr[max(0, strings.Index(stderr, "\npanic: "), strings.Index(stderr, "\nfatal error: ")):]
+		o.Kind, o.Message = "panic", fmt.Sprintf("%v\n%s", exit, trace[:min(len(trace), 4000)])
 	}
 	return o
 }
@@ -105,6 +103,14 @@ func parseReport(stdout, stderr string, exit error) (o Outcome) {
 // String describes a failure, with the steps in the form that ParseSteps reads.
 func (o Outcome) String() string {
 	return fmt.Sprintf("seed %d: %s: %s\nsteps:\n\t%s\n", o.Seed, o.Kind, o.Message, strings.Join(o.Steps, "\n\t"))
+}
+
+// Save writes the steps and the log into dir, as SEED.steps and SEED.log. A race may not happen
+// again in a replay, so the log can be the only evidence.
+func (o Outcome) Save(dir string) error {
+	path := filepath.Join(dir, fmt.Sprint(o.Seed))
+	steps := fmt.Sprintf("# %s\n%s\n", strings.ReplaceAll(o.Kind+": "+o.Message, "\n", "\n# "), strings.Join(o.Steps, "\n"))
+	return errors.Join(os.MkdirAll(dir, 0o750), os.WriteFile(path+".steps", []byte(steps), 0o600), os.WriteFile(path+".log", []byte(o.Log), 0o600))
 }
 
 // ParseSteps reads steps that are separated by line breaks or semicolons. A line that begins with

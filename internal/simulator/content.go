@@ -23,6 +23,7 @@ type stamp int
 const (
 	zeros   stamp = 0
 	garbage stamp = -1 // nobody wrote such a block
+	mixed   stamp = -2 // its halves are from two writes
 )
 
 func (s stamp) block() []byte {
@@ -38,7 +39,17 @@ func stampOf(block []byte) stamp {
 	if bytes.Equal(block, zeroBlock) {
 		return zeros
 	}
-	if s := stamp(binary.BigEndian.Uint64(block[8:])); s > 0 && bytes.Equal(block, s.block()) {
+	switch first, second := stampOfHalf(block[:blockSize/2]), stampOfHalf(block[blockSize/2:]); {
+	case first == second:
+		return first
+	case first == garbage || second == garbage:
+		return garbage
+	}
+	return mixed
+}
+
+func stampOfHalf(half []byte) stamp {
+	if s := stamp(binary.BigEndian.Uint64(half[8:])); s >= 0 && bytes.Equal(half, s.block()[:len(half)]) {
 		return s
 	}
 	return garbage
@@ -82,7 +93,7 @@ func (c content) matches(other content, doubt stamp) bool {
 		}
 		for _, d := range []disk{ours, theirs} {
 			for off := range d {
-				if a, b := ours[off], theirs[off]; a != b && (min(a, b) == garbage || max(a, b) >= doubt) {
+				if a, b := ours[off], theirs[off]; a != b && (a == garbage || b == garbage || max(a, b, zeros) >= doubt) {
 					return false
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing/synctest"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/pki"
 )
@@ -72,7 +73,7 @@ func (s *site) damage(verb string, h *host, rel string) {
 		return // Badger would end the process. The next start makes a new index, but here there is none.
 	}
 	if verb == "flip-bit" && strings.HasSuffix(rel, ".data") {
-		return // Production's blocks have no checksums, and the model has no place for a changed block.
+		return // The model has no place for a flipped bit; corruptProduction changes whole blocks.
 	}
 	image := strings.HasPrefix(rel, "images/")
 	if !image {
@@ -98,6 +99,58 @@ func (s *site) damage(verb string, h *host, rel string) {
 	case "flip-bit":
 		must(writeAt(path, []byte{old.data[first][middle] ^ 4}, first+int64(middle)))
 	}
+}
+
+// corruptProduction overwrites the first written block in the files of production at the secondary.
+func (s *site) corruptProduction() {
+	for _, h := range s.writers() {
+		if h.role != pki.RoleTarget || !s.mayDamage(h) {
+			continue
+		}
+		for _, rel := range listFolder(h.path("data", "exports")) {
+			if !strings.HasSuffix(rel, ".data") {
+				continue
+			}
+			path := h.path("data", "exports", rel)
+			if f := readFile(path); f != nil && len(f.data) > 0 {
+				s.makeRoom(h)
+				must(writeAt(path, s.model.newStamp().block(), slices.Min(slices.Collect(maps.Keys(f.data)))))
+				s.model.tampered()
+				s.model.silent, s.model.corruptProduction = true, true
+			}
+		}
+	}
+}
+
+// restoreDataDir puts the source's backup of data_dir beside its present images. The old journal
+// must not change them.
+func (s *site) restoreDataDir() {
+	source := s.source()
+	if source.backup == nil || !s.checkServed(source) {
+		return
+	}
+	s.stop(source)
+	before := s.readImages()
+	s.restore(sourceName, "data")
+	s.start(source)
+	time.Sleep(time.Second)
+	if after := s.readImages(); s.refresh(source).GetState() != "Replica" && !after.matches(before, 0) {
+		fail("lost write", "with an older data_dir, redoubtd changed the images from %v\nto %v", before, after)
+	}
+}
+
+// loseJournal stops the source, deletes its journal, and lets it go on without. The images have
+// every write, so none may be lost.
+func (s *site) loseJournal() {
+	source := s.source()
+	if !s.checkServed(source) {
+		return
+	}
+	s.stop(source)
+	s.makeRoom(source)
+	must(os.RemoveAll(source.path("data", "groups", group, "journal")))
+	must(os.WriteFile(source.path("data", "groups", group, "without-journal"), nil, 0o600))
+	s.model.rolledBack[sourceName] = true
 }
 
 // putBack undoes the damage to a host's files, as an operator does for a daemon that refuses to

@@ -129,6 +129,7 @@ var themes = []theme{
 		{4, "", "cut HOST all|t1|s1"},
 		{8, "", "heal"},
 		{2, "Protected Paused", "cut s1 all; burst 20"},
+		{4, "FailedOver", "redoubt s1 group set g journal.max=4MiB; burst 4; interrupt COUNT crash s1; redoubt NODE reverse g --wait; start s1"},
 		{1, "", "redoubt r1 relay drop s1/g"},
 	}},
 	{"interruptions", false, []move{
@@ -149,6 +150,8 @@ var themes = []theme{
 		{4, "", "backup s1"},
 		{8, "", "restore s1; start s1; wait 1s"},
 		{4, "", "restore s1 data|images; start s1"},
+		{4, atPrimary, "backup s1; write DISK PLACE; restore-data-dir"},
+		{4, atPrimary, "cut s1 all; write DISK PLACE; lose-journal; redoubt NODE failover unplanned g; heal; start s1"},
 	}},
 	{"secondary restored", false, []move{
 		{2, "", "backup secondary"},
@@ -167,6 +170,11 @@ var themes = []theme{
 	{"images changed", false, []move{
 		{6, "", "stop s1; change-image DISK PLACE; start s1"},
 		{3, "", "change-image DISK PLACE"},
+		{2, "", "crash s1; change-image DISK PLACE; start s1"},
+		{3, "", "corrupt-image DISK PLACE"},
+		{3, "Protected", "change-image DISK PLACE; redoubt s1 verify g; redoubt s1 group pause g; rewrite-sector DISK PLACE; redoubt s1 verify|repair g; redoubt s1 group resume g"},
+		{1, "", "redoubt s1 group set g verify.every=0s"},
+		{6, "FailedOver ReverseReplicating", "write DISK PLACE; corrupt-production"},
 		{3, "Protected", "redoubt ANY verify g; redoubt ANY repair g"},
 		{1, "", "replace-image DISK"},
 		{1, "", "delete-file|truncate-file s1 images/data"},

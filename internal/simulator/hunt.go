@@ -20,6 +20,7 @@ type Hunt struct {
 	Failures  int           // it stops after so many
 	Shrinking time.Duration // how long each failure may be shrunk
 	Output    io.Writer
+	Folder    string // where the steps and the log of each failure are saved
 
 	// Control runs the program without the breakage, in a hunt with a broken build. A failure then
 	// counts only if the same steps pass there.
@@ -55,10 +56,13 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 				if other.Kind != "" {
 					h.printf("IGNORED, because it fails with the fix too: %v\n", other)
 				} else if o.Kind != "" {
-					failures = append(failures, o)
+					failures, err = append(failures, o), o.Save(h.Folder)
 					h.printf("FOUND after %s (%s of CPU, %d runs): %v\n", time.Since(began).Round(time.Second), cpu.Round(time.Second), runs, o)
 				}
 				mu.Unlock()
+				if err != nil {
+					return err
+				}
 			}
 			return nil
 		})
@@ -74,6 +78,9 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 		for i, o := range failures {
 			failures[i] = h.Shrink(ctx, o)
 			h.printf("SHRUNK from %d steps: %v\n", len(o.Steps), failures[i])
+			if err := failures[i].Save(h.Folder); err != nil {
+				return failures, err
+			}
 		}
 	}
 	return failures, nil

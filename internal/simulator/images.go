@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
@@ -42,6 +44,20 @@ func imageSize(name string) int64 {
 		return 0
 	}
 	return info.Size()
+}
+
+// readImages returns what the source's image files hold.
+func (s *site) readImages() content {
+	c := content{}
+	for _, name := range s.disks {
+		if f := readFile(imagePath(name)); f != nil {
+			c[name] = disk{}
+			for off, data := range f.data {
+				c[name].add(uint64(off), data)
+			}
+		}
+	}
+	return c
 }
 
 func hasDisk(g *adminv1.Group, name string) bool {
@@ -89,6 +105,30 @@ func (s *site) changeImage(name string, place int) {
 		must(writeAt(imagePath(name), s.model.newStamp().block(), int64(place)*placeSize%size))
 		s.model.tampered()
 	}
+}
+
+// corruptImage changes a block of an image as a failing medium does, without a trace in its metadata.
+func (s *site) corruptImage(name string, place int) {
+	if size := imageSize(name); size >= mib {
+		s.makeRoom(s.source())
+		must(writeSilently(imagePath(name), s.model.newStamp().block(), int64(place)*placeSize%size))
+		s.model.tampered()
+		s.model.silent = true
+	}
+}
+
+// writeSilently writes through a mapping, which on a tmpfs leaves the times of the file as they are.
+func writeSilently(path string, b []byte, off int64) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	mapped, err := unix.Mmap(int(f.Fd()), off, len(b), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err == nil {
+		copy(mapped, b)
+		err = unix.Munmap(mapped)
+	}
+	return errors.Join(err, f.Close())
 }
 
 // replaceImage puts an empty file in the place of an image.

@@ -53,20 +53,43 @@ func (s *site) write(verb, name string, place int) (acknowledged bool) {
 	return acknowledged
 }
 
-// burst writes zeros over zeros, so many MiB of them, to fill the journal.
-func (s *site) burst(megabytes int) {
+// rewriteSector has a client of the source write half of a block back as it has read it. If the
+// sites differ there, the secondary gets a block that is half of each.
+func (s *site) rewriteSector(name string, place int) {
 	source := s.source()
 	if !s.checkServed(source) {
 		return
 	}
-	between := make([]byte, placeSize-blockSize)
-	err := s.withDisk(source, source.group.Disks[0], func(c *oracle.Client) (err error) {
-		for i := 0; i < megabytes*mib/placeSize && err == nil; i++ {
-			err = c.Write(between, uint64(i%8)*placeSize+blockSize, false)
+	for _, d := range source.group.Disks {
+		if d.GetName() != name {
+			continue
 		}
-		return err
-	})
-	s.logf("burst: error %v", err)
+		off, half := uint64(place)*placeSize%d.GetSize(), make([]byte, blockSize/2)
+		s.logf("rewrite: error %v", s.withDisk(source, d, func(c *oracle.Client) error {
+			if _, err := c.ReadAt(half, int64(off)); err != nil {
+				return err
+			}
+			return c.Write(half, off, true)
+		}))
+	}
+}
+
+// burst writes zeros over zeros, so many MiB of them, to fill the journal.
+func (s *site) burst(megabytes int) {
+	between := make([]byte, placeSize-blockSize)
+	for _, h := range s.writers() {
+		if !s.checkServed(h) {
+			continue
+		}
+		d := h.group.Disks[0]
+		err := s.withDisk(h, d, func(c *oracle.Client) (err error) {
+			for i := uint64(0); i < uint64(megabytes)*mib/placeSize && err == nil; i++ {
+				err = c.Write(between, i*placeSize%d.GetSize()+blockSize, false)
+			}
+			return err
+		})
+		s.logf("burst at %s: error %v", h.name, err)
+	}
 }
 
 // collectReceipt keeps the loss receipt, which the next failover replaces.

@@ -24,6 +24,10 @@ type model struct {
 	doubt stamp
 	// unproven is set while the old primary may differ from production without a proof showing it.
 	unproven bool
+	// silent is set once content was changed without a signal, which only a scheduled pass finds.
+	silent bool
+	// corruptProduction is set once the files of production at the secondary were changed.
+	corruptProduction bool
 	// rolledBack names the hosts that were restored and have not served the disks since.
 	rolledBack map[string]bool
 	// secondaryRestored allows two writers, if both sites say so.

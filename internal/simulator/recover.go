@@ -106,6 +106,8 @@ func (s *site) nextCommand(node *host) {
 		run(node, "failover commit g")
 	case state == "FailedOver":
 		run(node, "reverse g")
+	case state == "ReverseReplicating" && g.GetReverse().GetProof().GetProductionDamaged():
+		run(node, "failback g --unproven")
 	case state == "ReverseReplicating":
 		run(node, "failback g")
 	case source.group.GetState() == "Paused":

@@ -3,7 +3,6 @@ package simulator
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -20,10 +19,9 @@ const jobVariable = "REDOUBT_SIMULATOR_JOB"
 
 // job is one run.
 type job struct {
-	Seed    uint64
-	Steps   []string // nil: draw them
-	Mounts  bool     // the process has a mount namespace of its own
-	Verbose bool     // write the daemons' logs and the commands' output to standard error
+	Seed   uint64
+	Steps  []string // nil: draw them
+	Mounts bool     // the process has a mount namespace of its own
 }
 
 // A child process reports on standard output, in lines that begin with these words. It reports a
@@ -68,11 +66,8 @@ func RunJob(t *testing.T, command Command) {
 	go dog.watch()
 	synctest.Test(t, func(*testing.T) {
 		go dog.feed()
-		s := &site{root: root, net: memnet.New(), command: command, mounts: j.Mounts, rand: rand.New(rand.NewPCG(j.Seed, 0)), log: io.Discard,
+		s := &site{root: root, net: memnet.New(), command: command, mounts: j.Mounts, rand: rand.New(rand.NewPCG(j.Seed, 0)), log: os.Stderr,
 			successors: map[string]string{}, model: newModel()}
-		if j.Verbose {
-			s.log = os.Stderr
-		}
 		if j.Steps != nil {
 			s.replay(j.Steps)
 		} else {

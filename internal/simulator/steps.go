@@ -23,6 +23,8 @@ func (s *site) do(words []string) {
 		for _, place := range args[1:] {
 			s.write(verb, args[0], number(place))
 		}
+	case "rewrite-sector": // DISK PLACE
+		s.rewriteSector(args[0], number(args[1]))
 	case "burst": // MIB
 		s.burst(number(args[0]))
 	case "redoubt": // HOST ARGUMENTS...
@@ -77,6 +79,14 @@ func (s *site) do(words []string) {
 		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
 	case "change-image": // DISK PLACE
 		s.changeImage(args[0], number(args[1]))
+	case "corrupt-image": // DISK PLACE
+		s.corruptImage(args[0], number(args[1]))
+	case "corrupt-production":
+		s.corruptProduction()
+	case "restore-data-dir":
+		s.restoreDataDir()
+	case "lose-journal":
+		s.loseJournal()
 	case "replace-image": // DISK
 		s.replaceImage(args[0])
 	case "reinstall": // same|reversed|larger
