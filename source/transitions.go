@@ -82,6 +82,7 @@ func (r Role) after(e event, c cause) (Role, error) {
 // first writes, so they must all still be there.
 func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 	at, ok := l.ForkFrom(r.Epoch)
+	newest, _ := l.Find(l.Current())
 	switch {
 	case l.Current() <= r.Epoch:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("epoch %d is not later than %d", l.Current(), r.Epoch)}
@@ -91,6 +92,8 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 	case !ok:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced,
 			Hint: fmt.Sprintf("epoch %d of this side is on no path to epoch %d; reverse replicate first", r.Epoch, l.Current())}
+	case newest.At != at:
+		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced, Hint: "another writer was active meanwhile; fail over again and reverse replicate"}
 	case at == head && r.Whole(head):
 		return nil
 	case r.Replaced && r.Mode != ModeWriter:
@@ -104,9 +107,6 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 	case r.Mode == ModeReplica || tail > at+1:
 		return &redoubt.Error{Op: "take over", Err: redoubt.ErrGap,
 			Hint: fmt.Sprintf("the writes %d to %d of this side are not part of the new epoch; reverse replicate first", at+1, head)}
-	}
-	if f, _ := l.Find(l.Current()); f.At != at {
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced, Hint: "another writer was active meanwhile; reverse replicate first"}
 	}
 	return nil
 }

@@ -88,6 +88,8 @@ func TestTakeover(t *testing.T) {
 		{"cancelled, and the writer went on with another disk", Role{Mode: ModeWriter, Epoch: 1, Lineage: one, Replaced: true}, cancelled, 400, 560, nil},
 		{"the replica's disk is another one", Role{Mode: ModeReplica, Epoch: 2, WholeAt: 600, Replaced: true}, failedBack, 640, 650, redoubt.ErrState},
 		{"the epoch is on no path", Role{Mode: ModeFenced, Epoch: 2}, cancelled, 400, 400, redoubt.ErrFenced},
+		{"equal at the failover, but production has written since", Role{Mode: ModeFenced, Epoch: 1},
+			redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 3}, {Epoch: 3, Parent: 2, At: 9}}, 1, 3, redoubt.ErrFenced},
 		{"not a later epoch", writer, one, 1, 9, redoubt.ErrInvalid},
 	} {
 		err := c.role.takeover(c.lineage, c.tail, c.head)
