@@ -91,8 +91,10 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	if err != nil {
 		return "", false, err
 	}
-	if w.Epoch > h.Epoch {
-		w.Fenced = true // whatever else it says: we are not the writer any more
+	// A later epoch ends this stream, whatever else the answer says. But only the group's owner tells a
+	// writer how its new epoch begins, such as with a comparison, so a writer follows a redirect first.
+	if stillWriter := w.Writer == "source/"+h.Source; w.Epoch > h.Epoch && (w.Redirect == "" || !stillWriter) {
+		w.Fenced = true
 	}
 	if err := s.checkHistory(ctx, &h, &w); err != nil {
 		return "", true, err
