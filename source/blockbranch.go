@@ -13,12 +13,27 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
+// noBranchFile, in the group's folder, lets Redoubt overwrite what only the disks have, once.
+const noBranchFile = "without-branch"
+
+// waived reports whether the operator wants no branch, and uses that permission up.
+func (br *branches) waived() bool {
+	path := filepath.Join(br.folder(), noBranchFile)
+	if os.Remove(path) != nil {
+		return false
+	}
+	br.log.Warn("blocks that only this host has are overwritten without a branch", "because", path)
+	return true
+}
+
+func (br *branches) howToWaive() string {
+	return "on " + br.host.Name + ": " + touch(filepath.Join(br.folder(), noBranchFile))
+}
+
 // saveDiffering keeps what the disks hold in the extents as a new branch on the point at, before a
 // repair overwrites it. It returns the branch's ID, which is empty if the operator wants none.
 func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, extents []compare.DiskExtent) (string, error) {
-	word := filepath.Join(br.folder(), noBranchFile)
-	if os.Remove(word) == nil {
-		br.log.Warn("the blocks that differ are overwritten without a branch", "because", word)
+	if br.waived() {
 		return "", nil
 	}
 	changed := map[redoubt.DiskID][]redoubt.Extent{}
@@ -28,7 +43,7 @@ func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, exte
 	id := br.unusedID(at)
 	if err := br.saveBlocks(ctx, id, at, br.authority.identity().Disks, changed); err != nil {
 		return "", &redoubt.Error{Op: "save the blocks that differ as branch", Object: br.dir(id), Err: err,
-			Hint: "nothing is overwritten. To go on without a copy of these blocks, on " + br.host.Name + ": " + touch(word)}
+			Hint: "nothing is overwritten. To go on without a copy of these blocks, " + br.howToWaive()}
 	}
 	return id, nil
 }

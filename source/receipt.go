@@ -35,7 +35,8 @@ type Receipt struct {
 	Truncated bool        `json:"truncated"` // Writes stops at MaxLostWrites
 	// Extents are the bytes of each disk that the lost writes touched, merged.
 	Extents map[redoubt.DiskID][]redoubt.Extent `json:"extents"`
-	// Bound: this side was a replica. The master target that wrote may have had more.
+	// Bound: more may have been lost. This side was a replica, and the master target that wrote may
+	// have had more; or it was fenced during a resynchronisation, which began its journal again.
 	Bound bool `json:"bound,omitempty"`
 	// Gone: the journal that had the writes is lost. Nothing else is set but Bound.
 	Gone bool `json:"gone,omitempty"`
@@ -82,6 +83,7 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 		}
 		from = tail
 	}
+	r.Bound = r.Bound || rs.journalIncomplete(role)
 	err := rs.journal.Replay(from, func(w *redoubt.Write) error {
 		if w.Kind != redoubt.KindWrite && !w.Kind.Zeroes() {
 			return nil

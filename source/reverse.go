@@ -81,7 +81,7 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		return err
 	}
 	hasTail := g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch
-	if !r.start.mixture && (hasTail || role.Unrelated) {
+	if !r.start.mixture && (hasTail || g.journalIncomplete(role)) {
 		if next.Branch, err = r.keepTail(role); err != nil {
 			return err
 		}

@@ -4,22 +4,17 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 )
 
-// noBranchFile, in the group's folder, is an operator's word that reverse replication
-// may overwrite what only the disks have, once.
-const noBranchFile = "without-branch"
-
 // keepTail saves what this side has above the fork as a branch, and returns its folder, which
 // is empty if the operator wants none. The caller holds step.
 func (r *reverse) keepTail(role Role) (string, error) {
 	g := r.group
-	id, word := branchName(role.Epoch, r.start.fork), filepath.Join(g.folder(), noBranchFile)
+	id := branchName(role.Epoch, r.start.fork)
 	save := func() error {
 		// The journal may meanwhile trim records that the secondary has. Start again from
 		// the new tail, because an error would end the stream and have its data sent twice.
@@ -31,7 +26,7 @@ func (r *reverse) keepTail(role Role) (string, error) {
 			}
 		}
 	}
-	if role.Unrelated { // its records fit on no point: the branch has all that differs from the failover's
+	if g.journalIncomplete(role) { // the branch has all that differs from the failover's point
 		if !r.holdsData() { // a new disk
 			return "", nil
 		}
@@ -47,17 +42,26 @@ func (r *reverse) keepTail(role Role) (string, error) {
 	if _, err := os.Stat(dir); err == nil { // of an earlier attempt
 		return dir, nil
 	}
-	if os.Remove(word) == nil {
-		g.log.Warn("the writes that the failover has lost are overwritten without a branch", "because", word)
+	if g.branches.waived() {
 		return "", nil
 	}
 	if err := save(); errors.Is(err, errNothingDiffers) {
 		return "", nil
 	} else if err != nil {
 		return "", &redoubt.Error{Op: "keep the lost writes as branch", Object: dir, Err: err,
-			Hint: "nothing is overwritten, and it is tried again. To go on without these writes, on " + g.host.Name + ": " + touch(word)}
+			Hint: "nothing is overwritten, and it is tried again. To go on without these writes, " + g.branches.howToWaive()}
 	}
 	return dir, nil
+}
+
+// journalIncomplete reports whether the disks may hold writes that neither the journal nor the
+// secondary has: the journal is not the history's, or it was begun again for a copy that never finished.
+func (c *core) journalIncomplete(role Role) bool {
+	if role.Unrelated || role.Mode != ModeFenced {
+		return role.Unrelated
+	}
+	st, _, err := loadCopyState(c.journal, copyKey)
+	return err != nil || !st.Done && (st.Resync != nil || st.Zeros)
 }
 
 // holdsData reports whether any disk may hold anything but zeros. Without the journal that wrote
@@ -159,7 +163,7 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 		_, data := r.group.disks.NextData(d.ID, d.Size)
 		return data
 	})
-	if !differs && !grown && r.group.authority.Role().Unrelated {
+	if !differs && !grown && r.group.journalIncomplete(r.group.authority.Role()) {
 		return errNothingDiffers
 	}
 	return r.saveBlocks(ctx, id, at, changed)
