@@ -123,6 +123,7 @@ func newVerifier(g *Group) *verifier {
 		wake:    make(chan struct{}, 1), news: make(chan struct{}, 1)}
 }
 
+// signal wakes the reader of a channel of capacity one, unless a signal is pending.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -248,6 +249,17 @@ func (v *verifier) recheck() error {
 	if !running && (v.st.Last == nil || v.st.Last.Differing == 0) {
 		return nil
 	}
+	return v.oweLocked()
+}
+
+// owe makes a quick pass due. It is for a secondary that may have changed, while the disks have not.
+func (v *verifier) owe() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.oweLocked()
+}
+
+func (v *verifier) oweLocked() error {
 	defer signal(v.wake)
 	return v.changeLocked(func(s *verifyState) { s.Owed = true })
 }

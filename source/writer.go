@@ -69,7 +69,7 @@ func (m writer) ship(ctx context.Context) {
 			stopCopy()
 			m.awaitResync(ctx, lost.Welcome)
 			return // a mode begins again
-		case errors.As(err, &fenced):
+		case errors.As(err, &fenced) && fenced.Welcome.Epoch > m.authority.Role().Epoch:
 			if m.obey(fenced.Welcome) {
 				return
 			}
@@ -122,6 +122,11 @@ func (m writer) onWelcome(w ship.Welcome) {
 		m.adoptHold(w.Hold)
 	}
 	if w.Epoch == m.authority.Role().Epoch {
+		if c := m.secondary(); c != nil && w.Accepted && w.Committed.LSN < c.Acked() { // it has been restored
+			if err := m.verify.owe(); err != nil {
+				m.log.Warn("cannot schedule a verification", "err", err)
+			}
+		}
 		m.roster.learn(w)
 		if err := m.growth.declare(w); err != nil {
 			m.log.Warn("the size of a disk is told later", "err", err)

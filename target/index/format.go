@@ -16,7 +16,7 @@ import (
 //	run header   magic "RDRU" 4 | version 2 | group length g 1 | UUID length u 1
 //	             epoch 8 | first ordinal 8 | number of ordinals 8
 //	             file number 8 | offset in the file 8 | length of the blocks 8
-//	             place of the root block in the run 8 | its length 4 | zero 4
+//	             place of the root block in the run 8 | its length 4 | tag 4
 //	             entries 8 | group g | UUID u | CRC32C 4 | zeros
 //	footer       magic "RDIF" 4 | version 2 | zero 2 | count 4 | run headers without their zeros | CRC32C 4
 //	trailer      magic "RDISEAL\n" 8 | footer offset 8 | footer length 8 | CRC32C 4   (the last 28 bytes)
@@ -46,6 +46,7 @@ type run struct {
 	bodyLen      uint64
 	rootAt       uint64
 	rootLen      uint32
+	tag          uint32 // Options.Tag of the last ordinal when the run was built
 	entries      uint64
 }
 
@@ -62,7 +63,7 @@ func (r *run) encode() []byte {
 		b = le.AppendUint64(b, v)
 	}
 	b = le.AppendUint32(b, r.rootLen)
-	b = append(b, 0, 0, 0, 0)
+	b = le.AppendUint32(b, r.tag)
 	b = le.AppendUint64(b, r.entries)
 	b = append(b, r.Group...)
 	b = append(b, r.UUID...)
@@ -118,7 +119,7 @@ func (r *run) decodeChecked(b []byte, n int) ([]byte, error) {
 	}
 	r.Epoch = redoubt.Epoch(le.Uint64(b[8:]))
 	r.start, r.count, r.file, r.off, r.bodyLen = le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:]), int64(le.Uint64(b[40:])), le.Uint64(b[48:])
-	r.rootAt, r.rootLen, r.entries = le.Uint64(b[56:]), le.Uint32(b[64:]), le.Uint64(b[72:])
+	r.rootAt, r.rootLen, r.tag, r.entries = le.Uint64(b[56:]), le.Uint32(b[64:]), le.Uint32(b[68:]), le.Uint64(b[72:])
 	if r.bodyLen > 1<<50 || r.off < 0 || r.rootLen > maxBlock || r.rootAt > r.bodyLen+sector || r.count == 0 {
 		return nil, corrupt("run lengths")
 	}

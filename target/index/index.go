@@ -24,9 +24,13 @@ type Heads interface {
 
 // Options of an Index.
 type Options struct {
-	FS         vfs.FS
-	Heads      Heads
-	Gone       Gone // nil: something is left of every segment
+	FS    vfs.FS
+	Heads Heads
+	Gone  Gone // nil: something is left of every segment
+	// Tag tells apart the segments that different histories have at one ordinal; 0 or nil means
+	// unknown. A catalog that was restored from a backup uses ordinals again, and the runs of the
+	// forgotten history must not be used for the new one.
+	Tag        func(s Series, ordinal uint64) uint32
 	Logger     *slog.Logger
 	FanBits    int           // runs of 2^FanBits segments are merged into one; default 2
 	FileSize   int64         // bytes at which an index file is sealed; default 256 MiB
@@ -110,6 +114,9 @@ func Open(dir string, o Options) (*Index, error) {
 	}
 	if o.Reclaim == 0 {
 		o.Reclaim = 10 * time.Minute
+	}
+	if o.Tag == nil {
+		o.Tag = func(Series, uint64) uint32 { return 0 }
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -161,7 +161,7 @@ func (x *Index) move(l *lane, k known) error {
 	if err != nil {
 		return err
 	}
-	r := &run{Series: k.Series, start: k.start, count: k.count}
+	r := &run{Series: k.Series, start: k.start, count: k.count, tag: old.tag}
 	left, s := x.leftOf(k.Series), x.stream(old)
 	err = l.write(r, func() (flat, bool, error) {
 		for {

@@ -183,6 +183,9 @@ func (t *table) all() []known {
 // header returns what the run's own header says, from memory or the disk. It
 // returns ErrCorrupt if that is not the run's.
 func (x *Index) header(k known) (*run, error) {
+	if x.Count(k.Series) < k.start+k.count { // its tag cannot be checked yet, so it is not kept
+		return x.readHeader(k)
+	}
 	return x.headers.Load(k.spot, func() (*run, int64, error) {
 		r, err := x.readHeader(k)
 		return r, headerBytes, err
@@ -204,6 +207,9 @@ func (x *Index) readHeader(k known) (*run, error) {
 	}
 	if (runKey{r.Series, r.start, r.count}) != k.runKey || r.file != uint64(k.file) || r.off != off {
 		return nil, corrupt("run of another place")
+	}
+	if tag := x.o.Tag(r.Series, r.start+r.count-1); tag != 0 && r.tag != 0 && tag != r.tag {
+		return nil, corrupt("run of another history")
 	}
 	return r, nil
 }
