@@ -19,6 +19,7 @@ import (
 func (c *contact) confirmed(ctx context.Context, peer pki.Identity, epoch redoubt.Epoch) error {
 	err := c.anyTarget(ctx, c.hello(), func(addr string, w ship.Welcome) error {
 		if w.Writer == peer.String() && w.Epoch == epoch {
+			c.keepWelcome(w)
 			return nil
 		}
 		return fmt.Errorf("the node at %s says %s, epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)

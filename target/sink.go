@@ -99,7 +99,9 @@ func (c *caller) identify(ctx context.Context) (w ship.Welcome, ok bool, err err
 	if w, is := c.overtaken(); is {
 		return w, false, nil
 	}
-	if h.Epoch > c.g.Epoch && !h.Probe && c.g.Owner == s.o.ID && c.home() && c.g.UUID == h.UUID {
+	// The source writes an epoch that this site does not know, or has given to one of its nodes.
+	forgotten := h.Epoch > c.g.Epoch || h.Epoch == c.g.Epoch && c.g.Writer != catalog.SourceWriter(c.g.Source)
+	if forgotten && !h.Probe && c.g.Owner == s.o.ID && c.home() && c.g.UUID == h.UUID {
 		why := fmt.Sprintf("the secondary was put back to a copy of before epoch %d, or installed again: it knows epoch %d", h.Epoch, c.g.Epoch)
 		if err := s.followEpoch(ctx, &c.g, h.Epoch, why); err != nil {
 			return w, false, err

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -134,14 +135,15 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	var refused, blocked error
 	var later *ship.FencedError
 	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
+	var failedOver bool
 	if s.source != nil && g.GetRole() == "source" {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
 			refused, blocked = st.Refused, sg.Blocked()
 			if st.Welcome != nil {
 				second = st.Welcome.Second
-				if r := sg.Role(); r.Mode == source.ModeReplica && st.Welcome.Epoch != 0 && st.Welcome.Epoch < r.Epoch && !g.GetLink().GetConnected() {
-					forgotten = r.Epoch
+				if r := sg.Role(); r.Mode == source.ModeReplica && st.Welcome.Epoch != 0 && st.Welcome.Epoch < r.Epoch {
+					forgotten, failedOver = r.Epoch, strings.HasPrefix(st.Welcome.Writer, "target/")
 				}
 			}
 		}
@@ -163,12 +165,15 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		return reason("blocked", "replication cannot begin: "+blocked.Error(), redoubt.Hint(blocked))
 	case refused != nil:
 		return reason("refused", "the secondary accepts nothing from this host: "+refused.Error(), redoubt.Hint(refused))
+	case forgotten != 0 && failedOver:
+		return reason("outdated", fmt.Sprintf("this host is a replica of epoch %d and cannot follow the earlier epoch of production: was the secondary restored from a backup?", forgotten),
+			"stop redoubtd here, move the folder journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal there, and start it; what differs from production is kept as a branch")
 	case forgotten != 0:
 		return reason("outdated", fmt.Sprintf("this host is a replica of epoch %d, which the secondary does not know, so no site takes writes: was the secondary restored from a backup?", forgotten),
 			"at the secondary, run redoubt failover unplanned "+string(id)+", commit it, and replicate back; what only this host has is kept as a branch")
-	case later != nil && uint64(later.Welcome.Epoch) > g.GetEpoch():
-		return reason("outdated", fmt.Sprintf("the source is in epoch %d, which this site does not know: was it restored from a backup of before a failback?", later.Welcome.Epoch),
-			"do not use the disks here; redoubt status at the source says how to go on")
+	case later != nil && uint64(later.Welcome.Epoch) >= g.GetEpoch() && strings.HasPrefix(g.GetWriter(), "target/"):
+		return reason("outdated", fmt.Sprintf("the source is in an epoch %d that this site does not know: was this site restored from a backup?", later.Welcome.Epoch),
+			"decide which site's disks are right; redoubt status at the source says how to go on")
 	}
 	return nil
 }
