@@ -3,6 +3,7 @@ package cluster
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,16 +13,28 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+	"go.etcd.io/bbolt"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
 // walMetaStore is raft-wal's meta database. When it is loaded it finishes what
 // the log could not: raft-wal seals a full file with the batch that fills it, and
 // makes the next file later. If that did not happen it takes the full file for
 // the one to append to, and each append fails for ever.
-type walMetaStore struct{ metadb.BoltMetaDB }
+type walMetaStore struct {
+	metadb.BoltMetaDB
+	checked bool
+}
 
 // Load implements types.MetaStore.
 func (m *walMetaStore) Load(dir string) (types.PersistentState, error) {
+	if !m.checked {
+		if err := checkMetaLength(filepath.Join(dir, metadb.FileName)); err != nil {
+			return types.PersistentState{}, err
+		}
+		m.checked = true
+	}
 	s, err := m.BoltMetaDB.Load(dir)
 	if err != nil || len(s.Segments) == 0 {
 		return s, err
@@ -40,6 +53,28 @@ func (m *walMetaStore) Load(dir string) (types.PersistentState, error) {
 		SizeLimit: walSegment, Codec: wal.CodecBinaryV1, CreateTime: now})
 	s.NextSegmentID++
 	return s, m.CommitState(s)
+}
+
+// checkMetaLength refuses a truncated database. bbolt maps the file, so it would end the process
+// with SIGBUS.
+func checkMetaLength(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil // Load creates the file, or reports the error
+	}
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true})
+	if err == nil {
+		err = errors.Join(db.View(func(tx *bbolt.Tx) error {
+			if tx.Size() > info.Size() {
+				return fmt.Errorf("it has %d of %d bytes", info.Size(), tx.Size())
+			}
+			return nil
+		}), db.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w: %w", path, err, redoubt.ErrCorrupt)
+	}
+	return nil
 }
 
 // Close does nothing: the database stays open while a log is opened again.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
 // A log file is full after this much; the next one is made in the background.
@@ -217,5 +220,16 @@ func TestLogGoesOnWhenThereIsRoomAgain(t *testing.T) {
 		}
 		s.close()
 		noErr(t, os.RemoveAll(dir))
+	}
+}
+
+func TestTruncatedMetaDatabase(t *testing.T) {
+	dir := t.TempDir()
+	l, err := openRaftLog(dir, newRaftLogger(quiet()))
+	noErr(t, err)
+	noErr(t, l.Close())
+	noErr(t, os.Truncate(filepath.Join(dir, metadb.FileName), 2*int64(os.Getpagesize())+100))
+	if _, err := openRaftLog(dir, newRaftLogger(quiet())); !errors.Is(err, redoubt.ErrCorrupt) {
+		t.Fatalf("got %v, want ErrCorrupt", err)
 	}
 }
