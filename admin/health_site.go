@@ -77,6 +77,10 @@ func (h *health) majority(s Site) {
 // awayAfter is for how long a node may be silent, as during a restart.
 const awayAfter = 15 * time.Second
 
+// NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
+const NeededNodeHint = "start redoubtd there. If the node is lost, so are the recovery points that need these segments: " +
+	"for each group with degraded segments, run redoubt group unprotect GROUP --delete-points and protect it again"
+
 // away: while a node is silent, what it holds has one shard less.
 func (h *health) away(s Site) {
 	for _, n := range s.Nodes {
@@ -87,6 +91,10 @@ func (h *health) away(s Site) {
 		text := "has not answered yet"
 		if n.LastContact != nil {
 			text = "has not answered since " + n.LastContact.AsTime().UTC().Format(time.RFC3339)
+		}
+		if n.GetNeededSegments() > 0 {
+			h.add(true, "node-away", NeededNodeHint, "master target %s %s and cannot leave: %d segments cannot be read or rebuilt without it", n.GetId(), text, n.NeededSegments)
+			continue
 		}
 		h.add(false, "node-away", "start redoubtd there, or replace it: redoubt node replace", "master target %s %s: what it stores is not fully redundant", n.GetId(), text)
 	}

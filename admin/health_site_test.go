@@ -35,6 +35,7 @@ func TestSiteHealth(t *testing.T) {
 		"full":                      {Site{Nodes: node("none", "active")}, "Critical no-room master target t2: its disk is full, no more shards fit: 5 MiB of 9 are free"},
 		"a node restarts":           {silent("active", 14*time.Second), "Normal"},
 		"a node is away":            {silent("active", time.Minute), "Warning node-away master target t3 has not answered since 2026-12-31T23:59:00Z"},
+		"a needed node leaves":      {Site{Nodes: []*adminv1.ClusterNode{{Id: "t3", State: "draining", NeededSegments: 2}}}, "Critical node-away cannot leave: 2 segments cannot be read or rebuilt"},
 		"a removed node is away":    {silent("removed", time.Minute), "Normal"},
 		"full and gone":             {Site{Nodes: node("none", "removed")}, "Normal"},
 		"alone":                     {Site{NoMajority: 2 * time.Minute, Silent: []string{"t2", "t3"}}, "Critical no-majority have had no leader for 2m0s (t2, t3 silent)"},

@@ -12,11 +12,7 @@ import (
 func (h *health) verification() {
 	id, state, st := h.g.GetId(), h.g.GetState(), h.g.GetVerify()
 	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != "Resyncing" {
-		hint := DifferenceHint(id, v)
-		if slices.Contains([]string{"FailoverCommitPending", "FailedOver", "ReverseReplicating", "Fenced", "Replica"}, state) {
-			hint = "reverse replication saves what differs at the old primary as a branch, and then overwrites it: redoubt reverse " + id + " --wait"
-		}
-		h.add(true, "differs", hint, "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
+		h.add(true, "differs", DifferenceHint(id, state, v), "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
 	}
 	// Damaged production is the reason "failed" already.
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
@@ -39,8 +35,11 @@ func (h *health) verification() {
 }
 
 // DifferenceHint says which site has changed according to a verification that found a difference,
-// and what to do about it.
-func DifferenceHint(group string, v *adminv1.Verification) string {
+// and what to do about it in the group's state.
+func DifferenceHint(group, state string, v *adminv1.Verification) string {
+	if slices.Contains([]string{"FailoverCommitPending", "FailedOver", "ReverseReplicating", "Fenced", "Replica"}, state) {
+		return "reverse replication saves what differs at the old primary as a branch, and then overwrites it: redoubt reverse " + group + " --wait"
+	}
 	repair := "redoubt repair " + group + " restores the source's blocks from the secondary"
 	resync := "redoubt resync " + group + " ships the source's content"
 	switch source, secondary := v.GetChangedAtSourceBlocks(), v.GetChangedAtSecondaryBlocks(); {

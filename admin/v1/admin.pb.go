@@ -2603,32 +2603,33 @@ func (x *Reverse) GetProof() *Proof {
 
 // ClusterNode is a master target.
 type ClusterNode struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	Alive         bool                   `protobuf:"varint,3,opt,name=alive,proto3" json:"alive,omitempty"`
-	Leader        bool                   `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
-	LastContact   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	RaftIndex     uint64                 `protobuf:"varint,6,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"` // applied
-	Groups        []string               `protobuf:"bytes,7,rep,name=groups,proto3" json:"groups,omitempty"`                         // groups that it owns
-	Self          bool                   `protobuf:"varint,8,opt,name=self,proto3" json:"self,omitempty"`
-	Role          string                 `protobuf:"bytes,9,opt,name=role,proto3" json:"role,omitempty"`       // "leader", "follower", "candidate", or empty if unknown
-	Domain        string                 `protobuf:"bytes,10,opt,name=domain,proto3" json:"domain,omitempty"`  // what fails together with it; empty: the node alone
-	State         string                 `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"`    // "active", "invited", "joining", "draining" or "removed"
-	Voter         bool                   `protobuf:"varint,12,opt,name=voter,proto3" json:"voter,omitempty"`   // has a vote in Raft
-	Shards        uint64                 `protobuf:"varint,13,opt,name=shards,proto3" json:"shards,omitempty"` // that have their home there
-	ShardBytes    uint64                 `protobuf:"varint,14,opt,name=shard_bytes,json=shardBytes,proto3" json:"shard_bytes,omitempty"`
-	ShardsComing  uint64                 `protobuf:"varint,15,opt,name=shards_coming,json=shardsComing,proto3" json:"shards_coming,omitempty"` // on their way to it
-	ShardsGoing   uint64                 `protobuf:"varint,16,opt,name=shards_going,json=shardsGoing,proto3" json:"shards_going,omitempty"`    // on their way from it
-	Successor     string                 `protobuf:"bytes,17,opt,name=successor,proto3" json:"successor,omitempty"`                            // of a node that is replaced
-	Holds         []string               `protobuf:"bytes,18,rep,name=holds,proto3" json:"holds,omitempty"`                                    // draining: what it must lose before it can be removed
-	Failed        string                 `protobuf:"bytes,19,opt,name=failed,proto3" json:"failed,omitempty"`                                  // why it takes no shards until redoubtd is restarted there, as far as the answering node knows; empty: it does
-	FailedHint    string                 `protobuf:"bytes,20,opt,name=failed_hint,json=failedHint,proto3" json:"failed_hint,omitempty"`        // what to do about it
-	FreeBytes     *uint64                `protobuf:"varint,21,opt,name=free_bytes,json=freeBytes,proto3,oneof" json:"free_bytes,omitempty"`    // that its file system has left for shards; unset: unknown
-	SizeBytes     uint64                 `protobuf:"varint,22,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`          // of that file system
-	Room          string                 `protobuf:"bytes,23,opt,name=room,proto3" json:"room,omitempty"`                                      // "low"; "none": no more shards fit; empty: enough, or unknown
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Address        string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Alive          bool                   `protobuf:"varint,3,opt,name=alive,proto3" json:"alive,omitempty"`
+	Leader         bool                   `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
+	LastContact    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
+	RaftIndex      uint64                 `protobuf:"varint,6,opt,name=raft_index,json=raftIndex,proto3" json:"raft_index,omitempty"` // applied
+	Groups         []string               `protobuf:"bytes,7,rep,name=groups,proto3" json:"groups,omitempty"`                         // groups that it owns
+	Self           bool                   `protobuf:"varint,8,opt,name=self,proto3" json:"self,omitempty"`
+	Role           string                 `protobuf:"bytes,9,opt,name=role,proto3" json:"role,omitempty"`       // "leader", "follower", "candidate", or empty if unknown
+	Domain         string                 `protobuf:"bytes,10,opt,name=domain,proto3" json:"domain,omitempty"`  // what fails together with it; empty: the node alone
+	State          string                 `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"`    // "active", "invited", "joining", "draining" or "removed"
+	Voter          bool                   `protobuf:"varint,12,opt,name=voter,proto3" json:"voter,omitempty"`   // has a vote in Raft
+	Shards         uint64                 `protobuf:"varint,13,opt,name=shards,proto3" json:"shards,omitempty"` // that have their home there
+	ShardBytes     uint64                 `protobuf:"varint,14,opt,name=shard_bytes,json=shardBytes,proto3" json:"shard_bytes,omitempty"`
+	ShardsComing   uint64                 `protobuf:"varint,15,opt,name=shards_coming,json=shardsComing,proto3" json:"shards_coming,omitempty"`       // on their way to it
+	ShardsGoing    uint64                 `protobuf:"varint,16,opt,name=shards_going,json=shardsGoing,proto3" json:"shards_going,omitempty"`          // on their way from it
+	Successor      string                 `protobuf:"bytes,17,opt,name=successor,proto3" json:"successor,omitempty"`                                  // of a node that is replaced
+	Holds          []string               `protobuf:"bytes,18,rep,name=holds,proto3" json:"holds,omitempty"`                                          // draining: what it must lose before it can be removed
+	Failed         string                 `protobuf:"bytes,19,opt,name=failed,proto3" json:"failed,omitempty"`                                        // why it takes no shards until redoubtd is restarted there, as far as the answering node knows; empty: it does
+	FailedHint     string                 `protobuf:"bytes,20,opt,name=failed_hint,json=failedHint,proto3" json:"failed_hint,omitempty"`              // what to do about it
+	FreeBytes      *uint64                `protobuf:"varint,21,opt,name=free_bytes,json=freeBytes,proto3,oneof" json:"free_bytes,omitempty"`          // that its file system has left for shards; unset: unknown
+	SizeBytes      uint64                 `protobuf:"varint,22,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`                // of that file system
+	Room           string                 `protobuf:"bytes,23,opt,name=room,proto3" json:"room,omitempty"`                                            // "low"; "none": no more shards fit; empty: enough, or unknown
+	NeededSegments uint64                 `protobuf:"varint,24,opt,name=needed_segments,json=neededSegments,proto3" json:"needed_segments,omitempty"` // of a draining node that does not answer: segments that the others cannot rebuild
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterNode) Reset() {
@@ -2820,6 +2821,13 @@ func (x *ClusterNode) GetRoom() string {
 		return x.Room
 	}
 	return ""
+}
+
+func (x *ClusterNode) GetNeededSegments() uint64 {
+	if x != nil {
+		return x.NeededSegments
+	}
+	return 0
 }
 
 // Histogram counts values in buckets; a value is known to an eighth.
@@ -8037,7 +8045,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	" \x01(\x04R\brawBytes\x127\n" +
 	"\afigures\x18\v \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\x12-\n" +
 	"\x05proof\x18\f \x01(\v2\x17.redoubt.admin.v1.ProofR\x05proofB\x0e\n" +
-	"\f_lag_seconds\"\x9b\x05\n" +
+	"\f_lag_seconds\"\xc4\x05\n" +
 	"\vClusterNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -8067,7 +8075,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"free_bytes\x18\x15 \x01(\x04H\x00R\tfreeBytes\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x16 \x01(\x04R\tsizeBytes\x12\x12\n" +
-	"\x04room\x18\x17 \x01(\tR\x04roomB\r\n" +
+	"\x04room\x18\x17 \x01(\tR\x04room\x12'\n" +
+	"\x0fneeded_segments\x18\x18 \x01(\x04R\x0eneededSegmentsB\r\n" +
 	"\v_free_bytes\"Z\n" +
 	"\tHistogram\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x04R\x03sum\x12;\n" +

@@ -29,6 +29,9 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 		if ok {
 			return n, nil
 		}
+		if n.GetNeededSegments() > 0 {
+			progress = fmt.Sprintf("it does not answer, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
+		}
 		w.report("%s", progress)
 		select {
 		case <-ctx.Done():

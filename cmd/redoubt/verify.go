@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,7 +90,7 @@ func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began
 		superseded := st.GetStarted().AsTime().After(began) && !st.GetLast().GetStarted().AsTime().Before(began)
 		if !st.GetRunning() || superseded {
 			w.end()
-			return a.verified(req.Group, st, began)
+			return a.verified(ctx, req.Group, st, began)
 		}
 		w.report("%s", bytesOf(st.DoneBlocks*verifyBlock, st.AllBlocks*verifyBlock))
 		select {
@@ -112,10 +113,10 @@ func printVerifying(w io.Writer, group string, st *adminv1.VerifyStatus) {
 const verifyBlock = 4096
 
 // verified prints the result and makes an error of what is wrong.
-func (a *app) verified(group string, st *adminv1.VerifyStatus, began time.Time) error {
+func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStatus, began time.Time) error {
 	v := st.GetLast()
 	if st.GetError() != "" || v == nil || v.Started.AsTime().Before(began) {
-		cause := fmt.Errorf("%s: %w", st.GetError(), redoubt.ErrUnavailable)
+		cause := fmt.Errorf("%s: %w", strings.TrimPrefix(st.GetError(), "verify group "+group+": "), redoubt.ErrUnavailable)
 		if st.GetError() == "" {
 			cause = fmt.Errorf("the node was restarted meanwhile: %w", redoubt.ErrUnavailable)
 		}
@@ -131,8 +132,9 @@ func (a *app) verified(group string, st *adminv1.VerifyStatus, began time.Time) 
 	}
 	switch {
 	case v.DifferingBlocks > 0:
+		_, g, _ := a.findGroup(ctx, group) // without the state, the hint is the writer's
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
-			Hint: admin.DifferenceHint(group, v)}
+			Hint: admin.DifferenceHint(group, g.GetState(), v)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
 		return &redoubt.Error{Op: "verify point of", Object: group, Err: fmt.Errorf("its root was %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
 			Hint: "the point is not what it was; look at `redoubt node scrub`, and choose another point"}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/repair"
 	"github.com/redoubt-dr/redoubt/target/scrub"
@@ -81,6 +82,9 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 			RaftIndex: n.Applied, Groups: owned[n.ID], Self: n.ID == redoubt.NodeID(s.node.Name), Role: strings.ToLower(n.Role),
 			Domain: n.Domain, State: n.State.String(), Voter: n.Voter, Shards: n.Held.Shards, ShardBytes: n.Held.Bytes,
 			ShardsComing: n.Coming, ShardsGoing: n.Going, Successor: string(n.Successor), Holds: n.Holds,
+		}
+		if n.State == catalog.NodeDraining && !n.Alive {
+			c.NeededSegments = s.target.Node.Catalog().LostWithout(n.ID, func(redoubt.NodeID) bool { return true })
 		}
 		if r, ok := s.target.Store.Room(n.ID); ok {
 			c.FreeBytes, c.SizeBytes, c.Room = proto.Uint64(r.Free), r.Size, r.Level
