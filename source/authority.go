@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/waitlock"
 )
 
 // authority says what this host is in its group, and what it may do now: the group's
@@ -17,7 +18,7 @@ type authority struct {
 	*core
 	// step is held over a change of mode, or of what a mode may do: from the look at what
 	// is until the disks, the clients and the journal follow it.
-	step sync.Mutex
+	step waitlock.Mutex
 	edit sync.Mutex // held over a change of id, which is a file
 	mu   sync.Mutex // guards what follows; held for moments only
 

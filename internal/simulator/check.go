@@ -108,7 +108,7 @@ func (m *model) ancestor(g *adminv1.Group) (_ *history, direct bool) {
 		if fork.GetEpoch() != epoch {
 			continue
 		}
-		if h := m.newest(func(h *history) bool { return h.epoch == fork.GetParent() }); h != nil {
+		if h := m.newest(func(h *history) bool { return h.epoch == fork.GetParent() && !h.forgotten }); h != nil {
 			return h, epoch == g.Head.GetEpoch()
 		}
 		epoch = fork.GetParent()

@@ -17,7 +17,7 @@ import (
 func (s *site) backup(hosts []*host) {
 	synctest.Wait()
 	for _, h := range hosts {
-		h.backup = readFolder(h.dir)
+		h.backup, h.known = readFolder(h.dir), len(s.model.histories)
 	}
 }
 
@@ -59,7 +59,9 @@ func (s *site) restore(which, part string) {
 			s.model.tampered()
 		}
 	}
-	s.model.restored(hosts)
+	if s.model.restored(hosts); which == "secondary" {
+		s.model.forgetSince(hosts[0].known)
+	}
 }
 
 // damage deletes, truncates or corrupts a file. Images are damaged under the running daemon, and

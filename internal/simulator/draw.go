@@ -117,7 +117,7 @@ var themes = []theme{
 		{1, "", "redoubt NODE node drain t1|t2|t3 --no-wait"},
 		{1, "", "redoubt NODE node remove t1|t2|t3 --no-wait"},
 		{1, "", "rescue"},
-		{1, "", "go-alone NODE"},
+		{1, "Protected", "go-alone NODE; recover"},
 	}},
 	{"daemons off", false, []move{
 		{6, "", "stop|crash HOST"},
@@ -157,6 +157,7 @@ var themes = []theme{
 		{2, "", "backup secondary"},
 		{6, "", "restore secondary; start secondary; wait 4s"},
 		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
+		{4, "", "restore secondary data/cluster; start secondary; wait 4s"},
 	}},
 	{"one host restored", false, []move{
 		{4, "", "backup all"},

@@ -3,6 +3,7 @@ package simulator
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -114,6 +115,7 @@ func (s *site) checkLosses(node *host) {
 	if len(missing) == 0 {
 		return
 	}
+	time.Sleep(15 * time.Second) // a node that has just returned has yet to announce what only it has
 	branches, err := ask(s, node, (*admin.Client).ListBranches, &adminv1.ListBranchesRequest{Group: group})
 	if err != nil {
 		fail("lost write", "the branches cannot be listed: %v", err)

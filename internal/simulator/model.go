@@ -39,11 +39,13 @@ type model struct {
 
 // history is what one host served in one epoch.
 type history struct {
-	host   string
-	epoch  uint64
-	notes  []note    // by rising LSN
-	now    []content // several after a write that got no answer
-	recent []content // all that the disks have held since the last note
+	host  string
+	epoch uint64
+	notes []note    // by rising LSN
+	now   []content // several after a write that got no answer
+	// forgotten: the secondary was restored to before it, and may give its epoch to another history.
+	forgotten bool
+	recent    []content // all that the disks have held since the last note
 }
 
 // note says what the disks held when the head was at lsn, and since the note before.
@@ -146,6 +148,13 @@ func (m *model) restored(hosts []*host) {
 		m.secondaryRestored = m.secondaryRestored || h.role == pki.RoleTarget
 	}
 	m.forgive()
+}
+
+// forgetSince records that the secondary knows only the first n histories.
+func (m *model) forgetSince(n int) {
+	for _, h := range m.histories[n:] {
+		h.forgotten = true
+	}
 }
 
 // bookmarked records that one of the writers may make a bookmark now.

@@ -90,6 +90,11 @@ func reason(g *adminv1.Group, code string) *adminv1.HealthReason {
 	return nil
 }
 
+// hinted reports whether the hint of a health reason contains the text.
+func hinted(g *adminv1.Group, text string) bool {
+	return slices.ContainsFunc(g.GetHealth().GetReasons(), func(r *adminv1.HealthReason) bool { return strings.Contains(r.GetHint(), text) })
+}
+
 // nextCommand runs the command that docs/STATES.md or a hint gives for the present state.
 func (s *site) nextCommand(node *host) {
 	g, source := node.group, s.source()
@@ -122,6 +127,7 @@ func (s *site) nextCommand(node *host) {
 }
 
 var (
+	restartHint = regexp.MustCompile(`restart (or reload )?redoubtd`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
 	hostHint    = regexp.MustCompile(`resync g --host \w+`) // right only where the source is the refused one
 	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk grow g \w+|retention confirm g)`)
@@ -138,7 +144,7 @@ func (s *site) lastResort(node *host) {
 	if node != nil && node.group.GetState() == "FailingOver" && s.operate(node.name, []string{"failover", "cancel", group}) {
 		return
 	}
-	if s.restartAsHinted() || s.reopenProduction(node) {
+	if s.reopenProduction(node) || s.restartAsHinted() {
 		return
 	}
 	for old, successor := range s.successors {
@@ -152,14 +158,14 @@ func (s *site) lastResort(node *host) {
 		s.addNode()
 		return
 	}
-	if s.followHint(node) || s.restoreMissingDisks(node) {
+	if s.startOver(node) || s.followHint(node) || s.restoreMissingDisks(node) {
 		return
 	}
 	switch {
 	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
 		s.reinstall("same")
 	case s.putBack(source):
-	case source.group.GetState() == "Failed" && strings.Contains(source.group.GetError(), "open journal"):
+	case source.group.GetState() == "Failed" && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "move the folder journal"):
 		s.goOnWithoutJournal()
 	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
 		// The source was fenced by a failover that the restored secondary has forgotten.
@@ -168,13 +174,18 @@ func (s *site) lastResort(node *host) {
 	}
 }
 
+// startOver gives up a history of which segments are lost, and protects the source's disks again.
+func (s *site) startOver(node *host) bool {
+	if node == nil || !hinted(node.group, "unprotect g --delete-points") || !writable(s.source().group) {
+		return false
+	}
+	return s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
+}
+
 // restartAsHinted restarts a daemon whose status asks for that, once for each host.
 func (s *site) restartAsHinted() bool {
-	asks := func(r *adminv1.HealthReason) bool {
-		return strings.Contains(r.GetText()+r.GetHint(), "restart redoubtd")
-	}
 	for _, h := range s.named("all") {
-		if !h.restarted && slices.ContainsFunc(h.group.GetHealth().GetReasons(), asks) {
+		if !h.restarted && slices.ContainsFunc(h.group.GetHealth().GetReasons(), asksForRestart) {
 			h.restarted = true
 			s.stop(h)
 			s.start(h)
@@ -182,6 +193,10 @@ func (s *site) restartAsHinted() bool {
 		}
 	}
 	return false
+}
+
+func asksForRestart(r *adminv1.HealthReason) bool {
+	return restartHint.MatchString(r.GetText() + r.GetHint())
 }
 
 // reopenProduction opens the stored point at another node, if the node that has production is lost
@@ -195,17 +210,15 @@ func (s *site) reopenProduction(node *host) bool {
 	if !atSecondary || len(others) == 0 {
 		return false
 	}
-	s.stop(s.named(name)...)
-	time.Sleep(10 * time.Second)
+	s.operate(others[0].name, []string{"job", "cancel", group}) // a refusal names the job that is in the way
 	s.operate(others[0].name, []string{"failover", "commit", group})
-	ok := s.operate(others[0].name, []string{"failover", "unplanned", group})
-	s.each(name, s.start)
-	return ok
+	return s.operate(others[0].name, []string{"failover", "unplanned", group})
 }
 
 // revive deals with a daemon that has ended by itself, and reports whether it did anything.
 func (s *site) revive(h *host) bool {
-	if s.start(h); h.running() {
+	s.start(h)
+	if time.Sleep(5 * time.Second); h.running() { // a node learns only from the others that it is refused
 		return true
 	}
 	if h == s.victim {

@@ -63,6 +63,7 @@ type host struct {
 	exit      error    // why the daemon last ended by itself
 
 	backup folder         // nil until a "backup" step
+	known  int            // how many histories the model had at the backup
 	undo   []func() error // puts back the files that were damaged since the daemon last ran
 
 	group *adminv1.Group // from the last status; nil if there was none

@@ -174,7 +174,8 @@ func (s *site) replaceNode(old *host) {
 
 // goAlone gives all nodes but one up for lost.
 func (s *site) goAlone(last *host) {
-	if s.victim != nil {
+	// With two nodes the stored points are lost too, so only the source can have the disks.
+	if s.victim != nil || !slices.Equal(s.writers(), []*host{s.source()}) {
 		return
 	}
 	s.stop(s.named("secondary")...)

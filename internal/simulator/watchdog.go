@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -14,8 +15,14 @@ import (
 // for a host that does not answer. A lock that is held that long must be a waitlock.Mutex.
 type watchdog struct{ ticks atomic.Int64 }
 
-// spinLimit is how many seconds goroutines may be busy without the clock advancing.
-const spinLimit = 120
+// spinLimit is how much CPU time goroutines may use without the clock advancing.
+const spinLimit = 20 * time.Second
+
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	must(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
 
 // feed runs inside the bubble.
 func (w *watchdog) feed() {
@@ -26,13 +33,12 @@ func (w *watchdog) feed() {
 
 // watch runs outside the bubble.
 func (w *watchdog) watch() {
-	last, stalled, idle := int64(-1), 0, 0
+	last, since, idle := int64(-1), cpuTime(), 0
 	for range time.Tick(time.Second) {
 		if now := w.ticks.Load(); now != last {
-			last, stalled, idle = now, 0, 0
+			last, since, idle = now, cpuTime(), 0
 			continue
 		}
-		stalled++
 		busy, locked := bubbleGoroutines()
 		if idle++; len(busy) > 0 {
 			idle = 0
@@ -40,7 +46,7 @@ func (w *watchdog) watch() {
 		if idle >= 3 {
 			fail("frozen", "the clock stands still while these goroutines wait for a mutex:\n%s", strings.Join(locked, "\n\n"))
 		}
-		if stalled >= spinLimit {
+		if cpuTime()-since >= spinLimit {
 			fail("spinning", "the clock stands still while these goroutines run:\n%s", strings.Join(busy, "\n\n"))
 		}
 	}

@@ -83,7 +83,7 @@ func (n *Network) After(count int) <-chan struct{} {
 	return n.alarm
 }
 
-// counted notes a write, and lets whoever waits for After run first.
+// counted notes a write, and lets a goroutine that waits for After run first.
 func (n *Network) counted() {
 	n.mu.Lock()
 	n.countdown--
