@@ -178,7 +178,7 @@ func (g *Group) Drain(ctx context.Context) error {
 }
 
 // Reset drains the group and makes its journal forget all records: the next
-// one has LSN p.LSN+1 in epoch p.Epoch. Whoever writes waits, but not for the backlog.
+// one has LSN p.LSN+1 in epoch p.Epoch. Writers wait, but not for the backlog.
 func (g *Group) Reset(ctx context.Context, p redoubt.Position) error {
 	if err := g.Drain(ctx); err != nil {
 		return err

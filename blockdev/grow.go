@@ -59,7 +59,7 @@ func (g *Group) resizer(id redoubt.DiskID) (resizer, error) {
 
 // Grow makes a disk larger and discards what its backing holds in the new range: a resize
 // and a trim enter the order together and become durable; then done is called, and only
-// if it returns nil clients may use the new bytes. So whoever finds after a crash that done
+// if it returns nil clients may use the new bytes. So a caller that finds after a crash that done
 // has not happened may do it all again. Nobody else may grow the disk meanwhile.
 func (g *Group) Grow(ctx context.Context, id redoubt.DiskID, from, to uint64, done func() error) error {
 	return g.grow(ctx, id, from, to, true, done)

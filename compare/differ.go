@@ -86,18 +86,13 @@ func (f *Differ) window(ctx context.Context, d redoubt.Disk, from, to uint64) ([
 	}
 	var out []redoubt.Extent
 	for i, m := range masks {
-		for l := range chunkLeafs {
-			if !m.Has(l) {
-				continue
-			}
-			off := todo[i].Chunk*ChunkSize + uint64(l)*LeafSize
-			e := redoubt.Extent{Off: off, Len: min(LeafSize, d.Size-off)}
-			if n := len(out); n > 0 && out[n-1].End() == e.Off {
-				out[n-1].Len += e.Len
+		m.each(d, todo[i].Chunk, func(x DiskExtent) {
+			if n := len(out); n > 0 && out[n-1].End() == x.Extent.Off {
+				out[n-1].Len += x.Extent.Len
 			} else {
-				out = append(out, e)
+				out = append(out, x.Extent)
 			}
-		}
+		})
 	}
 	return out, nil
 }

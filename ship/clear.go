@@ -4,7 +4,7 @@ import "github.com/redoubt-dr/redoubt"
 
 // ClearRecord returns a journal record that removes what the receiver holds of a disk, and
 // leaves the sender's disk alone. A copy over older content begins with it, and can then
-// skip the holes. Whoever appends it must afterwards announce all data of the disk, and no
+// skip the holes. The caller must afterwards announce all data of the disk, and no
 // recovery point may include the disk until that is done.
 //
 // It is a copy record for the whole disk, which is shipped as a trim because it is too

@@ -199,12 +199,7 @@ func (c *contact) keepAskError(err error) {
 }
 
 // noteAck tells the copier that the secondary has acknowledged something.
-func (c *contact) noteAck() {
-	select {
-	case c.acked <- struct{}{}:
-	default: // it is told already
-	}
-}
+func (c *contact) noteAck() { signal(c.acked) }
 
 // awaitAck returns when there may be an acknowledgement.
 func (c *contact) awaitAck(ctx context.Context) {

@@ -69,9 +69,4 @@ func (m follower) waitToAsk(ctx context.Context) {
 }
 
 // askSoon has a follower ask the secondary now instead of within a second.
-func (m follower) askSoon() {
-	select {
-	case m.nudge <- struct{}{}:
-	default: // it is told already
-	}
-}
+func (m follower) askSoon() { signal(m.nudge) }

@@ -85,8 +85,8 @@ func (o *opening) refuseOlderJournal(image string) error {
 	}
 	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
 		Err: fmt.Errorf("it is an older copy: it ends at %s, and %s has seen writes up to %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
-		Hint: "replaying it would overwrite newer data. Put the right data_dir back, or move what is in the journal's folder elsewhere. " +
-			"To go on without it, and lose the writes that had not come to the disks: " + touch(filepath.Join(o.folder(), withoutFile))}
+		Hint: "replaying it would overwrite newer data. Put the right data_dir back. " +
+			"To go on without this journal, first move what is in its folder elsewhere, and then: " + touch(filepath.Join(o.folder(), withoutFile))}
 }
 
 // offlineChange describes the evidence that an image does not hold what the journal wrote

@@ -64,12 +64,7 @@ func (p *planned) run(ctx context.Context) {
 }
 
 // noteNews has the order looked at.
-func (sp *stopper) noteNews() {
-	select {
-	case sp.news <- struct{}{}:
-	default:
-	}
-}
+func (sp *stopper) noteNews() { signal(sp.news) }
 
 // round asks once and does what is asked. It returns how long to wait before
 // the next question.
