@@ -35,6 +35,9 @@ func (s *Store) checkJournal(ctx context.Context, g *catalog.Group, h *ship.Hell
 		}
 		return nil
 	}
+	if err := s.resumeResync(ctx, g, w); err != nil {
+		return err
+	}
 	if w.Compare = s.resyncFrom(g); !w.Compare.IsZero() && h.Epoch < g.Epoch {
 		w.Reason = fmt.Sprintf("epoch %d begins with a comparison of the disks", g.Epoch)
 		return nil // whatever its journal is: another one begins
@@ -64,6 +67,27 @@ func (s *Store) checkJournal(ctx context.Context, g *catalog.Group, h *ship.Hell
 	}
 	w.Lost, w.Reason, w.State = reason, reason, catalog.StateResyncRequired.String()
 	return nil
+}
+
+// resumeResync begins a resynchronisation again that a cancelled failover has interrupted before
+// anything was stored. The cancel returns the group to Resyncing, but in an epoch without a gap.
+func (s *Store) resumeResync(ctx context.Context, g *catalog.Group, w *ship.Welcome) error {
+	if g.State != catalog.StateResyncing {
+		return nil
+	}
+	if _, open := s.catalog.OpenGapOf(g.ID, g.Epoch); open || s.catalog.Standing(g.ID).Gap {
+		return nil
+	}
+	if now, _ := s.catalog.Group(g.ID); now.State != catalog.StateResyncing || now.Committed != g.Committed {
+		return nil // the gap has just been closed
+	}
+	v, err := s.node.Propose(ctx, catalog.BeginResync{Group: g.ID, NewEpoch: g.Epoch + 1, Now: s.o.Now().UnixNano()})
+	if n, ok := v.(catalog.Group); ok && err == nil {
+		answer := w.Answer
+		*g, *w = n, s.welcome(&n)
+		w.Answer = answer
+	}
+	return err
 }
 
 // followEpoch brings g to the epoch of its source, of which this site knows nothing:
