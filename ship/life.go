@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -65,7 +66,9 @@ type Speaker struct {
 }
 
 // String returns its address and its life, which tells apart two behind one address.
-func (s Speaker) String() string { return fmt.Sprintf("%s (start %s)", s.Addr, s.Life) }
+func (s Speaker) String() string {
+	return fmt.Sprintf("%s (start %s)", cmp.Or(s.Addr, "an unknown address"), s.Life)
+}
 
 // Second says that two hosts speak as the same source.
 type Second struct {

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -48,6 +49,7 @@ type Bookmarks struct {
 type bookmarks struct {
 	*core
 	authority *authority
+	contact   *contact
 	exports   *exports
 	copy      *copier
 	freezer   *freeze.Freezer
@@ -84,6 +86,10 @@ func (bm *bookmarks) mayMark(name string) error {
 	}
 	if err := bm.authority.onlyWriter("add bookmark", name, "add it at the host that writes the group; `redoubt status` names it"); err != nil {
 		return err
+	}
+	if bm.authority.held().State == stateUnprotected || bm.contact.heard().lost != "" {
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("these writes will not be replicated one by one: %w", redoubt.ErrState),
+			Hint: "redoubt status says how to get new recovery points again"}
 	}
 	if _, gap := bm.custody.Gap(); gap {
 		return &redoubt.Error{Op: "add bookmark", Object: name, Err: redoubt.ErrState, Hint: "the journal overflowed: there is no recovery point until the secondary has caught up"}

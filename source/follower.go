@@ -3,10 +3,12 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // follower is what a fenced source and a replica do alike: they ask who the writer is.
@@ -21,6 +23,7 @@ func (m follower) run(ctx context.Context) {
 	m.authority.step.Lock()
 	m.receipts.ensure() // a crash may have come between the fence and it
 	m.authority.step.Unlock()
+	defer m.stranded.Store(nil)
 	m.stopper.thaw() // no application stays frozen over disks that are read-only
 	// Only a writer keeps what the secondary has without its redundancy.
 	if err := m.journal.RemoveCursor(keepName); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
@@ -45,16 +48,32 @@ func (m follower) run(ctx context.Context) {
 				m.receipts.overtaken(w.Lineage)
 				m.authority.step.Unlock()
 			}
-			if w.Writer == "source/"+m.host.Name && w.Epoch > m.authority.Role().Epoch && w.Lost == "" {
-				if err := m.writer().enter(w); err == nil {
-					return
-				} else {
-					m.complain("the catalog names this host as the writer, but it cannot take over", "err", err, "hint", redoubt.Hint(err))
-				}
+			if m.tryTakeover(w) {
+				return
 			}
 		}
 		m.waitToAsk(ctx)
 	}
+}
+
+// tryTakeover makes this host the writer if w names it, and reports whether it has become the writer.
+// If it cannot, no site takes writes, and Group.Blocked says so.
+func (m follower) tryTakeover(w ship.Welcome) bool {
+	if w.Writer != "source/"+m.host.Name || w.Epoch <= m.authority.Role().Epoch {
+		m.stranded.Store(nil)
+		return false
+	}
+	err := errors.New(w.Lost)
+	if w.Lost == "" {
+		if err = m.writer().enter(w); err == nil {
+			return true
+		}
+		m.complain("the catalog names this host as the writer, but it cannot take over", "err", err, "hint", redoubt.Hint(err))
+	}
+	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("no site takes writes: %w", err),
+		Hint: fmt.Sprintf("at the secondary: if this host's disks are right, redoubt resync %[1]s; otherwise redoubt failover unplanned %[1]s, commit it, and replicate back", m.cfg.Name)}
+	m.stranded.Store(&err)
+	return false
 }
 
 // waitToAsk waits for the poll interval, or until a master target has been here.

@@ -40,10 +40,11 @@ type Group struct {
 	stopper  *stopper
 
 	// Of a fenced source and a replica.
-	nudge   chan struct{}           // holds one while it shall ask who the writer is at once
-	reverse atomic.Pointer[reverse] // the reverse stream that is open, if any
-	running context.Context         // ends with run: for what outlasts a stream's connection
-	end     context.CancelFunc
+	nudge    chan struct{}           // holds one while it shall ask who the writer is at once
+	reverse  atomic.Pointer[reverse] // the reverse stream that is open, if any
+	stranded atomic.Pointer[error]   // why it is not the writer that the catalog names; nil otherwise
+	running  context.Context         // ends with run: for what outlasts a stream's connection
+	end      context.CancelFunc
 }
 
 // newGroup gives each part what it needs. Nothing is opened.
@@ -60,7 +61,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.contact = newContact(a, g.receipts)
 	g.leaves = &leaves{core: c, authority: a}
 	g.copy = newCopier(a, g.contact, g.leaves)
-	g.bookmarks = &bookmarks{core: c, authority: a, exports: g.exports, copy: g.copy}
+	g.bookmarks = &bookmarks{core: c, authority: a, contact: g.contact, exports: g.exports, copy: g.copy}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = newVerifier(g)
 	g.growth = &growth{core: c, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}

@@ -128,14 +128,17 @@ func (ro *roster) noteBlocked(err error) {
 	ro.blocked.Store(&blockage{err, r.Mode, r.Epoch})
 }
 
-// Blocked returns why this host refuses reverse replication or cannot begin a
-// resynchronisation, with a hint, or nil if nothing is in the way.
+// Blocked returns why this host refuses reverse replication, or cannot begin a
+// resynchronisation or take over, with a hint, or nil if nothing is in the way.
 func (g *Group) Blocked() error {
 	if len(g.roster.newNumbers()) > 0 {
 		return g.roster.renumberError()
 	}
 	if b, r := g.roster.blocked.Load(), g.Role(); b != nil && b.mode == r.Mode && b.epoch == r.Epoch {
 		return b.err
+	}
+	if err := g.stranded.Load(); err != nil {
+		return *err
 	}
 	return nil
 }

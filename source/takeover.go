@@ -12,10 +12,18 @@ import (
 // if the group was protected again since. Of an unprotected group there is no other copy
 // to agree with: its points may be deleted, and it writes all the same.
 func (m writer) enter(w ship.Welcome) error {
-	if w.Anew > m.authority.Role().Epoch || w.Hold != nil && w.Hold.State == stateUnprotected {
+	if w.Anew > m.authority.Role().Epoch && awaitsCopy(w) || w.Hold != nil && w.Hold.State == stateUnprotected {
 		return m.protectAgain(w)
 	}
 	return m.takeOver(w)
+}
+
+// awaitsCopy reports whether a group that was protected again still takes a copy of whatever its
+// source holds. It does not after production has written since: this host would then be an old copy.
+func awaitsCopy(w ship.Welcome) bool {
+	anew, _ := w.Lineage.Find(w.Anew)
+	newest, _ := w.Lineage.Find(w.Epoch)
+	return newest.At <= anew.At || w.State == "Resyncing" || w.State == "InitialSync"
 }
 
 // takeOver makes this side the writer of w's epoch. The order matters: the

@@ -132,9 +132,10 @@ func (m writer) onWelcome(w ship.Welcome) {
 			m.log.Warn("the size of a disk is told later", "err", err)
 		}
 	}
-	if w.Job != nil {
+	if w.Job != nil || w.Second != nil { // only asking shows that a second host has gone
 		m.stopper.noteNews()
-	} else if w.Jobs { // one may have ended while this host was away
+	}
+	if w.Job == nil && w.Jobs { // one may have ended while this host was away
 		m.tenant().Stay()
 	}
 }

@@ -78,6 +78,7 @@ var themes = []theme{
 		{2, "", "redoubt NODE verify g --at POINT"},
 		{6, "Protected Resyncing", "redoubt NODE resync g"},
 		{4, "Protected", "cut s1 all; redoubt NODE resync g"},
+		{2, "Resyncing ResyncRequired", "redoubt NODE failover unplanned g; redoubt NODE failover cancel g"},
 		{2, "", "redoubt NODE node scrub --now"},
 		{2, "", "redoubt NODE check run g --at POINT"},
 		{1, "", "verified"},

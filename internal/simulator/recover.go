@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	recoveryTime = 5 * time.Minute
+	recoveryTime = 8 * time.Minute
 	// operatorPatience is how long the operator looks at an unchanged problem before turning to a
 	// remedy that gives something up.
 	operatorPatience = 20 * time.Second
@@ -278,6 +278,13 @@ func (s *site) restoreMissingDisks(node *host) (did bool) {
 	source := s.source()
 	if node == nil || source.group == nil {
 		return false
+	}
+	for _, name := range s.disks { // also those that the secondary has never heard of
+		if imageSize(name) == 0 && !hasDisk(node.group, name) {
+			s.newImage(name, mib, 0)
+			s.model.tampered()
+			did = true
+		}
 	}
 	for _, d := range node.group.GetDisks() {
 		name, size := d.GetName(), int64(d.GetSize())
