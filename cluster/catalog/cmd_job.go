@@ -95,7 +95,11 @@ func (c BeginJob) apply(s *state) (any, error) {
 		return nil, s.jobError(op, g.ID, c.Job.ID, fmt.Errorf("the next one is %d: %w", next, redoubt.ErrFenced), "somebody else began one; look at it: redoubt job list "+string(g.ID))
 	}
 	if n, ok := s.nodes[c.Node]; !ok || n.State != NodeActive {
-		return nil, s.jobError(op, g.ID, c.Job.ID, fmt.Errorf("node %s is not active: %w", c.Node, redoubt.ErrState), "redoubt node list")
+		hint := "redoubt node list"
+		if n.State == NodeDraining {
+			hint = fmt.Sprintf("it is draining; run redoubt node drain %s --cancel, and drain it again afterwards", c.Node)
+		}
+		return nil, s.jobError(op, g.ID, c.Job.ID, fmt.Errorf("node %s is not active: %w", c.Node, redoubt.ErrState), hint)
 	}
 	if old := js.running(); old != nil {
 		if !c.supersedes(old) {

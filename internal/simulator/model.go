@@ -126,11 +126,22 @@ func (m *model) at(p *adminv1.Position) (possible []content) {
 		case i > 0:
 			possible = append(append(possible, h.notes[i].before...), h.notes[i].content)
 		default: // nobody wrote between the start of the epoch and the first note
-			possible = append(possible, h.notes[0].content)
+			possible = append(append(possible, h.notes[0].content), m.carriedOver(h, p.GetLsn())...)
 		}
 	}
 	if len(possible) == 0 { // the epoch was over before a client saw it
 		return m.seen
+	}
+	return possible
+}
+
+// carriedOver returns what h's host held at lsn in its earlier epochs. After a cancelled failover,
+// its unreplicated writes become the first ones of the new epoch.
+func (m *model) carriedOver(h *history, lsn uint64) (possible []content) {
+	for _, old := range m.histories {
+		if old.host == h.host && old.epoch < h.epoch && old.notes[0].lsn <= lsn && lsn <= old.last().lsn {
+			possible = append(possible, m.at(&adminv1.Position{Epoch: old.epoch, Lsn: lsn})...)
+		}
 	}
 	return possible
 }

@@ -101,6 +101,8 @@ func (s *site) nextCommand(node *host) {
 	run := func(h *host, line string) bool { return s.operate(h.name, strings.Fields(line)) }
 	either := func(code string) bool { return reason(g, code) != nil || reason(source.group, code) != nil }
 	switch state := g.GetState(); {
+	case undrainHint.MatchString(s.lastOutput):
+		run(node, undrainHint.FindString(s.lastOutput))
 	case state == "Unprotected" && source.group != nil:
 		run(node, "group protect g")
 	case state == "Paused":
@@ -128,6 +130,7 @@ func (s *site) nextCommand(node *host) {
 
 var (
 	restartHint = regexp.MustCompile(`restart (or reload )?redoubtd`)
+	undrainHint = regexp.MustCompile(`node drain \w+ --cancel`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
 	hostHint    = regexp.MustCompile(`resync g --host \w+`) // right only where the source is the refused one
 	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk grow g \w+|retention confirm g)`)

@@ -47,6 +47,7 @@ type site struct {
 	groupDisks   []*adminv1.Disk   // as production last had them
 	successors   map[string]string // of the nodes that were given up
 	interruption []string          // the arguments of an "interrupt" step that waits for a command
+	lastOutput   string            // of the operator's last command
 	victim       *host             // the one node whose files may be damaged; two could lose the site
 }
 

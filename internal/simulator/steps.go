@@ -130,7 +130,7 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	}
 	before := s.model.current(sourceName)
 	alone := slices.Equal(s.writers(), []*host{s.source()})
-	ok, _ = s.redoubt(h, args...)
+	ok, s.lastOutput = s.redoubt(h, args...)
 	if ok && alone && strings.HasPrefix(line, "failover planned") && !strings.Contains(line, "--no-wait") {
 		s.checkLossless(before)
 	}

@@ -96,7 +96,7 @@ func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 		return nil
 	}
 	_, _, heard := s.target.Store.Head(id)
-	if ago := time.Since(heard); ago < contactFresh {
+	if ago := max(0, time.Since(heard)); ago < contactFresh {
 		return []string{fmt.Sprintf("the source %s answers, it was heard %s ago: an unplanned failover takes the disks from its applications and may lose their last writes; redoubt failover planned %s loses none", g.Source, ago.Round(time.Millisecond), id)}
 	}
 	return nil
