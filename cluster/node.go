@@ -90,6 +90,7 @@ func Open(o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.serve()
+	n.run(n.screenRequests)
 	n.run(func() { n.takePart(members) })
 	n.run(n.register)
 	n.run(n.pingAll)

@@ -94,6 +94,8 @@ func (byName) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 type transport struct {
 	*raft.NetworkTransport
 	advertise raft.ServerAddress
+	log       raft.LogStore // see divergence.go
+	screened  chan raft.RPC
 }
 
 var (
@@ -113,7 +115,7 @@ func (t transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
 
 func newTransport(n *Node) transport {
 	o := &n.o
-	return transport{advertise: raft.ServerAddress(o.Advertise),
+	return transport{advertise: raft.ServerAddress(o.Advertise), log: n.store.log, screened: make(chan raft.RPC),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger},
 

@@ -1,0 +1,95 @@
+package cluster
+
+// Raft assumes that two entries with the same index and term are equal, and that no leader lacks a
+// committed entry. Both are false after a majority was restored from backups while another node
+// kept its folder: the restored nodes use indexes and terms again, and Raft would let the catalogs
+// differ for ever. So a follower compares what a leader sends with its own log first, and shuts
+// down if they belong to different histories.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// fingerprintPrefix marks a fingerprint in AppendEntriesRequest.Leader. Raft has deprecated that
+// field and ignores it, so older nodes do too. They send an address in it.
+const fingerprintPrefix = "\x00entry"
+
+// fingerprint identifies a command. Its first bytes name the proposer's run and its sequence number.
+// Other entries have none, because each founder writes the first configuration itself.
+func fingerprint(e *raft.Log) []byte {
+	if e.Type != raft.LogCommand {
+		return []byte(fingerprintPrefix)
+	}
+	return binary.BigEndian.AppendUint32([]byte(fingerprintPrefix), redoubt.Checksum(e.Data[:min(len(e.Data), 256)]))
+}
+
+// AppendEntries adds the fingerprint of the entry that precedes the new ones.
+func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	var previous raft.Log
+	if req.PrevLogEntry > 0 && t.log.GetLog(req.PrevLogEntry, &previous) == nil && previous.Term == req.PrevLogTerm {
+		marked := *req
+		marked.Leader = fingerprint(&previous)
+		req = &marked
+	}
+	return t.NetworkTransport.AppendEntries(id, to, req, resp)
+}
+
+// Consumer returns the requests that Node.screenRequests has let pass.
+func (t transport) Consumer() <-chan raft.RPC { return t.screened }
+
+// screenRequests passes requests on to Raft until the node closes.
+func (n *Node) screenRequests() {
+	for {
+		select {
+		case rpc := <-n.trans.NetworkTransport.Consumer():
+			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				if index := n.divergesAt(req); index != 0 {
+					err := divergenceError(n.o.ID, string(req.ID), index)
+					n.fatal(err)
+					rpc.Respond(nil, err)
+					continue
+				}
+			}
+			select {
+			case n.trans.screened <- rpc:
+			case <-n.ctx.Done():
+				return
+			}
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+// divergesAt returns the index of an entry that shows the request to be of another history, or 0.
+func (n *Node) divergesAt(req *raft.AppendEntriesRequest) uint64 {
+	applied := n.catalog.Index() // first: entries up to it no longer change
+	var own raft.Log
+	has := func(index uint64) bool { return n.store.log.GetLog(index, &own) == nil }
+	if bytes.HasPrefix(req.Leader, []byte(fingerprintPrefix)) && has(req.PrevLogEntry) && own.Term == req.PrevLogTerm && !bytes.Equal(req.Leader, fingerprint(&own)) {
+		return req.PrevLogEntry
+	}
+	for _, e := range req.Entries {
+		switch {
+		case !has(e.Index):
+			return 0
+		case own.Term == e.Term && !bytes.Equal(fingerprint(e), fingerprint(&own)):
+			return e.Index
+		case own.Term != e.Term && e.Index <= applied && req.Term >= n.raft.CurrentTerm():
+			return e.Index
+		}
+	}
+	return 0
+}
+
+func divergenceError(self redoubt.NodeID, leader string, index uint64) error {
+	return fail("follow the leader", leader, fmt.Errorf("its catalog has another history than this node's, at entry %d: %w", index, redoubt.ErrCorrupt),
+		fmt.Sprintf("some nodes were restored from a backup and went on without the others. If most nodes still run: redoubt node replace %[2]s NEW. "+
+			"Otherwise stop redoubtd on %[1]s, start the other nodes, and replace %[1]s", leader, self))
+}
