@@ -99,6 +99,9 @@ func (c *contact) askOf(ctx context.Context, ask *ship.Ask, r *ship.JobReport) (
 			c.keepUnknown(err)
 			return ship.Welcome{}, err
 		}
+		if ship.IsRefusal(err) {
+			c.keepUnknown(err)
+		}
 		last = err
 	}
 	return ship.Welcome{}, &redoubt.Error{Op: "ask the secondary", Object: string(c.cfg.Name), Err: redoubt.ErrUnavailable, Hint: hintOf(last)}
@@ -185,7 +188,7 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 	c.mu.Unlock()
 }
 
-// keepUnknown notes that the secondary does not know the group.
+// keepUnknown notes that the secondary does not know the group, or not as this host has it.
 func (c *contact) keepUnknown(err error) {
 	c.mu.Lock()
 	c.last.unknown = err

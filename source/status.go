@@ -132,7 +132,7 @@ func (g *Group) Status() Status {
 	s.Role, s.Whole = now.role, now.role.Whole(s.Head.LSN)
 	s.Hold, s.Ask = now.hold.Hold, now.hold.Ask
 	s.LeaseOver = now.expired && now.role.Mode == ModeWriter
-	if now.role.Mode != ModeWriter {
+	if now.role.Mode != ModeWriter || last.lost != "" && s.Sender == nil { // it only asks
 		s.Refused = last.unknown
 	}
 	if last.welcome != nil {

@@ -36,6 +36,8 @@ var breakages = map[string][]edit{
 	"grow-zeroes": {{"source/grow.go", "if zero {", "if true {"}},
 	// A host that was reinstalled with other disks is not fenced.
 	"reinstalled": {{"target/resync.go", "(h.Inquires() || failedOver || ", "(h.Inquires() || failedOver && false || "}},
+	// The index of a node is used with a catalog that was restored from a backup.
+	"catalog-restored": {{"target/index/table.go", "tag != 0 && r.tag != 0", "false && r.tag != 0"}},
 	// A host that was restored to before a disk grew or was added cannot be resynchronised.
 	"restored-disks": {{"source/resync.go", "if err := m.matchForResync(w); err != nil {", "if err := error(nil); err != nil {"}},
 }

@@ -64,6 +64,23 @@ func (s *site) restore(which, part string) {
 	}
 }
 
+// restoreOthers stops the secondary, and restores and starts all its nodes but one. That one then
+// has a history that the others have forgotten.
+func (s *site) restoreOthers(kept *host) {
+	if !s.mayDamage(kept) {
+		return
+	}
+	s.stop(kept)
+	present := readFolder(kept.dir)
+	s.restore("secondary", "")
+	present.restore(kept.dir, "")
+	for _, h := range s.named("secondary") {
+		if h != kept {
+			s.start(h)
+		}
+	}
+}
+
 // damage deletes, truncates or corrupts a file. Images are damaged under the running daemon, and
 // Redoubt's own files while it is stopped.
 func (s *site) damage(verb string, h *host, rel string) {

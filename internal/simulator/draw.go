@@ -158,6 +158,7 @@ var themes = []theme{
 		{2, "", "backup secondary"},
 		{6, "", "restore secondary; start secondary; wait 4s"},
 		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
+		{2, "Protected", "restore-others NODE; wait 4s; write DISK PLACE; wait 1s"},
 		{4, "", "restore secondary data/cluster; start secondary; wait 4s"},
 	}},
 	{"one host restored", false, []move{

@@ -53,7 +53,7 @@ func (s *site) recover() {
 	}
 }
 
-// recovered reports whether all is Normal, and a new write reaches the newest point.
+// recovered reports whether all is Normal, and a new write reaches the newest point at every node.
 func (s *site) recovered(node *host) bool {
 	source := s.source()
 	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != "Protected" || !normal(node.group) {
@@ -65,7 +65,12 @@ func (s *site) recovered(node *host) bool {
 	if !s.settle(10*time.Second) || !s.checkServed(source) {
 		return false
 	}
-	return s.checkPoint(node, "latest", s.model.current(sourceName).now) == nil
+	for _, h := range s.named("secondary") { // each has its own catalog and index
+		if h.group != nil && s.checkPoint(h, "latest", s.model.current(sourceName).now) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // problem summarises the status, without the numbers that change all the time.
@@ -166,6 +171,9 @@ func (s *site) lastResort(node *host) {
 	}
 	switch {
 	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
+		s.reinstall("same")
+	case node != nil && hinted(source.group, "group delete g --force"):
+		s.groupDisks = node.group.GetDisks()
 		s.reinstall("same")
 	case s.putBack(source):
 	case source.group.GetState() == "Failed" && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "move the folder journal"):

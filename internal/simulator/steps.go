@@ -75,6 +75,8 @@ func (s *site) do(words []string) {
 		s.backup(s.named(args[0]))
 	case "restore": // HOSTS [PATH]
 		s.restore(args[0], strings.Join(args[1:], ""))
+	case "restore-others": // NODE
+		s.each(args[0], s.restoreOthers)
 	case "delete-file", "flip-bit", "truncate-file": // HOST PATH
 		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
 	case "change-image": // DISK PLACE
