@@ -184,7 +184,7 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 		c.host.Link.Leave()
 	}
 	c.mu.Lock()
-	c.last.welcome, c.last.at, c.last.lost = &w, c.host.Now(), w.Lost
+	c.last.welcome, c.last.at, c.last.lost, c.last.unknown = &w, c.host.Now(), w.Lost, nil
 	c.mu.Unlock()
 }
 

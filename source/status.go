@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync"
 	"time"
@@ -132,7 +133,8 @@ func (g *Group) Status() Status {
 	s.Role, s.Whole = now.role, now.role.Whole(s.Head.LSN)
 	s.Hold, s.Ask = now.hold.Hold, now.hold.Ask
 	s.LeaseOver = now.expired && now.role.Mode == ModeWriter
-	if now.role.Mode != ModeWriter || last.lost != "" && s.Sender == nil { // it only asks
+	// A writer without a sender only asks. Its secondary need not know a group that is held here.
+	if asks := s.Sender == nil && !errors.Is(last.unknown, redoubt.ErrNotFound); asks || now.role.Mode != ModeWriter {
 		s.Refused = last.unknown
 	}
 	if last.welcome != nil {

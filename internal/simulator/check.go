@@ -82,7 +82,7 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 		}
 		return own.now, doubt, "its clients wrote"
 	case h.role == pki.RoleTarget:
-		return m.at(g.GetPromotion().GetPosition()), m.doubt, "the promoted point had"
+		return m.at(written(g, g.GetPromotion().GetPosition())), m.doubt, "the promoted point had"
 	}
 	from, direct := m.ancestor(g)
 	atSecondary := from != nil && !strings.HasPrefix(from.host, sourceName)
@@ -116,6 +116,16 @@ func (m *model) ancestor(g *adminv1.Group) (_ *history, direct bool) {
 	return nil, false
 }
 
+// written returns the position in the epoch that wrote p. The start of an epoch is a point of its parent.
+func written(g *adminv1.Group, p *adminv1.Position) *adminv1.Position {
+	for _, fork := range slices.Backward(g.GetLineage()) {
+		if fork.GetEpoch() == p.GetEpoch() && fork.GetParent() != 0 && p.GetLsn() <= fork.GetAt() {
+			p = &adminv1.Position{Epoch: fork.GetParent(), Lsn: p.GetLsn()}
+		}
+	}
+	return p
+}
+
 // checkLossless follows a planned failover from the history before.
 func (s *site) checkLossless(before *history) {
 	s.checkProduction()
@@ -137,7 +147,7 @@ func (s *site) checkPoints(node *host) error {
 		sample = append(sample, pick(s, list.Points).GetPosition())
 	}
 	for _, p := range sample {
-		if err := s.checkPoint(node, position(p), s.model.at(p)); err != nil {
+		if err := s.checkPoint(node, position(p), s.model.at(written(node.group, p))); err != nil {
 			return err
 		}
 	}

@@ -136,6 +136,7 @@ func (s *site) nextCommand(node *host) {
 var (
 	restartHint = regexp.MustCompile(`restart (or reload )?redoubtd`)
 	undrainHint = regexp.MustCompile(`node drain \w+ --cancel`)
+	shrunkHint  = regexp.MustCompile(`failed: open disk (\w+): .*it was protected with (\d+) bytes`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
 	hostHint    = regexp.MustCompile(`resync g --host \w+`) // right only where the source is the refused one
 	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk grow g \w+|retention confirm g)`)
@@ -289,6 +290,10 @@ func (s *site) restoreMissingDisks(node *host) (did bool) {
 	source := s.source()
 	if node == nil || source.group == nil {
 		return false
+	}
+	if m := shrunkHint.FindStringSubmatch(s.describe()); m != nil {
+		must(os.Truncate(imagePath(m[1]), int64(number(m[2]))))
+		return true
 	}
 	for _, name := range s.disks { // also those that the secondary has never heard of
 		if imageSize(name) == 0 && !hasDisk(node.group, name) {
