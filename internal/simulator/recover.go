@@ -139,7 +139,7 @@ var (
 	shrunkHint  = regexp.MustCompile(`failed: open disk (\w+): .*it was protected with (\d+) bytes`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
 	hostHint    = regexp.MustCompile(`resync g --host \w+`) // right only where the source is the refused one
-	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk grow g \w+|retention confirm g)`)
+	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk (?:grow|remove) g \w+|retention confirm g)`)
 )
 
 // lastResort applies the first remedy that fits a problem that does not go away.

@@ -99,5 +99,5 @@ func runsUnderRace(t *test) bool {
 		return slices.Contains(raceScenarios, t.name)
 	}
 	inRacePackage := slices.ContainsFunc(racePackages, func(p string) bool { return t.pkg == p || strings.HasPrefix(t.pkg, p+"/") })
-	return inRacePackage && (t.group.tier == unit || t.group.tier == system)
+	return inRacePackage && !slices.Contains(raceExempt, t.name) && (t.group.tier == unit || t.group.tier == system)
 }

@@ -34,6 +34,9 @@ var racePackages = []string{
 	"internal", "journal", "link", "plan", "policy", "ship", "source", "target",
 }
 
+// raceExempt are slow tests in those packages that read files offline, in one goroutine.
+var raceExempt = []string{"TestVerifyFindsDamage", "TestVerifyFindsDamageOfTheMetaFiles"}
+
 // raceScenarios also run with daemons that are built with the race detector.
 var raceScenarios = []string{"TestPlannedFailover", "TestReverseShipsWhatDiffers"}
 
