@@ -141,6 +141,14 @@ func (s *site) corruptProduction() {
 	}
 }
 
+// applyAndStop stops the source with every write in its images. A full disk may have kept some out.
+func (s *site) applyAndStop(source *host) {
+	s.makeRoom(source)
+	s.stop(source)
+	s.start(source)
+	s.stop(source)
+}
+
 // restoreDataDir puts the source's backup of data_dir beside its present images. The old journal
 // must not change them.
 func (s *site) restoreDataDir() {
@@ -148,7 +156,7 @@ func (s *site) restoreDataDir() {
 	if source.backup == nil || !s.checkServed(source) {
 		return
 	}
-	s.stop(source)
+	s.applyAndStop(source)
 	before := s.readImages()
 	s.restore(sourceName, "data")
 	s.start(source)
@@ -165,8 +173,7 @@ func (s *site) loseJournal() {
 	if !s.checkServed(source) {
 		return
 	}
-	s.stop(source)
-	s.makeRoom(source)
+	s.applyAndStop(source)
 	must(os.RemoveAll(source.path("data", "groups", group, "journal")))
 	must(os.WriteFile(source.path("data", "groups", group, "without-journal"), nil, 0o600))
 	s.model.rolledBack[sourceName] = true
