@@ -33,7 +33,7 @@ func (s *Site) Homes(sg *catalog.Segment) ([]redoubt.NodeID, error) {
 func (s *Site) Put(ctx context.Context, node redoubt.NodeID, sh *segment.Shard) error {
 	if node == s.o.Self {
 		s.ingested.Add(uint64(len(sh.Head) + len(sh.Data)))
-		return s.o.Log.Put(ctx, sh)
+		return s.putHere(ctx, sh)
 	}
 	meta := peers.Encode(putRequest{ID: sh.ID, K: sh.K, M: sh.M, Size: sh.Size, HeadLen: uint32(len(sh.Head))})
 	_, err := s.o.Peers.Call(ctx, node, methodPut, meta, sh.Head, sh.Data)
@@ -41,4 +41,18 @@ func (s *Site) Put(ctx context.Context, node redoubt.NodeID, sh *segment.Shard) 
 		s.o.Peers.Fail(node, err)
 	}
 	return err
+}
+
+// putHere stores a shard on this node. Two deltas of equal length can have the same checksum, and so
+// the same ID, because a delta's head ends with its own CRC. A shard in the way of a segment that is
+// not committed is left from a history that a restored catalog has forgotten, and is replaced.
+func (s *Site) putHere(ctx context.Context, sh *segment.Shard) error {
+	err := s.o.Log.Put(ctx, sh)
+	if !errors.Is(err, redoubt.ErrExists) || sh.ID.Ordinal < s.o.Catalog.SegmentCount(sh.ID.Group, sh.ID.Epoch) {
+		return err
+	}
+	if err := s.o.Log.Delete(ctx, sh.ID); err != nil {
+		return err
+	}
+	return s.o.Log.Put(ctx, sh)
 }

@@ -48,7 +48,7 @@ func (s *Site) servePut(ctx context.Context, body []byte) ([]byte, error) {
 	if uint64(r.HeadLen) > uint64(len(rest)) {
 		return nil, fmt.Errorf("head of %d bytes in %d: %w", r.HeadLen, len(rest), redoubt.ErrCorrupt)
 	}
-	err = s.o.Log.Put(ctx, &segment.Shard{ID: r.ID, K: r.K, M: r.M, Size: r.Size, Head: rest[:r.HeadLen], Data: rest[r.HeadLen:]})
+	err = s.putHere(ctx, &segment.Shard{ID: r.ID, K: r.K, M: r.M, Size: r.Size, Head: rest[:r.HeadLen], Data: rest[r.HeadLen:]})
 	if err == nil {
 		crashpoint.Here("target.shard.put")
 	}
