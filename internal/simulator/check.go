@@ -192,10 +192,11 @@ func caughtUp(g *adminv1.Group) bool {
 	return g.GetState() == "Protected" && !copying && position(g.GetCommitted()) == position(g.GetHead())
 }
 
-// normal reports whether health is Normal, but for leftovers that wait for an operator to drop them.
+// normal reports whether health is Normal, but for leftovers that wait for an operator to drop them
+// and times in the future, which pass.
 func normal(g *adminv1.Group) bool {
 	matters := func(r *adminv1.HealthReason) bool {
-		return r.GetCode() != "unstored-writes" && r.GetCode() != "test-damaged"
+		return !slices.Contains([]string{"unstored-writes", "test-damaged", "times"}, r.GetCode())
 	}
 	return g.GetHealth() != nil && !slices.ContainsFunc(g.Health.GetReasons(), matters)
 }

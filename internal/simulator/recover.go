@@ -273,6 +273,7 @@ func (s *site) touch(path string) {
 	must(os.WriteFile(path, nil, 0o600))
 	s.model.tampered()
 	s.model.restored([]*host{s.source()})
+	s.source().restarted = false
 }
 
 // goOnWithoutJournal gives up a journal that the source cannot open.

@@ -142,9 +142,8 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 			refused, blocked = st.Refused, sg.Blocked()
 			if st.Welcome != nil {
 				second = st.Welcome.Second
-				if r := sg.Role(); r.Mode == source.ModeReplica && st.Welcome.Epoch != 0 && st.Welcome.Epoch < r.Epoch {
-					forgotten, failedOver = r.Epoch, strings.HasPrefix(st.Welcome.Writer, "target/")
-				}
+				failedOver = strings.HasPrefix(st.Welcome.Writer, "target/")
+				forgotten = forgottenEpoch(sg.Role(), st.Welcome.Epoch, failedOver)
 			}
 		}
 	} else if s.target != nil {
@@ -166,16 +165,29 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	case refused != nil:
 		return reason("refused", "the secondary accepts nothing from this host: "+refused.Error(), redoubt.Hint(refused))
 	case forgotten != 0 && failedOver:
-		return reason("outdated", fmt.Sprintf("this host is a replica of epoch %d and cannot follow the earlier epoch of production: was the secondary restored from a backup?", forgotten),
+		return reason("outdated", fmt.Sprintf("this host has been in epoch %d and cannot follow the earlier epoch of production: was the secondary restored from a backup?", forgotten),
 			"stop redoubtd here, move the folder journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal there, and start it; what differs from production is kept as a branch")
 	case forgotten != 0:
-		return reason("outdated", fmt.Sprintf("this host is a replica of epoch %d, which the secondary does not know, so no site takes writes: was the secondary restored from a backup?", forgotten),
+		return reason("outdated", fmt.Sprintf("this host has stopped writing for epoch %d, which the secondary does not know, so no site takes writes: was the secondary restored from a backup?", forgotten),
 			"at the secondary, run redoubt failover unplanned "+string(id)+", commit it, and replicate back; what only this host has is kept as a branch")
 	case later != nil && uint64(later.Welcome.Epoch) >= g.GetEpoch() && strings.HasPrefix(g.GetWriter(), "target/"):
 		return reason("outdated", fmt.Sprintf("the source is in an epoch %d that this site does not know: was this site restored from a backup?", later.Welcome.Epoch),
 			"decide which site's disks are right; redoubt status at the source says how to go on")
 	}
 	return nil
+}
+
+// forgottenEpoch returns the epoch that keeps a host from writing or following, if the secondary's
+// epoch is an earlier one; otherwise 0.
+func forgottenEpoch(r source.Role, secondary redoubt.Epoch, failedOver bool) redoubt.Epoch {
+	known := r.Epoch
+	if !failedOver { // production would replicate to it whatever has fenced it
+		known = max(known, r.FencedBy.Current())
+	}
+	if r.Mode == source.ModeWriter || secondary == 0 || secondary >= known {
+		return 0
+	}
+	return known
 }
 
 // troublesAge is for how long an answer of Troubles is good: every stream asks.
