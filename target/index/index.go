@@ -115,9 +115,6 @@ func Open(dir string, o Options) (*Index, error) {
 	if o.Reclaim == 0 {
 		o.Reclaim = 10 * time.Minute
 	}
-	if o.Tag == nil {
-		o.Tag = func(Series, uint64) uint32 { return 0 }
-	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -133,7 +133,7 @@ func (x *Index) merge(l *lane, j job) error {
 		all = sliceStream(nil)
 	}
 	all = cancelled(x.ctx, joinZeros(all))
-	return l.add(&run{Series: j.s, start: j.start, count: j.size, tag: x.o.Tag(j.s, j.start+j.size-1)}, all)
+	return l.add(&run{Series: j.s, start: j.start, count: j.size, tag: x.tag(j.s, j.start+j.size-1)}, all)
 }
 
 // checked streams a run and drops it when it turns out to be rotten.

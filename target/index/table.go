@@ -208,10 +208,17 @@ func (x *Index) readHeader(k known) (*run, error) {
 	if (runKey{r.Series, r.start, r.count}) != k.runKey || r.file != uint64(k.file) || r.off != off {
 		return nil, corrupt("run of another place")
 	}
-	if tag := x.o.Tag(r.Series, r.start+r.count-1); tag != 0 && r.tag != 0 && tag != r.tag {
+	if tag := x.tag(r.Series, r.start+r.count-1); tag != 0 && r.tag != 0 && tag != r.tag {
 		return nil, corrupt("run of another history")
 	}
 	return r, nil
+}
+
+func (x *Index) tag(s Series, ordinal uint64) uint32 {
+	if x.o.Tag == nil {
+		return 0
+	}
+	return x.o.Tag(s, ordinal)
 }
 
 // streamOf is stream for a run of which only the place is known.
