@@ -16,8 +16,14 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// fingerprintPrefix marks a fingerprint in AppendEntriesRequest.Leader. Raft has deprecated that
-// field and ignores it, so older nodes do too. They send an address in it.
+// fingerprintField returns where a request carries the fingerprint of its previous entry. Raft has
+// deprecated that field and ignores it, so older nodes do too.
+func fingerprintField(req *raft.AppendEntriesRequest) *[]byte {
+	//lint:ignore SA1019 it is used because Raft no longer reads it
+	return &req.Leader //nolint:staticcheck // as above
+}
+
+// fingerprintPrefix tells a fingerprint from the address that older nodes send in its place.
 const fingerprintPrefix = "\x00entry"
 
 // fingerprint identifies a command. Its first bytes name the proposer's run and its sequence number.
@@ -34,7 +40,7 @@ func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *r
 	var previous raft.Log
 	if req.PrevLogEntry > 0 && t.log.GetLog(req.PrevLogEntry, &previous) == nil && previous.Term == req.PrevLogTerm {
 		marked := *req
-		marked.Leader = fingerprint(&previous)
+		*fingerprintField(&marked) = fingerprint(&previous)
 		req = &marked
 	}
 	return t.NetworkTransport.AppendEntries(id, to, req, resp)
@@ -72,7 +78,9 @@ func (n *Node) divergesAt(req *raft.AppendEntriesRequest) uint64 {
 	applied := n.catalog.Index() // first: entries up to it no longer change
 	var own raft.Log
 	has := func(index uint64) bool { return n.store.log.GetLog(index, &own) == nil }
-	if bytes.HasPrefix(req.Leader, []byte(fingerprintPrefix)) && has(req.PrevLogEntry) && own.Term == req.PrevLogTerm && !bytes.Equal(req.Leader, fingerprint(&own)) {
+	sent := *fingerprintField(req)
+	sameTerm := has(req.PrevLogEntry) && own.Term == req.PrevLogTerm
+	if sameTerm && bytes.HasPrefix(sent, []byte(fingerprintPrefix)) && !bytes.Equal(sent, fingerprint(&own)) {
 		return req.PrevLogEntry
 	}
 	for _, e := range req.Entries {

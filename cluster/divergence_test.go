@@ -50,7 +50,9 @@ func TestDivergesAt(t *testing.T) {
 	otherData, otherTerm := own, own
 	otherData.Data, otherTerm.Term = []byte("another command"), own.Term+1
 	after := func(previous *raft.Log, mark []byte) raft.AppendEntriesRequest {
-		return raft.AppendEntriesRequest{Term: previous.Term, PrevLogEntry: previous.Index, PrevLogTerm: previous.Term, Leader: mark}
+		req := raft.AppendEntriesRequest{Term: previous.Term, PrevLogEntry: previous.Index, PrevLogTerm: previous.Term}
+		*fingerprintField(&req) = mark
+		return req
 	}
 	for name, c := range map[string]struct {
 		req      raft.AppendEntriesRequest
