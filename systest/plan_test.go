@@ -317,11 +317,14 @@ func (b *planBed) forReal(n *site.Node) {
 			b.Errorf("%s was never measured: %v", s.Key, s)
 		}
 	}
+	// The failover that h has from here on is not the run's, so the undo must leave it.
+	b.must(b.site.Call(b.ctx, n, nil, "failover", "cancel", "h"))
+	b.must(b.site.Call(b.ctx, n, nil, "failover", "unplanned", "h"))
 	b.must(b.site.Call(b.ctx, n, nil, "plan", "cancel", r.Id, "--undo", "--no-wait"))
 	b.until(func() bool { return b.run(n, r.Id).State == "undone" })
 	b.must(b.site.Call(b.ctx, n, st, "status"))
 	for _, g := range st.Groups {
-		if g.State != "Protected" || g.Writer != "source/s1" {
+		if givenBack := g.State == "Protected" && g.Writer == "source/s1"; givenBack != (g.Id != "h") {
 			b.Errorf("after undo group %s is %s, writer %s", g.Id, g.State, g.Writer)
 		}
 	}

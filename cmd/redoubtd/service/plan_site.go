@@ -41,6 +41,8 @@ func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
 		return "it was not failed over", nil
 	case g.State != catalog.StateFailoverCommitPending:
 		return "left as it is: " + g.State.String(), nil
+	case g.Before.Epoch != m.Before: // a cancel would give up the writes of a production that others began
+		return "left as it is: its present failover is not this run's", nil
 	}
 	r, err := ask(ctx, p.router, "CancelFailover", &adminv1.CancelFailoverRequest{Group: string(m.Group)}, p.failovers.CancelFailover)
 	if err != nil {
