@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"sync"
@@ -116,6 +117,9 @@ func (sp *stopper) proof(head redoubt.LSN) (xs []ship.DiskExtent, sum []byte, er
 		}
 		return nil
 	})
+	if errors.Is(err, redoubt.ErrGap) && sp.journal.Tail() > from { // shipped records were trimmed meanwhile
+		return sp.proof(head)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
