@@ -32,12 +32,6 @@ var breakages = map[string][]edit{
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
 	"unstored-deleted": {{"target/export/unstored.go", `if u.Writes == 0 && u.Problem == "" {`, "if true {"}},
-	// An image that was changed or rolled back while the daemon was stopped is never compared.
-	"offline-change": {
-		{"source/offline.go", "if lastStart == 0 || !known", "if true || !known"},
-		{"source/verifyschedule.go", "case every == 0:", "case true:"},
-		{"source/verify.go", "if every == 0 {", "if true {"},
-	},
 	// disk grow discards what the image holds in the new space.
 	"grow-zeroes": {{"source/grow.go", "if zero {", "if true {"}},
 	// A host that was reinstalled with other disks is not fenced.

@@ -177,7 +177,8 @@ func (s *site) replaceNode(old *host) {
 // goAlone gives all nodes but one up for lost.
 func (s *site) goAlone(last *host) {
 	// With two nodes the stored points are lost too, so only the source can have the disks.
-	if s.victim != nil || !slices.Equal(s.writers(), []*host{s.source()}) {
+	// It finds the secondary only through the founders.
+	if s.victim != nil || !slices.Equal(s.writers(), []*host{s.source()}) || !strings.Contains(founders, last.name+":") {
 		return
 	}
 	s.stop(s.named("secondary")...)
