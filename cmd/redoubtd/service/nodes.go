@@ -36,6 +36,9 @@ func (s *nodes) DrainNode(ctx context.Context, r *adminv1.DrainNodeRequest) (*ad
 
 // ReplaceNode begins a replacement.
 func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) (*adminv1.ReplaceNodeResponse, error) {
+	if err := s.holdsOnlyCopy("replace node", r.GetOld()); err != nil {
+		return nil, err
+	}
 	if err := s.target.Node.Replace(ctx, redoubt.NodeID(r.GetOld()), redoubt.NodeID(r.GetWith())); err != nil {
 		return nil, err
 	}
@@ -44,11 +47,26 @@ func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) 
 
 // RemoveNode removes a node that has nothing left, or a dead one.
 func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*adminv1.RemoveNodeResponse, error) {
+	if err := s.holdsOnlyCopy("remove node", r.GetName()); err != nil && !r.GetForce() {
+		return nil, err
+	}
 	before := s.clusterNode(r.GetName())
 	if err := s.target.Node.Remove(ctx, redoubt.NodeID(r.GetName()), r.GetForce()); err != nil {
 		return nil, err
 	}
 	return &adminv1.RemoveNodeResponse{Node: before}, nil
+}
+
+// holdsOnlyCopy returns an error if a node that runs has a branch of unstored writes. Branches do
+// not move, and a removed node cannot open them. A dead node must stay replaceable.
+func (s *nodes) holdsOnlyCopy(op, name string) error {
+	for _, u := range s.target.Exports.Unstored() {
+		if string(u.Node) == name && s.target.Node.Alive(u.Node) {
+			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("it has the only copy of writes to %s, in branch %s: %w", u.Group, u.ID, redoubt.ErrState),
+				Hint: fmt.Sprintf("save what you need with redoubt export --to FILE %[1]s/DISK --branch %[2]s, then run redoubt branch drop %[1]s %[2]s", u.Group, u.ID)}
+		}
+	}
+	return nil
 }
 
 // clusterNode describes one node; nil if there is none of this name.
