@@ -47,6 +47,12 @@ func TestImageBehindALoopDevice(t *testing.T) {
 	refused(t, path, dev)
 	refused(t, other, "losetup")
 	mustTool(t, "mount", "losetup", "--detach", dev)
+	// The kernel puts a detach off while another program, such as another test's losetup, has the device open.
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		if mustTool(t, "mount", "losetup", "--associated", path) == "" {
+			break
+		}
+	}
 
 	f, err := os.OpenFile(path, os.O_WRONLY, 0) // by a program that locks nothing
 	if err != nil {
