@@ -52,6 +52,8 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return "the source's journal was lost: it has another one now"
 	case h.Epoch != g.Epoch:
 		return behind
+	case beginsElsewhere(g, h):
+		return fmt.Sprintf("the source's epoch %d begins at another point than this site's: the secondary was restored, and has used the number again", h.Epoch)
 	case h.Head < g.Committed.LSN && !h.Probe && !h.Watch: // deltas come while these are on their way
 		return fmt.Sprintf("the source's journal ends at LSN %d, before %d, which is stored: it is an old copy", h.Head, g.Committed.LSN)
 	case h.DiffersAt != 0 && h.DiffersAt <= g.Committed.LSN:
@@ -62,6 +64,14 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return fmt.Sprintf("what is stored ends at LSN %d; it had reached %d, and the source's journal has given up records since", g.Committed.LSN, h.Acked)
 	}
 	return behind
+}
+
+// beginsElsewhere reports whether the sender's epoch and the group's, which have the same number,
+// fork from different points. One without a parent says nothing: its past may have been deleted.
+func beginsElsewhere(g *catalog.Group, h *ship.Hello) bool {
+	theirs, _ := h.Lineage.Find(h.Epoch)
+	ours, _ := g.Lineage.Find(h.Epoch)
+	return theirs.Parent != 0 && ours.Parent != 0 && theirs != ours
 }
 
 // resyncRequired reports whether the group waits for a resynchronisation, also under a pause.
