@@ -18,30 +18,16 @@ type importRule struct {
 	may  []string
 }
 
-var libraries = []string{".", "internal/vfs", "internal/wire", "internal/rpc", "internal/netmux", "internal/pki", "internal/version", "internal/histogram", "internal/complaint", "internal/handover", "internal/hook", "internal/crashpoint", "internal/slab", "internal/uptime", "internal/waitlock", "internal/throttle", "internal/document"}
+// libraries are the bottom layer, which every other package may import.
+var libraries = []string{".", "internal/base", "internal/document"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/ARCHITECTURE.md.
 var importTable = []importRule{
 	{".", nil},
-	{"internal/vfs", []string{"."}},
-	{"internal/wire", []string{"."}},
-	{"internal/pki", []string{".", "internal/vfs"}},
-	{"internal/version", nil},
-	{"internal/histogram", nil},
-	{"internal/complaint", nil},
-	{"internal/uptime", nil},
-	{"internal/waitlock", nil},
-	{"internal/throttle", []string{"internal/uptime"}},
-	{"internal/crashpoint", nil},
-	{"internal/slab", nil},
-	{testOnly, nil},
-	{"internal/handover", []string{"."}},
-	{"internal/hook", []string{"."}},
-	{"internal/guestfs", []string{"."}},
-	{"internal/push", []string{"."}},
-	{"internal/rpc", libraries},
-	{"internal/netmux", libraries},
+	{"internal/base", []string{"."}},
+	{"internal/guestfs", libraries},
+	{"internal/push", libraries},
 	{"internal/relay/tunnel", libraries},
 	{"internal/document", []string{".", "cluster/catalog"}},
 	{"internal/groupspec", with(libraries, "cluster/catalog")},
@@ -62,13 +48,13 @@ var importTable = []importRule{
 	{"timeline", []string{"."}},
 	{"cluster", libraries},
 	{"cluster/catalog", []string{".", "timeline"}},
-	{"cluster/operation", []string{".", "cluster/catalog", "internal/complaint", "internal/uptime"}},
+	{"cluster/operation", []string{".", "cluster/catalog", "internal/base"}},
 	{"compare", libraries},
 	{"internal/digest", with(libraries, "compare", "journal")},
 	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/digest", "cluster")},
 	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/digest")},
 	{"target/barrier", []string{"."}},
-	{"target/pace", []string{"internal/throttle"}},
+	{"target/pace", []string{"internal/base/throttle"}},
 	{"target/peers", with(libraries, "cluster/catalog")},
 	{"target/cache", nil},
 	{"target/segment", with(libraries, "target/cache")},
@@ -86,20 +72,21 @@ var importTable = []importRule{
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline")},
 	{"console", with(libraries, "admin", "internal/config")},
-	{"crashtest", []string{".", "internal/vfs", "journal", "blockdev"}},
+	{"crashtest", []string{".", "internal/base/vfs", "journal", "blockdev"}},
 	{"internal/config", with(libraries, "timeline")},
-	{"plan", with(libraries, "internal/config", "internal/hook", "cluster")},
+	{"plan", with(libraries, "internal/config", "internal/base/hook", "cluster")},
 	{"policy", []string{".", "timeline", "internal/config"}},
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
-	{"internal/simulator", []string{".", "admin", "cmd/redoubtd/daemon", "internal/config", "internal/oracle", "internal/pki"}},
-	{"cmd/redoubtd/metrics", []string{"admin"}},
+	{"internal/simulator", []string{".", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki"}},
+	{"internal/daemon", []string{"*"}},
+	{"internal/daemon/metrics", with(libraries, "admin")},
 	{"demo", []string{".", "internal/oracle", "admin"}},
-	{"bench", []string{".", "internal/oracle", "internal/vfs", "admin/v1", "demo/site", "bench/stats"}},
+	{"bench", []string{".", "internal/oracle", "internal/base/vfs", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site"}},
 	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan"}},
-	{"bench/coldcache", []string{"internal/vfs"}},
+	{"bench/coldcache", []string{"internal/base/vfs"}},
 	{"bench/stats", nil},
 	{"bench/proof", []string{"internal/oracle", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
@@ -110,18 +97,18 @@ var importTable = []importRule{
 }
 
 // testOnly is what no program may hold: the tests' source of chance.
-const testOnly = "internal/seeded"
+const testOnly = "internal/base/seeded"
 
 // importers says who may import a module from elsewhere: its types stay inside.
 var importers = map[string][]string{
 	"github.com/dgraph-io/badger":       {"journal", "target"},
 	"github.com/hashicorp/raft":         {"cluster"},
 	"github.com/klauspost/reedsolomon":  {"target/shards"},
-	"connectrpc.com/connect":            {"admin", "cmd"},
+	"connectrpc.com/connect":            {"admin", "cmd", "internal/daemon"},
 	"github.com/coreos/go-oidc":         {"console"},
 	"github.com/zitadel/oidc":           nil, // tests only
 	"github.com/spf13/cobra":            {"cmd"},
-	"github.com/goccy/go-yaml":          {"internal/config", "cmd"},
+	"github.com/goccy/go-yaml":          {"internal/config", "cmd", "internal/daemon"},
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/oracle"},
 	"github.com/mdlayher":               {"blockdev"},
 	"github.com/digitalocean":           {"internal/vm/libvirt", "systest"},
@@ -169,6 +156,10 @@ func checkImport(t *testing.T, rel string, r importRule, imp string) {
 	to := relative(imp)
 	if to == testOnly {
 		t.Errorf("%s imports %s, which is for tests", rel, to)
+		return
+	}
+	if under(to, "cmd") {
+		t.Errorf("%s imports %s: cmd holds only programs, and libraries belong under internal", rel, to)
 		return
 	}
 	if (r.path != "." && under(to, r.path)) || anyUnder(to, r.may) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/histogram"
+	"github.com/redoubt-dr/redoubt/internal/base/histogram"
 )
 
 // FromPosition returns p in the schema's form, nil for the zero position.

@@ -6,7 +6,7 @@
 // The glue decides who may call what, turns the errors of other packages into
 // refusals with a reason and a hint, and turns them back into the same errors
 // at the client, so that errors.Is works across the wire. What an RPC does is
-// decided by the handler: cmd/redoubtd/service, or one that embeds Elsewhere.
+// decided by the handler: internal/daemon/service, or one that embeds Elsewhere.
 //
-// It imports the root package, its generated code and internal/pki only.
+// It imports the root package, its generated code and internal/base/pki only.
 package admin

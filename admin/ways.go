@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 )
 
 // connectTimeout bounds the wait for a connection, below TLS.

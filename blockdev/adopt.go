@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
 )
 
 // Adopt goes on with a connection that another life of this daemon handed

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
 
 // A connection reads requests into a chunk, and the payload of a WRITE stays

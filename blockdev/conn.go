@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/handover"
-	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 )
 
 // conn serves one client on one goroutine: it reads as many requests as one

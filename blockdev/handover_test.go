@@ -13,9 +13,9 @@ import (
 	"github.com/pojntfx/go-nbd/pkg/protocol"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/handover"
-	"github.com/redoubt-dr/redoubt/internal/pki"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // restart is a planned restart: another group over the same journal and disks,

@@ -3,7 +3,7 @@ package blockdev
 import (
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/histogram"
+	"github.com/redoubt-dr/redoubt/internal/base/histogram"
 )
 
 // A latency is what a client waits for the disk: from the read of the socket

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // mapped is a Backing that knows where it holds anything but zeros.

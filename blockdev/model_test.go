@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // TestModel runs random operations and restarts on two disks and compares every

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
 )
 
 // errRetired ends the reader loop between two requests, for Server.Retire.

@@ -16,7 +16,7 @@ import (
 	"github.com/pojntfx/go-nbd/pkg/protocol"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 func TestHandshake(t *testing.T) {

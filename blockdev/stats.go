@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/histogram"
+	"github.com/redoubt-dr/redoubt/internal/base/histogram"
 )
 
 // counters of a disk; they only grow.

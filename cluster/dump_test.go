@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/raft-wal/verifier"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 func TestVerifyFindsDamage(t *testing.T) {

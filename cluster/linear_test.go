@@ -14,7 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // register is what the model knows of a group.

@@ -3,8 +3,8 @@ package compare
 import (
 	"context"
 
-	"github.com/redoubt-dr/redoubt/internal/pki"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // direct answers a Client's requests in the caller's goroutine, without a connection.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // The longest record fits into a question, with as many extents as there is room for.

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/slab"
-	"github.com/redoubt-dr/redoubt/internal/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 )
 
 // Disks is what is compared here: disks that are written to all the time.

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

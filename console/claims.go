@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
 // claims are what an identity provider says of a person.

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // See docs/formats/console.md.

@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // errShort makes a write return fewer bytes than it was given, without an error.

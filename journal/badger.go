@@ -14,7 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4/options"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // indexReserve is the free space below which the index is left alone, in

@@ -1,6 +1,6 @@
 package journal
 
-import "github.com/redoubt-dr/redoubt/internal/histogram"
+import "github.com/redoubt-dr/redoubt/internal/base/histogram"
 
 // figures are what syncs count.
 type figures struct {

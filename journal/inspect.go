@@ -8,7 +8,7 @@ import (
 	"sort"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // inspector walks over a journal's files without changing them, also while the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Journal is the ordered, durable log of one protection group's writes. All

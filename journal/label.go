@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // ReadState returns the ID of the journal in the folder dir and the value that

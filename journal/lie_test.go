@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 var lieSeeds = flag.Uint64("lie.seeds", 2, "number of seeds of the tests with a lying disk")

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 const hintCorrupt = "keep the folder as it is, run 'redoubt journal verify' on it and look at the disk"

@@ -5,7 +5,7 @@ import (
 	"sort"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Bounds of one read of a segment file, in bytes.

@@ -7,7 +7,7 @@ import (
 	"sort"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // recovery finds out what the segment files hold after a stop of any kind. It

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // SetMaxBytes changes Options.MaxBytes while the journal is used. Segment files that

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // HasUnapplied reports whether the closed journal in dir holds writes that its disks may

@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/json"
 
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // Borrow answers the question of a Share that a relay keeps for one of its hosts. The loan

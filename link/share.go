@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/throttle"
-	"github.com/redoubt-dr/redoubt/internal/uptime"
 )
 
 // Call asks the secondary site; see rpc.Any.

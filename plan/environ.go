@@ -10,7 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
 
 // maxExports bounds REDOUBT_EXPORTS, in bytes: the kernel takes 128 KiB.

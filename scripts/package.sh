@@ -42,7 +42,7 @@ lay_out() {
 
 build() { # ARCH DIR
 	CGO_ENABLED=0 GOARCH=$1 go build -trimpath -o "$2/" \
-		-ldflags "-s -w -X $(go list -m)/internal/version.release=$VERSION" ./cmd/redoubt ./cmd/redoubtd
+		-ldflags "-s -w -X $(go list -m)/internal/base/version.release=$VERSION" ./cmd/redoubt ./cmd/redoubtd
 }
 
 # The licence texts of Go and of every module that is linked into the programs.

@@ -8,7 +8,7 @@ import (
 	"io"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // Reader reads a seed from its beginning to its end. It is for one goroutine. Damage is

@@ -2,7 +2,7 @@ package ship
 
 import (
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // Delays say why the receiver has less than it could. A Stream that has the

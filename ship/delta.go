@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
 
 // Caps that both sides hold to. A Delta that breaks one is corrupt.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/throttle"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // limitedWriter writes to conn at no more than rate bytes per second, in pieces,

@@ -1,6 +1,6 @@
 package ship
 
-import "github.com/redoubt-dr/redoubt/internal/slab"
+import "github.com/redoubt-dr/redoubt/internal/base/slab"
 
 // memory is where a Builder's blocks lie until they are shipped: at most some
 // 6 MiB for a delta of 4 MiB.

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // AppendOutline appends the head in about a fifth of its bytes: without the group, the number

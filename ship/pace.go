@@ -4,7 +4,7 @@ import (
 	"bufio"
 	"context"
 
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // Pacer holds a Sender's deltas to a rate that may change at any time. It is called concurrently.

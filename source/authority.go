@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/waitlock"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
 // authority says what this host is in its group, and what it may do now: the group's

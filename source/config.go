@@ -10,10 +10,10 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
-	"github.com/redoubt-dr/redoubt/internal/complaint"
-	"github.com/redoubt-dr/redoubt/internal/handover"
-	"github.com/redoubt-dr/redoubt/internal/hook"
-	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
 )
 
 // A group whose disk is late stops no other one, is said to be missing and why, and

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // identity is what makes a group itself, whatever its configuration says

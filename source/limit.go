@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

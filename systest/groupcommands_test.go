@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 )
 
 // newCommandBed is newBed, with its group moved out of the file as docs/GROUPS.md says.

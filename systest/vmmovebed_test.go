@@ -13,7 +13,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/systest/virt"
 )
 

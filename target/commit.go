@@ -6,7 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 )
 
 // commitTimeout bounds one proposal. A stream whose commit has no answer by

@@ -3,7 +3,7 @@ package target
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // A node that could not open the newest point says so before anybody wants it, and

@@ -8,7 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // Lookups against the plain answer: a list that is searched from the front.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 func (m *machine) node(id redoubt.NodeID) NodeInfo { return m.s.nodes[id] }

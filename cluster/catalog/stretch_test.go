@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // Stretches of which nothing is left are joined: what is left is found as

@@ -26,8 +26,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/complaint"
-	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Causes of the context of a step that is given up.

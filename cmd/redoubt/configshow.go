@@ -10,7 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
+	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 )
 
 func showConfigCommand(a *app) *cobra.Command {

@@ -17,7 +17,7 @@ import (
 func TestCertificateCommandsAreWhole(t *testing.T) {
 	issue := regexp.MustCompile("redoubt ca issue [^`\n]*--role [^`\n]*")
 	n := 0
-	for _, dir := range []string{"../../packaging", "../../README.md", "../../docs", "../../cmd/redoubtd", "../../internal/pki"} {
+	for _, dir := range []string{"../../packaging", "../../README.md", "../../docs", "../../cmd/redoubtd", "../../internal/daemon", "../../internal/base/pki"} {
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() {
 				return err

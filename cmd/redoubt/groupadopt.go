@@ -17,8 +17,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 func adoptGroupCommand(a *app) *cobra.Command {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
 // The following methods serve testdata/confirm.txtar and testdata/escapes.txtar.

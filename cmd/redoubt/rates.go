@@ -7,7 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/histogram"
+	"github.com/redoubt-dr/redoubt/internal/base/histogram"
 )
 
 // fillRates computes the rates of st from what was counted since old, by the

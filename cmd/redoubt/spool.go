@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/relay/spool"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 func spoolCommand(a *app) *cobra.Command {

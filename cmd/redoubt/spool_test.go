@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/relay/spool"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
 )
 
 // makeSpool: mkspool DIR — a spool with two deltas.

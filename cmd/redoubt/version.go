@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/redoubt-dr/redoubt/internal/version"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 )
 
 type versionInfo struct {

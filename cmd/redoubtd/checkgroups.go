@@ -8,8 +8,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cmd/redoubtd/groups"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 )
 
 // checkGroups refuses a configuration whose groups could not be opened. What is wrong

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cmd/redoubtd/daemon"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/version"
+	"github.com/redoubt-dr/redoubt/internal/daemon"
 )
 
 // Exit codes.

@@ -1,8 +1,8 @@
 package main
 
 import (
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/hook"
 )
 
 // checkScripts refuses freeze scripts that a freeze would refuse.

@@ -10,7 +10,7 @@ import (
 	_ "time/tzdata" // a limit means the same on a host that has no zones installed
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 )
 
 // Link says how a group uses the link to the secondary site.

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
 func TestTokenOfAnotherMachineHarmsNeither(t *testing.T) {

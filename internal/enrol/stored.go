@@ -2,8 +2,8 @@ package enrol
 
 import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/document"
-	"github.com/redoubt-dr/redoubt/internal/pki"
 )
 
 // StoredTrust returns the trust that a catalog holds. It is empty for a site without an authority.

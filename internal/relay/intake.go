@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 	"github.com/redoubt-dr/redoubt/internal/relay/spool"
-	"github.com/redoubt-dr/redoubt/internal/uptime"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
-	"github.com/redoubt-dr/redoubt/internal/wire"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
 // do takes one step, given as words. A step that makes no sense at this moment does nothing, so

@@ -30,7 +30,7 @@ type group struct {
 
 // racePackages, with the packages below them, also run under the race detector.
 var racePackages = []string{
-	"admin", "blockdev", "cluster", "cmd/redoubtd/groups", "cmd/redoubtd/service", "compare", "console",
+	"admin", "blockdev", "cluster", "internal/daemon/groups", "internal/daemon/service", "compare", "console",
 	"internal", "journal", "link", "plan", "policy", "ship", "source", "target",
 }
 
@@ -153,8 +153,8 @@ var tiers = []*group{
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},
 		code: []string{
-			"internal/vm/", "cmd/redoubt/vm", "cmd/redoubt/machine", "cmd/redoubtd/daemon/runner.go",
-			"cmd/redoubtd/service/home.go", "cmd/redoubtd/service/runners.go", "cmd/redoubtd/service/preflight", "blockdev/alone.go",
+			"internal/vm/", "cmd/redoubt/vm", "cmd/redoubt/machine", "internal/daemon/runner.go",
+			"internal/daemon/service/home.go", "internal/daemon/service/runners.go", "internal/daemon/service/preflight", "blockdev/alone.go",
 			"packaging/libvirt/", "systest/virt/", "systest/vmbed_test.go", "systest/vmmovebed_test.go",
 			"systest/vmcorpus", "systest/testdata/machines/",
 		},
@@ -191,7 +191,7 @@ var tiers = []*group{
 			"systest": `TestConsole TestConsoleWithAMachine TestConsoleWithARelay`,
 		},
 		code: []string{
-			"console/", "admin/v1/", "cmd/redoubtd/daemon/console.go", "demo/showcase", "scripts/console.sh",
+			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "scripts/console.sh",
 		},
 		timeout: 20 * time.Minute,
 	},

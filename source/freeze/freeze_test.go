@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
 
 // rig is a folder for the note, and a folder of scripts that write what they

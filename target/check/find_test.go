@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
 
 func TestShippedScriptsNeedNoConfiguration(t *testing.T) {

@@ -3,7 +3,7 @@ package check
 import (
 	"errors"
 
-	"github.com/redoubt-dr/redoubt/internal/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
 
 // ExitNotRun is the exit code by which a script says that it could not look at the

@@ -1,7 +1,7 @@
 package index
 
 import (
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // writeRun writes the entries of s as a run at off of f. r names it; the

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/redoubt-dr/redoubt/internal/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 )
 
 // Pacer holds work to a rate that may change. Methods may be called

@@ -5,9 +5,9 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/pki"
-	"github.com/redoubt-dr/redoubt/internal/rpc"
-	"github.com/redoubt-dr/redoubt/internal/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
 
 const methodPing = "target.ping" // -> condition

@@ -5,8 +5,8 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/redoubt-dr/redoubt/internal/slab"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/redoubt-dr/redoubt/internal/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
 
 // readDirect reads n bytes of a large range past the page cache: large batches

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/seeded"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // noDirect opens files for direct writes, which then fail, from the after-th on.

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/seeded"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // fillLog puts n shards and returns them; with files of 1 MiB that is several files.

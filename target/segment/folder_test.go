@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // recorded notes which folders were synced.

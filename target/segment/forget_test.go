@@ -3,7 +3,7 @@ package segment
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 )
 
 // A shard that is forgotten while its file is sealed is forgotten.

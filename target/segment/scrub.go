@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
 
 // Numbers lists the log's files, the oldest first. The last one may be open for

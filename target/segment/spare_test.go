@@ -3,8 +3,8 @@ package segment
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/seeded"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // The disk is full, and each file has a shard that is needed: what is deleted gives

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/pki"
-	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // How often reports are made. One that fails is not told of: its absence is what the others show.

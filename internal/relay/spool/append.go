@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Begin says that the records of a run follow, from the LSN first on. They replace what lies at

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Options say where a spool lies.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // headStart is how long one node is tried alone before the next is tried too.

@@ -3,7 +3,7 @@ package trunk
 import (
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 )
 
 // burst is how much idle time the relay's limit saves up, for a writer that wakes late.

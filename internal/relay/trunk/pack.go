@@ -2,7 +2,7 @@ package trunk
 
 import (
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // A packed piece is a list of spans of these kinds.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/redoubt-dr/redoubt/internal/seeded"
-	"github.com/redoubt-dr/redoubt/internal/vfs"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // The ring wraps within pieces, pieces are lost with connections, and the level changes.

@@ -1,6 +1,6 @@
 package trunk
 
-import "github.com/redoubt-dr/redoubt/internal/slab"
+import "github.com/redoubt-dr/redoubt/internal/base/slab"
 
 // usualPiece is the size of a piece, unless the link is fast or a limit low.
 const usualPiece = 64<<10 + blockSize

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/throttle"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // session is one connection at the relay: one goroutine writes, one reads. Its lanes end with it.

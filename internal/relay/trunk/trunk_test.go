@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/netmux"
-	"github.com/redoubt-dr/redoubt/internal/throttle"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/throttle"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 )
 
 // What clients without a certificate can cost the link and the nodes.

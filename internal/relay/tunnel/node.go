@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/redoubt-dr/redoubt/internal/netmux"
-	"github.com/redoubt-dr/redoubt/internal/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
 // Node is a node's ways to hosts. It may be used concurrently.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // splice copies both ways, until an end hangs up or ctx is done, and closes both.

@@ -11,7 +11,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/redoubt-dr/redoubt/internal/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // image is a file or a logical volume that a move makes.

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"path/filepath"
 
-	"github.com/redoubt-dr/redoubt/internal/vfs"
-	"github.com/redoubt-dr/redoubt/internal/wire"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // The files in a machine's folder, beside those of carriedFiles.

@@ -1,0 +1,50 @@
+// Package daemon opens the roles of a configuration, connects them and closes them again.
+// What concerns the process as a whole, such as flags and scheduler settings, is in
+// cmd/redoubtd.
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/handover"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+)
+
+// Machine is what a daemon uses of the computer that it runs on, apart from the paths in
+// its configuration. All fields but Fstab are required.
+type Machine struct {
+	Dial        netmux.Way
+	ListenTCP   func(addr string) (net.Listener, error)
+	ListenAdmin func(path string) (net.Listener, error) // a socket that only the owner may use
+	ListenNBD   func(path string) (net.Listener, error)
+
+	Now    func() time.Time     // dates writes and recovery points
+	Uptime func() time.Duration // a clock that cannot be set
+
+	StateDir string // for what must be found while data_dir is not mounted
+	Fstab    string // the table of file systems; empty if there is none
+}
+
+// thisMachine returns the computer that the process runs on.
+func thisMachine() Machine {
+	return Machine{
+		Dial: netmux.Direct, ListenTCP: netmux.ListenTCP, ListenAdmin: admin.ListenUnix, ListenNBD: blockdev.ListenUnix,
+		Now: time.Now, Uptime: uptime.Now,
+		StateDir: groups.StateDir, Fstab: groups.Fstab,
+	}
+}
+
+// Run runs a daemon on m until ctx is done or a fatal error occurs. It handles no signals,
+// so one process can run several daemons.
+func Run(ctx context.Context, m Machine, cfg *config.Config, log *slog.Logger) error {
+	_, err := serve(&Process{machine: m, end: ctx}, cfg, log, &handover.Inherited{})
+	return err
+}

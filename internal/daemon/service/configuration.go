@@ -1,0 +1,149 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
+)
+
+// configuration creates, changes and deletes the groups of this host, and says what is in force.
+type configuration struct{ node Node }
+
+// mayConfigure keeps the secondary site from having root open or run anything here. Its
+// nodes change no group; and since the site can issue an operator's certificate, what names
+// a path or a port is taken over the local socket alone.
+func mayConfigure(ctx context.Context, namesPaths bool) error {
+	p, _ := admin.PeerFrom(ctx)
+	if p.Local || p.Role == pki.RoleOperator && !namesPaths {
+		return nil
+	}
+	why := "only operators change the groups of a host"
+	if p.Role == pki.RoleOperator {
+		why = "disks, folders, scripts and ports are named at the host itself"
+	}
+	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied), Hint: "run the command on that host as root, without --server"}
+}
+
+// CreateGroup makes a group of this host.
+func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {
+	if err := mayConfigure(ctx, true); err != nil {
+		return nil, err
+	}
+	create := s.node.Groups.Create
+	if r.GetOrChange() {
+		create = s.node.Groups.Protect
+	}
+	how := registry.Adoption{Required: r.GetAdopt(), OnlyEmpty: r.GetOnlyEmpty()}
+	g, err := create(ctx, how, registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()})
+	if err != nil {
+		return nil, err
+	}
+	if how.Required {
+		_ = s.node.Groups.Sync(ctx) // so that the site stops saying that the group waits; repeated in the background
+	}
+	s.node.Logger.Info("group configured", "group", g.Name, "by", caller(ctx), "request", r.String())
+	return &adminv1.CreateGroupResponse{Group: s.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
+}
+
+// ChangeGroup gives a group that runs other settings and labels, or more disks.
+func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupRequest) (*adminv1.ChangeGroupResponse, error) {
+	keys := append(slices.Collect(maps.Keys(r.GetSettings())), r.GetUnset()...)
+	_, clients := r.GetSettings()["nbd.clients"] // without any, the port is open to all users of the host
+	if err := mayConfigure(ctx, len(r.GetDisks()) > 0 || clients || slices.ContainsFunc(keys, config.HostOnly)); err != nil {
+		return nil, err
+	}
+	spec := registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()}
+	g, err := s.node.Groups.Change(registry.Change{Spec: spec, Unset: r.GetUnset(), Unlabel: r.GetUnlabel()})
+	if err != nil {
+		return nil, err
+	}
+	s.node.Logger.Info("group configured", "group", g.Name, "by", caller(ctx), "request", r.String())
+	return &adminv1.ChangeGroupResponse{Group: s.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
+}
+
+// DeleteGroup ends a group at this host.
+func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupRequest) (*adminv1.DeleteGroupResponse, error) {
+	if err := mayConfigure(ctx, false); err != nil {
+		return nil, err
+	}
+	g, left, err := s.node.Groups.Delete(ctx, r.GetGroup(), caller(ctx), r.GetForce())
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.DeleteGroupResponse{Complete: left.Unapplied == nil, Agreed: left.Told}
+	for _, d := range g.Disks {
+		out.Paths = append(out.Paths, d.Path)
+	}
+	if !out.Complete {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may lack writes (%v): the journal in %s is left, and a new group of this name and these disks writes them there", left.Unapplied, g.Settings["journal.dir"].Value))
+	}
+	if !out.Agreed {
+		out.Warnings = append(out.Warnings, "the secondary was not told; unless it has the group's production, say there: redoubt group unprotect "+g.Name)
+	}
+	return out, nil
+}
+
+// GetConfig says what is in force, and where it comes from.
+func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigRequest) (*adminv1.GetConfigResponse, error) {
+	out := &adminv1.GetConfigResponse{Node: configuredValues(registry.NodeSettings(s.node.Config))}
+	if s.node.Groups != nil {
+		for _, g := range s.node.Groups.InForce() {
+			if r.GetGroup() == "" || r.GetGroup() == g.Name {
+				out.Groups = append(out.Groups, s.configured(g))
+			}
+		}
+		if err := s.node.Groups.Trouble(); err != nil {
+			out.Warnings = []string{err.Error()}
+		}
+		if r.GetAskSite() {
+			if err := s.node.Groups.Sync(ctx); err != nil {
+				out.Warnings = append(out.Warnings, "cannot ask the secondary site which groups wait for this host: "+err.Error())
+			}
+		}
+		if r.GetGroup() == "" {
+			out.Waiting = waitingGroups(s.node.Groups.Waiting())
+		}
+	}
+	if r.GetGroup() != "" && len(out.Groups) == 0 {
+		return nil, &redoubt.Error{Op: "find group", Object: r.GetGroup(), Err: redoubt.ErrNotFound, Hint: "a group is configured at the host that has its disks; redoubt config show there names them all"}
+	}
+	return out, nil
+}
+
+func (s *configuration) configured(g registry.Group) *adminv1.ConfiguredGroup {
+	out := &adminv1.ConfiguredGroup{Name: g.Name, From: g.From, Labels: g.Labels,
+		Settings: configuredValues(g.Settings), Deviations: configuredValues(g.Deviations), Unapplied: map[string]*adminv1.ConfiguredValue{}}
+	for key, u := range g.Unapplied {
+		out.Unapplied[key] = &adminv1.ConfiguredValue{Value: u.Value, From: u.From, WhyNot: u.Why}
+	}
+	for _, d := range g.Disks {
+		out.Disks = append(out.Disks, &adminv1.ConfiguredDisk{Name: d.Name, Path: d.Path, Format: d.Format, Uri: nbdURI(d.Name, s.node.Config.NBDSocket(g.Name))})
+	}
+	if g.Err != nil {
+		out.Error = g.Err.Error()
+	}
+	return out
+}
+
+func configuredValues(settings map[string]registry.Setting) map[string]*adminv1.ConfiguredValue {
+	out := map[string]*adminv1.ConfiguredValue{}
+	for key, s := range settings {
+		out[key] = &adminv1.ConfiguredValue{Value: s.Value, From: s.From}
+	}
+	return out
+}
+
+func wantedDisks(disks []*adminv1.ConfiguredDisk) (out []registry.Disk) {
+	for _, d := range disks {
+		out = append(out, registry.Disk{Name: d.GetName(), Path: d.GetPath(), Format: d.GetFormat()})
+	}
+	return out
+}

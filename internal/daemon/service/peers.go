@@ -1,0 +1,124 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+)
+
+// peers finds the nodes that know more than this one in the catalog of a master
+// target, and returns clients of them. The caller closes a client.
+type peers struct {
+	self    string // the name of this node
+	cred    *pki.Credentials
+	direct  netmux.Way // may be nil
+	cluster *cluster.Node
+	ways    func(pki.Identity) netmux.Ways // may be nil
+}
+
+// node returns a client of a master target, or nil if that is this one or none is named.
+func (p *peers) node(ctx context.Context, at redoubt.NodeID) (*admin.Client, error) {
+	if at == "" || at == redoubt.NodeID(p.self) {
+		return nil, nil
+	}
+	n, ok := p.cluster.Catalog().Node(at)
+	if !ok {
+		return nil, &redoubt.Error{Op: "find node", Object: string(at), Err: redoubt.ErrNotFound, Hint: "`redoubt node list` names the nodes"}
+	}
+	return p.forward(ctx, n.Addr, pki.Identity{Role: pki.RoleTarget, Name: string(at)})
+}
+
+// writer returns a client of the master target that exports the group, or nil if this
+// node has to answer: it exports the group itself, no node does, or the one that does
+// is gone.
+func (p *peers) writer(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
+	if from, ok := admin.PeerFrom(ctx); ok && from.Name != "" && from.Role == pki.RoleTarget {
+		return nil, nil // forwarded already
+	}
+	g, ok := p.cluster.Catalog().Group(id)
+	if !ok {
+		return nil, nil
+	}
+	at, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter(""))
+	if !ok || !p.cluster.Alive(redoubt.NodeID(at)) {
+		return nil, nil
+	}
+	return p.node(ctx, redoubt.NodeID(at))
+}
+
+// silentWriter returns the other master target that writes a group and does not
+// answer, or nothing.
+func (p *peers) silentWriter(writer string) string {
+	at, ok := strings.CutPrefix(writer, catalog.TargetWriter(""))
+	if !ok || p.cluster == nil || at == p.self || p.cluster.Alive(redoubt.NodeID(at)) {
+		return ""
+	}
+	return at
+}
+
+// source returns a client of the host that protects the group.
+func (p *peers) source(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
+	g, ok := p.cluster.Catalog().Group(id)
+	if !ok {
+		return nil, noGroup(id)
+	}
+	if g.SourceAddr == "" {
+		return nil, &redoubt.Error{Op: "ask the source of", Object: string(id), Err: redoubt.ErrUnavailable, Hint: "it has not said where it listens: set listen and advertise in its redoubtd.yaml"}
+	}
+	return p.forward(ctx, g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
+}
+
+// writingSource is source for a group that its source writes.
+func (p *peers) writingSource(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
+	if g, ok := p.cluster.Catalog().Group(id); ok && !strings.HasPrefix(g.Writer, catalog.SourceWriter("")) {
+		return nil, &redoubt.Error{Op: "find writer of group", Object: string(id), Err: fmt.Errorf("it is %s: %w", g.Writer, redoubt.ErrState),
+			Hint: "a set of bookmarks needs groups that their source hosts write"}
+	}
+	return p.source(ctx, id)
+}
+
+// any returns a client of a master target or of a group's source. The call is this
+// node's own: it is forwarded for no client.
+func (p *peers) any(node redoubt.NodeID) (*admin.Client, error) {
+	c := p.cluster.Catalog()
+	if n, ok := c.Node(node); ok && n.State.Member() {
+		return p.dial("https://"+n.Addr, pki.Identity{Role: pki.RoleTarget, Name: string(node)})
+	}
+	for _, g := range c.Groups() {
+		if g.Source == string(node) && g.SourceAddr != "" {
+			return p.dial("https://"+g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
+		}
+	}
+	return nil, &redoubt.Error{Op: "find node", Object: string(node), Err: redoubt.ErrNotFound, Hint: "a master target, or the source of a group"}
+}
+
+// forward returns a client of another node for the call of ctx, unless the call has
+// come here a second time.
+func (p *peers) forward(ctx context.Context, addr string, peer pki.Identity) (*admin.Client, error) {
+	return admin.Forward(ctx, p.self, "https://"+addr, func(target string) (*admin.Client, error) {
+		return p.dial(target, peer)
+	})
+}
+
+// dial returns a client of a peer that may be behind a relay.
+func (p *peers) dial(target string, peer pki.Identity) (*admin.Client, error) {
+	c, err := admin.DialPeer(target, peer, p.cred)
+	if err == nil && p.direct != nil {
+		c.UseDialer(p.direct)
+	}
+	if err == nil && p.ways != nil {
+		c.UseWays(p.ways(peer))
+	}
+	return c, err
+}
+
+func noGroup(id redoubt.GroupID) error {
+	return &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+}

@@ -1,0 +1,45 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/plan"
+)
+
+// ready returns the disks of an export when its machine, if it has one, is ready.
+func (p planSite) ready(ctx context.Context, x *adminv1.Export) (_ []plan.Disk, err error) {
+	if x.GetPlacement() != nil {
+		_, err = p.target.Dispatcher.Await(ctx, redoubt.GroupID(x.Group), x.Id)
+	}
+	return planDisks(x), err
+}
+
+// goHome fails a group back. A machine that was ready here is waited for until it runs at
+// home, with its agent if that gave the proof.
+func (p planSite) goHome(ctx context.Context, m plan.Move) error {
+	here := p.target.Dispatcher.Placement(m.Group, "")
+	if err := p.failback(ctx, m); err != nil || m.NoMachine || here == nil || here.State != runner.Ready {
+		return err
+	}
+	mapping, err := p.target.Dispatcher.Mapping(m.Group)
+	for began := time.Now(); err == nil; err = uptime.Sleep(ctx, time.Second) {
+		var home *adminv1.Machine
+		for _, g := range p.groups(m.Group) {
+			home = g.Machine
+		}
+		if home.GetState() == "running" && (home.Agent || !here.Proof.NeedsAgent()) {
+			break
+		}
+		if limit := mapping.ReadyLimit(); time.Since(began) > limit {
+			return &redoubt.Error{Op: "wait for the machine of", Object: string(m.Group), Err: fmt.Errorf("it is not ready at home after %s: %w", limit, redoubt.ErrUnavailable),
+				Hint: "its disks are there, and redoubt vm status says more; redoubt plan resume goes on without it"}
+		}
+	}
+	return err
+}

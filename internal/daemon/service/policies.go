@@ -1,0 +1,197 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/policy/store"
+)
+
+// HostPolicies is what a Service asks of the site policies that a source has.
+type HostPolicies interface {
+	// Refresh asks the site for them, and waits for a short time at most.
+	Refresh(ctx context.Context)
+	Explain(group string) policy.Explanation
+}
+
+// policies keeps site policies and the labels of hosts. A source only explains.
+type policies struct {
+	target *Target
+	host   HostPolicies
+}
+
+// FollowPolicies is called at a source, before the first request.
+func (s *policies) FollowPolicies(host HostPolicies) { s.host = host }
+
+// CreateGroup makes a group under the newest policies: some keys count only at its beginning.
+func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {
+	if host := s.policies.host; host != nil {
+		host.Refresh(ctx)
+	}
+	return s.configuration.CreateGroup(ctx, r)
+}
+
+// PutPolicy stores a policy.
+func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
+	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten()})
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.PutPolicyResponse{Name: p.Name, Version: p.Version, Changes: policyChanges(changes), Warnings: s.lacks(p)}, nil
+}
+
+// PreviewPolicy says what is wrong with a policy, or what it would change.
+func (s *policies) PreviewPolicy(ctx context.Context, r *adminv1.PreviewPolicyRequest) (*adminv1.PreviewPolicyResponse, error) {
+	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), 0, store.Order{DryRun: true})
+	if faults := planFaults(err); faults != nil {
+		return &adminv1.PreviewPolicyResponse{Faults: faults}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.PreviewPolicyResponse{Name: p.Name, Changes: policyChanges(changes), Warnings: s.lacks(p)}, nil
+}
+
+// lacks says what a policy needs and the site does not have.
+func (s *policies) lacks(p *policy.Policy) (out []string) {
+	k, _ := strconv.Atoi(p.Values["redundancy.data"])
+	m, _ := strconv.Atoi(p.Values["redundancy.parity"])
+	active := slices.DeleteFunc(s.target.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool { return n.State != catalog.NodeActive })
+	if len(active) < k+m {
+		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, the site has %d: new groups are not replicated until it has them", k, m, k+m, len(active)))
+	}
+	for _, c := range p.Checks {
+		if !s.target.Checker.Has(c.Script) {
+			out = append(out, fmt.Sprintf("node %s cannot run the check %s: every node needs that script in its target.checks.scripts", s.target.Node.ID(), c.Script))
+		}
+	}
+	return out
+}
+
+// GetPolicy returns a version's text, and the list of versions.
+func (s *policies) GetPolicy(ctx context.Context, r *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
+	record, err := s.target.Policies.Record(ctx, r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.GetPolicyResponse{Name: r.GetName()}
+	for _, v := range record.Versions {
+		out.Versions = append(out.Versions, &adminv1.PolicyVersion{Version: v.Number, By: v.By, At: stamp(v.At), Deleted: len(v.Text) == 0})
+		if v.Number == cmp.Or(r.GetVersion(), record.Last().Number) {
+			out.Version, out.Text = v.Number, v.Text
+		}
+	}
+	if out.Version == 0 {
+		return nil, &redoubt.Error{Op: "find policy", Object: fmt.Sprintf("%s@%d", r.GetName(), r.GetVersion()), Err: redoubt.ErrNotFound, Hint: "those that are kept: redoubt policy versions " + r.GetName()}
+	}
+	return out, nil
+}
+
+// ListPolicies returns the policies, and how far they are in force.
+func (s *policies) ListPolicies(ctx context.Context, _ *adminv1.ListPoliciesRequest) (*adminv1.ListPoliciesResponse, error) {
+	all, groups, err := s.target.Policies.Survey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out, byName := &adminv1.ListPoliciesResponse{}, map[string]*adminv1.SitePolicy{}
+	for _, p := range all {
+		byName[p.Name] = &adminv1.SitePolicy{Name: p.Name, Version: p.Version, Description: p.Description, Priority: int32(p.Priority), HostLabels: p.Match.Hosts, GroupLabels: p.Match.Groups}
+		out.Policies = append(out.Policies, byName[p.Name])
+	}
+	for _, e := range groups {
+		open := slices.DeleteFunc(slices.Clone(e.Settings), func(x policy.Setting) bool { return x.State == policy.Applied })
+		out.Exceptions = append(out.Exceptions, policySettings(e, open)...)
+		if len(e.Settings) > 0 {
+			out.Groups++
+			if len(open) == 0 {
+				out.Applied++
+			}
+		}
+		for _, v := range e.Verdicts {
+			if p := byName[v.Policy.Name]; v.Matches {
+				p.Groups++
+				if !slices.ContainsFunc(open, func(x policy.Setting) bool { return x.Policy != nil && x.Policy.Name == p.Name }) {
+					p.Applied++
+				}
+			}
+		}
+	}
+	return out, nil
+}
+
+// DeletePolicy ends a policy.
+func (s *policies) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
+	changes, err := s.target.Policies.Delete(ctx, r.GetName(), store.Order{By: caller(ctx), DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
+	return &adminv1.DeletePolicyResponse{Changes: policyChanges(changes)}, err
+}
+
+// ExplainPolicy says which policies hold for a group, and why.
+func (s *policies) ExplainPolicy(ctx context.Context, r *adminv1.ExplainPolicyRequest) (*adminv1.ExplainPolicyResponse, error) {
+	e, err := s.explain(ctx, r.GetGroup())
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.ExplainPolicyResponse{Group: e.Group, Host: e.Host, GroupLabels: e.Labels, HostLabels: e.HostLabels, Settings: policySettings(e, e.Settings), Local: s.target == nil}
+	for _, v := range e.Verdicts {
+		out.Verdicts = append(out.Verdicts, &adminv1.PolicyVerdict{Policy: v.Policy.String(), Priority: int32(v.Policy.Priority), Matches: v.Matches, Why: v.Why})
+	}
+	return out, nil
+}
+
+func (s *policies) explain(ctx context.Context, group string) (policy.Explanation, error) {
+	if s.target == nil {
+		return s.host.Explain(group), nil
+	}
+	return s.target.Policies.Explain(ctx, group)
+}
+
+// AcceptPolicy lets a shorter retention that was held back come into force.
+func (s *policies) AcceptPolicy(ctx context.Context, r *adminv1.AcceptPolicyRequest) (*adminv1.AcceptPolicyResponse, error) {
+	changes, err := s.target.Policies.Accept(ctx, r.GetGroups(), r.GetDryRun())
+	return &adminv1.AcceptPolicyResponse{Changes: policyChanges(changes)}, err
+}
+
+// LabelHost changes the labels of a host.
+func (s *policies) LabelHost(ctx context.Context, r *adminv1.LabelHostRequest) (*adminv1.LabelHostResponse, error) {
+	hosts, _, err := s.target.Registrar.Hosts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	name := r.GetName()
+	if i := slices.IndexFunc(hosts, func(h enrol.Host) bool { return h.Role == pki.RoleSource && cmp.Or(h.Alias, h.Name) == name }); i >= 0 {
+		name = hosts[i].Name // its groups know it by the one in its certificate
+	}
+	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
+	out := &adminv1.LabelHostResponse{Labels: labels, Changes: policyChanges(changes)}
+	if !s.target.Policies.Heard(name) {
+		out.Warnings = []string{"no host " + name + " has asked for its policies yet; is that its name?"}
+	}
+	return out, err
+}
+
+func policyChanges(changes []store.Change) (out []*adminv1.PolicyChange) {
+	for _, c := range changes {
+		out = append(out, &adminv1.PolicyChange{Group: c.Group, Host: c.Host, Key: c.Key, From: c.From, To: c.To, Shortens: c.Shortens, NoEffect: c.Void})
+	}
+	return out
+}
+
+func policySettings(of policy.Explanation, settings []policy.Setting) (out []*adminv1.PolicySetting) {
+	for _, x := range settings {
+		m := &adminv1.PolicySetting{Group: of.Group, Host: of.Host, Key: x.Key, Wanted: x.Wanted, InForce: x.InForce, State: string(x.State), Note: x.Note}
+		if x.Policy != nil {
+			m.Policy = x.Policy.String()
+		}
+		out = append(out, m)
+	}
+	return out
+}

@@ -1,0 +1,154 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
+	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+// runners answers for the machines at the secondary site.
+type runners struct{ target *Target }
+
+// StartMachine starts the machine of one of this node's exports, or moves it.
+func (s *runners) StartMachine(ctx context.Context, r *adminv1.StartMachineRequest) (*adminv1.StartMachineResponse, error) {
+	p, err := s.target.Dispatcher.Start(ctx, redoubt.GroupID(r.GetGroup()), r.GetExport(), r.GetRunner())
+	return &adminv1.StartMachineResponse{Placement: placementInfo(p)}, err
+}
+
+// toExport forwards to the node that has the disks.
+func toExport(ctx context.Context, r *router, request *adminv1.StartMachineRequest) (*admin.Client, error) {
+	if at, test := export.TestNode(request.GetExport()); test {
+		return r.peers.node(ctx, at)
+	}
+	return r.peers.writer(ctx, redoubt.GroupID(request.GetGroup()))
+}
+
+// GetPlacement says how far the machine of an export is.
+func (s *runners) GetPlacement(ctx context.Context, r *adminv1.GetPlacementRequest) (*adminv1.GetPlacementResponse, error) {
+	err := s.target.Node.Barrier(ctx)
+	return &adminv1.GetPlacementResponse{Placement: placementInfo(s.target.Dispatcher.Placement(redoubt.GroupID(r.GetGroup()), r.GetExport()))}, err
+}
+
+// GetScreenshot returns a machine's screen, as it is or as a check saw it.
+func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotRequest) (*adminv1.GetScreenshotResponse, error) {
+	get := s.target.Dispatcher.Screenshot
+	if r.GetCheck() != "" {
+		get = s.target.Dispatcher.KeptScreenshot
+	} else if from, _ := admin.PeerFrom(ctx); from.Role == pki.RoleViewer || from.Role == pki.RoleKeeper {
+		return nil, &redoubt.Error{Op: "take a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("a screen may show data, which the role %s does not read: %w", from.Role, redoubt.ErrDenied),
+			Hint: "ask an operator, or look at the screenshot of a check"}
+	}
+	png, err := get(ctx, redoubt.GroupID(r.GetGroup()), cmp.Or(r.GetCheck(), r.GetExport()))
+	return &adminv1.GetScreenshotResponse{Png: png}, err
+}
+
+// MapMachines changes what machines get at this site.
+func (s *runners) MapMachines(ctx context.Context, r *adminv1.MapMachinesRequest) (*adminv1.MapMachinesResponse, error) {
+	if from, _ := admin.PeerFrom(ctx); !from.Local && runner.Mapping(r.GetSet()).NamesFiles() {
+		return nil, &redoubt.Error{Op: "map machines", Err: fmt.Errorf("emulator and path name programs and files of the runners: %w", redoubt.ErrDenied), Hint: "set them as root on a master target"}
+	}
+	return &adminv1.MapMachinesResponse{}, s.target.Dispatcher.Map(ctx, redoubt.GroupID(r.GetGroup()), r.GetSet(), r.GetUnset())
+}
+
+// ListMachineMappings returns what MapMachines has set.
+func (s *runners) ListMachineMappings(ctx context.Context, _ *adminv1.ListMachineMappingsRequest) (*adminv1.ListMachineMappingsResponse, error) {
+	all, err := s.target.Dispatcher.Mappings(ctx)
+	out := &adminv1.ListMachineMappingsResponse{}
+	for _, m := range all {
+		out.Mappings = append(out.Mappings, &adminv1.MachineMapping{Group: string(m.Group), Values: m.Values})
+	}
+	return out, err
+}
+
+// CheckMachines asks the runners what they lack.
+func (s *runners) CheckMachines(ctx context.Context, r *adminv1.CheckMachinesRequest) (*adminv1.CheckMachinesResponse, error) {
+	fits, err := s.target.Dispatcher.Check(ctx, redoubt.GroupID(r.GetGroup()))
+	out := &adminv1.CheckMachinesResponse{Runners: s.target.Dispatcher.Runners()}
+	names := s.domainNames()
+	for _, f := range fits {
+		f.Lacks = append(f.Lacks, names.clashes(f)...)
+		out.Fits = append(out.Fits, &adminv1.MachineFit{Group: string(f.Group), Runner: f.Runner, Lacks: f.Lacks, LeftOut: f.LeftOut})
+	}
+	return out, err
+}
+
+func placementInfo(p *dispatch.Placement) *adminv1.Placement {
+	if p == nil {
+		return nil
+	}
+	out := &adminv1.Placement{Export: p.Export, Kind: string(export.KindFailover), Runner: p.Runner, Domain: p.Domain, State: string(p.State),
+		Problem: p.Problem, Hint: p.Hint, Proof: string(p.Proof), Network: p.Network, LeftOut: p.LeftOut}
+	if p.Epoch == 0 {
+		out.Kind = string(export.KindTest)
+	}
+	if p.ReadyAfter != 0 {
+		out.ReadyAfter = durationpb.New(p.ReadyAfter)
+	}
+	return out
+}
+
+func bootInfo(b *check.Boot) *adminv1.Boot {
+	if b == nil {
+		return nil
+	}
+	out := &adminv1.Boot{Runner: b.Runner, Proof: b.Proof, ScreenshotSha256: b.ScreenshotSHA256}
+	if b.ReadySeconds != 0 {
+		out.ReadyAfter = seconds(b.ReadySeconds)
+	}
+	return out
+}
+
+// notePlacements adds a group's machines at this site to its status.
+func (s *secondary) notePlacements(g *adminv1.Group) {
+	for _, p := range s.target.Dispatcher.Placements(redoubt.GroupID(g.Id)) {
+		g.Placements = append(g.Placements, placementInfo(p))
+		if p.Epoch == 0 {
+			continue
+		}
+		m := &adminv1.Machine{Name: p.Domain, Host: p.Runner, State: string(p.State), Problem: p.Problem, Hint: p.Hint}
+		switch p.State {
+		case runner.Booting, runner.Ready, runner.Unproven:
+			if m.State = "running"; p.Halted {
+				m.State = "stopping"
+			}
+		case runner.Off:
+			if !p.Halted {
+				m.Problem = "production is switched off at " + p.Runner
+			}
+		case runner.Failed, runner.Crashed:
+			m.State, m.Critical = "off", true
+		case runner.Unreachable:
+			m.State, m.Critical = "unknown", true
+		}
+		if a := p.Astray; a.Problem != "" && m.Critical {
+			m.Problem += "; " + a.Problem
+		} else if a.Problem != "" {
+			m.Problem, m.Hint, m.Critical = a.Problem, "at "+p.Runner+": "+a.Hint, true
+		}
+		g.Machine = m
+	}
+}
+
+// unfit is the reason to worry that no runner could start a machine.
+func (s *secondary) unfit(id redoubt.GroupID) []*adminv1.HealthReason {
+	why := s.target.Dispatcher.Unfit(id)
+	if why == "" || s.target.Dispatcher.Placement(id, "") != nil {
+		return nil
+	}
+	level := admin.HealthCritical
+	if why == dispatch.NoDefinition {
+		level = admin.HealthWarning
+	}
+	return []*adminv1.HealthReason{{Level: level, Code: "machine-unfit", Text: "a failover would not start the machine: " + why, Hint: "redoubt vm check " + string(id) + " tries again"}}
+}

@@ -1,0 +1,207 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/relay"
+	"github.com/redoubt-dr/redoubt/internal/relay/report"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
+	"github.com/redoubt-dr/redoubt/plan"
+	"github.com/redoubt-dr/redoubt/policy/store"
+	"github.com/redoubt-dr/redoubt/source"
+	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/target/export"
+)
+
+// Node is who answers.
+type Node struct {
+	Name        string
+	Roles       []string
+	Advertise   string // where others reach the node, HOST:PORT
+	Scripts     string // folder of the scripts of recovery plans, empty if there is none
+	Started     time.Time
+	Credentials *pki.Credentials // for calls to other nodes
+	Dial        netmux.Way       // to other nodes; nil means plain TCP
+	Logger      *slog.Logger
+
+	Config *config.Config
+	Groups *registry.Registry // nil without the role source
+	Relay  *relay.Relay       // nil without that role
+}
+
+// Source is what a Service asks of the role source.
+type Source interface {
+	Group(redoubt.GroupID) (*source.Group, error)
+	Groups() []*source.Group
+	Failures() []source.Failure
+}
+
+// Target is what a Service asks of the role target.
+type Target struct {
+	Registrar  *enrol.Registrar
+	Dispatcher *dispatch.Dispatcher
+	Ways       func(host pki.Identity) netmux.Ways // through relays; may be nil
+
+	Node    *cluster.Node
+	Store   *target.Store
+	Exports *export.Manager
+	Checker *check.Checker
+
+	Policies *store.Store
+	Specs    *groupspec.Site
+}
+
+// Service implements admin.Service: each part answers the requests about one thing. A part
+// that works without a role says so; what the others need is made sure of by the router.
+// It is safe for concurrent use.
+type Service struct {
+	*status
+	*health
+	*groups
+	*configuration
+	*hypervisor
+	*bookmarks
+	*points
+	*watch
+	*lags
+	*files
+	*retention
+	*policies
+	*tests
+	*failovers
+	*reachability
+	*branches
+	*runners
+	*receipts
+	*links
+	*relays
+	*comparisons
+	*nodes
+	*enrolment
+	signIns
+	*plans
+	*scripts
+
+	router *router
+}
+
+var _ adminv1connect.AdminServiceHandler = (*Service)(nil)
+
+// New returns the service of a node. A role that it does not have is nil.
+func New(n Node, src Source, t *Target) *Service {
+	p := &peers{self: n.Name, cred: n.Credentials, direct: n.Dial}
+	if t != nil {
+		p.cluster, p.ways = t.Node, t.Ways
+	}
+	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p}
+	here := &secondary{node: n, target: t}
+	h := &health{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
+	b := &branches{node: n, source: src, target: t, peers: p}
+	ts := &tests{secondary: here, branches: b, router: r}
+	sc := &scripts{node: n}
+	ps := &points{target: t, tests: ts}
+	rs := &relays{name: n.Name, relay: n.Relay, board: report.NewBoard(time.Now)}
+	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs}
+	s := &Service{
+		status:      st,
+		watch:       newWatch(st),
+		lags:        newLags(),
+		health:      h,
+		groups:      &groups{node: n, source: src, target: t},
+		hypervisor:  &hypervisor{src},
+		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
+		points:      ps,
+		files:       &files{past: ps, slots: make(chan struct{}, fileReaders)},
+		retention:   &retention{target: t},
+		policies:    &policies{target: t},
+		tests:       ts,
+		failovers:   &failovers{secondary: here, source: src, peers: p, board: rs.board},
+		runners:     &runners{t},
+		branches:    b,
+		links:       &links{source: src, target: t},
+		relays:      rs,
+		receipts:    &receipts{node: n, source: src, target: t, peers: p},
+		comparisons: &comparisons{source: src, target: t, peers: p, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
+		nodes:       &nodes{here},
+		enrolment:   &enrolment{t},
+		plans:       &plans{node: n, target: t, peers: p, scripts: sc},
+		scripts:     sc,
+		router:      r,
+
+		configuration: &configuration{n},
+		reachability:  &h.reach,
+	}
+	if t != nil && t.Registrar != nil {
+		t.Registrar.ReserveNames(s.nameInUse)
+	}
+	return s
+}
+
+// Router sends each request to the node that answers it. The service is served behind it.
+func (s *Service) Router() connect.Interceptor { return s.router }
+
+// DrivePlans begins to carry out runs of recovery plans, at a node with the role
+// target. A run whose node is silent for lease goes on at another one. It is
+// called once, before the first request.
+func (s *Service) DrivePlans(lease time.Duration) {
+	p := s.plans
+	site := planSite{secondary: s.failovers.secondary, peers: p.peers, router: s.router, failovers: s.failovers, tests: s.tests, scripts: s.scripts}
+	p.site, p.points = site, s.points
+	p.driver = plan.Open(plan.Options{ID: redoubt.NodeID(p.node.Name), Cluster: p.target.Node, Site: site, Logger: p.node.Logger, Lease: lease})
+}
+
+// Close ends what runs in the background. No call may be under way, or follow.
+func (s *Service) Close() error {
+	var err error
+	if s.plans.driver != nil {
+		err = s.plans.driver.Close()
+	}
+	return errors.Join(err, s.comparisons.roots.close())
+}
+
+var _ Source = (*source.Host)(nil)
+
+// protectedHere returns the group if its disks are protected on this host.
+func protectedHere(src Source, id redoubt.GroupID) *source.Group {
+	if src == nil {
+		return nil
+	}
+	g, err := src.Group(id)
+	if err != nil {
+		return nil
+	}
+	return g
+}
+
+// caller names who asks, as the catalog keeps it.
+func caller(ctx context.Context) string { return admin.Asker(ctx) }
+
+// stamp returns t in the schema's form, nil for the zero time.
+func stamp(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return admin.FromNanos(t.UnixNano())
+}
+
+// nbdURI returns how NBD clients name an export on a unix socket.
+func nbdURI(export, socket string) string { return "nbd+unix:///" + export + "?socket=" + socket }
+
+func millis(start time.Time) uint64 { return uint64(time.Since(start).Milliseconds()) }

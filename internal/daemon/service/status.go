@@ -1,0 +1,91 @@
+package service
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
+)
+
+// status says what this node knows: itself, its groups, the cluster, the disks that it
+// serves.
+type status struct {
+	node      Node
+	primary   *primary
+	secondary *secondary
+	peers     *peers
+	health    *health
+	relays    *relays
+}
+
+// GetStatus describes this node and what it knows. Of a group that is named it
+// also says how far the reverse replication of another node is.
+func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
+	out := &adminv1.GetStatusResponse{Node: &adminv1.NodeInfo{
+		Name: s.node.Name, Roles: s.node.Roles, Version: version.String(), Started: timestamppb.New(s.node.Started),
+		Now: timestamppb.Now(), Advertise: s.node.Advertise,
+	}}
+	want := redoubt.GroupID(r.GetGroup())
+	out.Groups = slices.Concat(s.primary.groups(want), s.secondary.groups(want))
+	if t := s.secondary.target; t != nil {
+		out.Cluster, out.Healing = s.secondary.clusterNodes(), healing(t.Store)
+		out.Operations = s.secondary.operations(catalog.OperationFilter{Group: want, UnderWay: true})
+	}
+	out.Node.Health, out.Node.Certificates = s.health.siteHealth(out.Cluster), s.health.certificates()
+	s.relays.traceWays(out.Groups)
+	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
+	for _, g := range out.Groups {
+		if want != "" && g.Role == "target" && g.Reverse == nil {
+			g.Reverse = s.reverseElsewhere(ctx, g.Id)
+		}
+		beside := s.health.beside(g, out.Node.Health)
+		beside.Site = slices.Concat(admin.WayHealth(g, out.Relays).Reasons, beside.Site)
+		g.Health = admin.Health(g, beside)
+	}
+	spooled := false
+	if s.node.Relay != nil {
+		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0
+	}
+	if want != "" && len(out.Groups) == 0 && !spooled {
+		return nil, noGroup(want)
+	}
+	return out, nil
+}
+
+// ListExports lists the disks that this node serves.
+func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (*adminv1.ListExportsResponse, error) {
+	want := redoubt.GroupID(r.GetGroup())
+	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), s.secondary.exports(want))}, nil
+}
+
+// reverseElsewhere returns how far the reverse replication of a group is that another
+// node ships, nil if none does or it does not answer.
+func (s *status) reverseElsewhere(ctx context.Context, group string) *adminv1.Reverse {
+	c, err := s.peers.writer(ctx, redoubt.GroupID(group))
+	if c == nil || err != nil {
+		return nil
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, writerPatience)
+	defer cancel()
+	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: group})
+	if err != nil {
+		s.node.Logger.Debug("the node that has production does not say how far reverse replication is", "group", group, "err", err)
+	}
+	for _, g := range r.GetGroups() {
+		if g.GetReverse() != nil {
+			return g.Reverse
+		}
+	}
+	return nil
+}
+
+// writerPatience bounds a question to the node that has production, for a status.
+const writerPatience = 3 * time.Second

@@ -1,0 +1,175 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"net"
+	"path/filepath"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
+	"github.com/redoubt-dr/redoubt/policy/store"
+	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// targetRole is a master target: its part of the cluster, its store and what it exports.
+type targetRole struct {
+	node      *cluster.Node
+	store     *target.Store
+	exports   *export.Manager
+	checker   *check.Checker
+	hosts     *rpc.Server // answers what hosts ask of the site
+	registrar *enrol.Registrar
+	policies  *store.Store
+	specs     *groupspec.Site
+	undo      cleanup
+
+	dispatcher *dispatch.Dispatcher
+}
+
+func (t *targetRole) close() error { return t.undo.run() }
+
+func openTarget(n *node) (t *targetRole, err error) {
+	t = &targetRole{}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, t.close())
+			t = nil
+		}
+	}()
+	c := n.cfg.Target
+	id := redoubt.NodeID(n.cfg.Name)
+	calls := rpc.NewServer(n.log)
+	pool := rpc.NewPool(n.dial(netmux.ProtoPeer, pki.RoleTarget))
+	t.undo.add(pool.Close)
+	t.undo.add(calls.Close)
+	// Before the rooms register their methods: a peer that calls too early gets
+	// an answer, not a refused handshake.
+	peerCalls := n.mux.Listener(netmux.ProtoPeer, pki.RoleTarget)
+	go n.report("peer calls", func() error { return calls.Serve(peerCalls) })
+
+	dir := filepath.Join(n.cfg.DataDir, "cluster")
+	if err := foundedBefore(n, dir); err != nil {
+		return t, err
+	}
+	var peers []cluster.Peer
+	for _, b := range c.Bootstrap {
+		peers = append(peers, cluster.Peer{ID: b.Name, Addr: b.Address})
+	}
+	t.node, err = cluster.Open(cluster.Options{
+		ID: id, Advertise: n.cfg.Advertise, Dir: dir, Bootstrap: peers, Join: c.Join, Domain: c.Domain,
+		Dial: func(ctx context.Context, addr, proto string) (net.Conn, error) {
+			return n.machine.Dial.Dial(ctx, addr, proto, n.cred, pki.RoleTarget)
+		},
+		SetCluster:   n.mux.SetCluster,
+		RaftListener: n.mux.Listener(netmux.ProtoRaft, pki.RoleTarget),
+		RPC:          calls, Pool: pool, Logger: n.log, Timeouts: cluster.Timeouts{Owner: time.Duration(c.OwnerTimeout)},
+		OnFatal: func(err error) {
+			select {
+			case n.fatal <- err:
+			default:
+			}
+		},
+	})
+	if err != nil {
+		return t, err
+	}
+	t.undo.add(t.node.Close)
+	t.takeLines(n)
+	var policy *catalog.Policy
+	if c.Retention != "" {
+		p, err := catalog.ParsePolicy(c.Retention)
+		if err != nil {
+			return t, err
+		}
+		policy = &p
+	}
+	scrubRate := int64(c.Scrub.Rate)
+	if scrubRate == 0 {
+		scrubRate = -1 // never
+	}
+	t.store, err = target.Open(target.Options{
+		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool,
+		Logger: n.log, Now: n.machine.Now, Uptime: n.machine.Uptime, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota), SharesLink: t.sharesLink,
+		CacheBytes: int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
+		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
+	})
+	if err != nil {
+		return t, err
+	}
+	t.undo.add(t.store.Close)
+	t.dispatcher = t.newDispatcher(n)
+	t.exports, err = export.Open(export.Options{
+		ID: id, Node: t.node, Store: t.store, Machines: t.dispatcher,
+		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
+		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate),
+		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),
+		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed,
+		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
+	})
+	if err != nil {
+		return t, err
+	}
+	t.undo.add(t.exports.Close)
+	t.dispatcher.Attach(t.exports)
+	t.checker, err = openChecker(n, t)
+	if err != nil {
+		return t, err
+	}
+	t.undo.add(t.checker.Close)
+	t.hosts = rpc.NewServer(n.log)
+	t.undo.add(t.hosts.Close)
+	t.dispatchMachines(n)
+	t.openGateway(n, t.lendShares(n))
+	home.ServeReports(t.hosts, t.node)
+	home.ServeMarks(t.hosts, t.node)
+	t.keepPolicies(n, policy)
+	t.keepGroupSpecs()
+	t.enrolHosts(n)
+	return t, nil
+}
+
+// serveHosts comes when t.hosts has all its methods.
+func (t *targetRole) serveHosts(n *node) {
+	rpc.HandleJSON(t.hosts, methodReached, t.reached)
+	l := n.mux.Listener(netmux.ProtoSite, pki.DaemonRoles()...)
+	go n.report("calls of hosts", func() error { return t.hosts.Serve(l) })
+}
+
+func openChecker(n *node, t *targetRole) (*check.Checker, error) {
+	c := n.cfg.Target.Checks
+	o := check.Options{
+		Node: t.node, Store: t.store, Exports: t.exports, Credentials: n.cred, Name: n.cfg.Name, Dir: filepath.Join(n.cfg.DataDir, "checks"),
+		Scripts: hook.Dir(c.Scripts), Shipped: shippedChecks(), Time: time.Duration(c.Time), Boot: t.dispatcher.Boot, Logger: n.log,
+	}
+	for _, s := range c.Schedule {
+		at, err := timeline.ParsePoint(s.At)
+		if err != nil {
+			return nil, err
+		}
+		o.Schedule = append(o.Schedule, check.Scheduled{Group: redoubt.GroupID(s.Group), Script: s.Script, At: at, Every: time.Duration(s.Every), NoHash: !s.Hash})
+	}
+	return check.Open(o)
+}
+
+// hydratePolicy reads target.hydrate, which was checked.
+func hydratePolicy(s string) export.HydratePolicy {
+	if s == "none" {
+		return export.HydrateNone
+	}
+	return export.HydratePolicy(s)
+}
