@@ -73,7 +73,7 @@ simulate: ## random commands and mishaps on a whole site in one process: MINUTES
 fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root
 	REDOUBT_FS_ROUNDS=$(or $(ROUNDS),30) $(GO) test -count=1 -v -timeout 60m -run 'TestFileSystems' ./systest
 
-# The judges of failover and of the cluster; see docs/TESTING.md.
+# The judges of failover and of the cluster; see docs/internals/testing.md.
 # With BROKEN=name they check instead that this broken build is detected.
 SEED_FLAG = -judge.seed=$(or $(SEED),0)
 JUDGE = $(GO) test -count=1 -v ./systest $(if $(filter-out 0,$(BROKEN)),-timeout 30m -run '^TestBroken(?i)$(BROKEN)' -args $(SEED_FLAG),$(1) -args $(SEED_FLAG) $(2))

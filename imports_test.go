@@ -22,7 +22,7 @@ type importRule struct {
 var libraries = []string{".", "internal/base", "internal/document"}
 
 // importTable holds the direction in which data flows. The longest path that
-// fits decides. See docs/ARCHITECTURE.md.
+// fits decides. See docs/internals/architecture.md.
 var importTable = []importRule{
 	{".", nil},
 	{"internal/base", []string{"."}},
@@ -126,7 +126,7 @@ func TestImportsFollowTheData(t *testing.T) {
 		rel := relative(p.ImportPath)
 		r, ok := find(rel)
 		if !ok {
-			t.Errorf("%s has no line in the import table: add one, and say in docs/ARCHITECTURE.md what it is for", rel)
+			t.Errorf("%s has no line in the import table: add one, and say in docs/internals/architecture.md what it is for", rel)
 			continue
 		}
 		for _, bad := range []string{"util", "utils", "common", "types", "helpers"} {

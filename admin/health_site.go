@@ -139,9 +139,9 @@ func (h *health) certificates(s Site) {
 		if left >= certificateWarning {
 			continue
 		}
-		who, hint := c.GetHolder(), "its holder runs redoubt renew; or issue another one and replace its files, which needs no restart: docs/CERTIFICATES.md"
+		who, hint := c.GetHolder(), "its holder runs redoubt renew; or issue another one and replace its files, which needs no restart: docs/guides/certificates.md"
 		if c.GetKind() == "authority" {
-			who, hint = "the authority "+who, "make a new authority, node by node and without an outage: docs/CERTIFICATES.md"
+			who, hint = "the authority "+who, "make a new authority, node by node and without an outage: docs/guides/certificates.md"
 		}
 		day := c.GetExpires().AsTime().Format(time.DateOnly)
 		if left <= 0 {
@@ -151,7 +151,7 @@ func (h *health) certificates(s Site) {
 		h.add(left < certificateCritical, "certificate", hint, "the certificate of %s ends on %s, in %s: its connections end with it", who, day, inDays(left))
 	}
 	if s.OpenKey != "" {
-		h.add(false, "open-key", "chmod 600 "+s.OpenKey+"; if it may have been copied, revoke its certificate: docs/CERTIFICATES.md",
+		h.add(false, "open-key", "chmod 600 "+s.OpenKey+"; if it may have been copied, revoke its certificate: docs/guides/certificates.md",
 			"every user of the host may read the private key of this node")
 	}
 }

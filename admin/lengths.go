@@ -53,6 +53,6 @@ func checkLengths(request any) error {
 			return nil
 		}
 		return &redoubt.Error{Op: "check request field", Object: string(field.Name()),
-			Err: fmt.Errorf("it has %d bytes, and the limit is %d: %w", n, limit, redoubt.ErrInvalid), Hint: "see docs/LIMITS.md"}
+			Err: fmt.Errorf("it has %d bytes, and the limit is %d: %w", n, limit, redoubt.ErrInvalid), Hint: "see docs/reference/limits.md"}
 	})
 }

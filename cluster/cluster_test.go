@@ -311,7 +311,7 @@ func noErr(t testing.TB, err error) {
 }
 
 // image is the node's catalog as bytes: the records of a snapshot (see
-// docs/formats/cluster.md) without the header, which counts entries that change
+// docs/internals/formats/cluster.md) without the header, which counts entries that change
 // nothing, the dedupe table, and the running checksums.
 func (h *host) image() string {
 	var b bytes.Buffer

@@ -57,7 +57,7 @@ func (c claims) person(o *config.OIDC) (who Person, err error) {
 		return who, denied("sign in", "the identity provider left out the claim "+o.GroupsClaim+" of "+who.Name+", as Entra ID does for more than 200 groups",
 			"assign app roles and set console.oidc.groups_claim to roles, or send only the groups that are assigned to the application")
 	default:
-		return who, c.missing(o.GroupsClaim, "have the provider add it to the ID token, or change console.oidc.groups_claim: see docs/CONSOLE.md")
+		return who, c.missing(o.GroupsClaim, "have the provider add it to the ID token, or change console.oidc.groups_claim: see docs/guides/console.md")
 	}
 	return who, who.check()
 }

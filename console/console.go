@@ -1,6 +1,6 @@
 // Package console serves the web console: its pages, which are built from console/web, the
 // sign-in, and the admin RPC for those who have signed in. It decides who a person is; what a
-// person may do is decided by the admin service. See docs/CONSOLE.md.
+// person may do is decided by the admin service. See docs/guides/console.md.
 package console
 
 import (

@@ -16,7 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
-// See docs/formats/console.md.
+// See docs/internals/formats/console.md.
 const (
 	fileHead = "redoubt-sessions 1 %08x\n" // CRC32C of what follows the line
 	maxFile  = 16 << 20                    // bytes

@@ -117,7 +117,7 @@ func (f *brokenFile) WritevAt(bufs [][]byte, off int64) (int, error) {
 }
 
 // damage flips a bit in the payload of every 16th batch and makes the
-// checksums fit, as if nothing had been checked. See docs/formats/journal.md.
+// checksums fit, as if nothing had been checked. See docs/internals/formats/journal.md.
 func (b *brokenFS) damage(bufs [][]byte) [][]byte {
 	const offCRC, offCount, offDesc, descSize, descLen, descCRC = 12, 88, 96, 40, 24, 28
 	le := binary.LittleEndian

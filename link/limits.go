@@ -1,6 +1,6 @@
 // Package link holds the hosts of a primary site to one limit together. The catalog has the
 // limits; the leader of the secondary lends each host a share (Broker), which the host
-// renews every second (Share). See docs/LINK.md.
+// renews every second (Share). See docs/guides/bandwidth.md.
 package link
 
 import (

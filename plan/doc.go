@@ -1,6 +1,6 @@
 // Package plan reads recovery plans and carries them out.
 //
-// A plan is a YAML document (docs/PLANS.md): ordered stages of protection
+// A plan is a YAML document (docs/guides/recovery-plans.md): ordered stages of protection
 // groups, with scripts and confirmations before and after. Parse reads it strictly and
 // reports all of its faults at once; Steps says what a run of it does, in order;
 // Predict says how long that takes, from former runs.

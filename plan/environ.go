@@ -46,7 +46,7 @@ func stamp(t time.Time) string {
 	return t.UTC().Format(time.RFC3339Nano)
 }
 
-// environ is what a script of the run is told. docs/PLANS.md lists it.
+// environ is what a script of the run is told. docs/guides/recovery-plans.md lists it.
 func environ(r *catalog.Run, s Step, attempt uint64) ([]string, error) {
 	var exports strings.Builder
 	for i := range r.Steps {

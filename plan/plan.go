@@ -7,7 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 )
 
-// Plan is a recovery plan. docs/PLANS.md explains every key.
+// Plan is a recovery plan. docs/guides/recovery-plans.md explains every key.
 type Plan struct {
 	Version     int               `yaml:"version"` // of the format: 1
 	Name        string            `yaml:"name"`

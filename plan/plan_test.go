@@ -243,7 +243,7 @@ func TestWarningsAreStoredWithTheHint(t *testing.T) {
 // Every key of a plan has a line in the reference, and every example there and
 // in packaging is read as it stands.
 func TestReference(t *testing.T) {
-	b, err := os.ReadFile("../docs/PLANS.md")
+	b, err := os.ReadFile("../docs/guides/recovery-plans.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func TestReference(t *testing.T) {
 		key = regexp.MustCompile(`\.(pre|post|cleanup)\[\]`).ReplaceAllString(key, ".ACTIONS[]")
 		n++
 		if !strings.Contains(doc, "| `"+key+"` |") {
-			t.Errorf("docs/PLANS.md has no line for %s", key)
+			t.Errorf("docs/guides/recovery-plans.md has no line for %s", key)
 		}
 	}
 	walk(reflect.TypeFor[Plan](), "")
@@ -281,7 +281,7 @@ func TestReference(t *testing.T) {
 	}
 	for _, m := range blocks {
 		if _, err := Parse([]byte(m[1]), nil); err != nil {
-			t.Errorf("an example of docs/PLANS.md: %v\n%s", err, m[1])
+			t.Errorf("an example of docs/guides/recovery-plans.md: %v\n%s", err, m[1])
 		}
 	}
 	for _, f := range files {

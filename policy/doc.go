@@ -2,5 +2,5 @@
 // the secondary site (policy/store) and each host (policy/follow) come to the same
 // decision by calling Set.Decide.
 //
-// The manual is docs/POLICIES.md; the reasons are in DESIGN.md.
+// The manual is docs/guides/policies.md; the reasons are in DESIGN.md.
 package policy

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// The methods that a host calls at the secondary site: docs/formats/policy.md.
+// The methods that a host calls at the secondary site: docs/internals/formats/policy.md.
 const (
 	MethodFetch  = "policy.fetch"  // Question -> Answer
 	MethodReport = "policy.report" // Report -> nothing

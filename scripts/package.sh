@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds a .deb and an .rpm for each architecture, with SBOMs and SHA256SUMS:
 # scripts/package.sh [ARCH...], by default amd64 and arm64. One commit and one version
-# of Go give the same bytes. OUT, VERSION, MAINTAINER: see docs/PACKAGES.md.
+# of Go give the same bytes. OUT, VERSION, MAINTAINER: see docs/start/install.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022

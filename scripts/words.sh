@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # word (extended regular expression) | what to write; the terms are in the
-# glossary of docs/ARCHITECTURE.md
+# glossary of docs/internals/architecture.md
 words='
 anew|again, recreated
 rot|corrupt data

@@ -1,5 +1,5 @@
 // Package seed is the file in which a group's disks are carried to the secondary site:
-// docs/formats/seed.md.
+// docs/internals/formats/seed.md.
 //
 // A seed is never trusted to be the disks. It is read while they are written to and may be
 // weeks old; it only spares the comparison by hashes that follows from shipping much.

@@ -8,7 +8,7 @@ import (
 )
 
 // AppendOutline appends the head in about a fifth of its bytes: without the group, the number
-// of entries, and what follows from the data. See docs/formats/trunk.md.
+// of entries, and what follows from the data. See docs/internals/formats/trunk.md.
 func (d *Delta) AppendOutline(b []byte) []byte {
 	b = wire.AppendUvarints(b, uint64(d.Epoch), uint64(d.First), uint64(d.Last-d.First),
 		uint64(d.FirstTime), uint64(d.LastTime-d.FirstTime), uint64(d.Baseline))

@@ -29,7 +29,7 @@ func scripts(t *testing.T, body map[string]string) string {
 	return dir
 }
 
-// rootHash is what docs/formats/receipt.md says of the model's disks at p.
+// rootHash is what docs/internals/formats/receipt.md says of the model's disks at p.
 func (b *bed) rootHash(p redoubt.Position) string {
 	b.Helper()
 	b.must(b.state.Seek(p))

@@ -17,7 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 )
 
-// newCommandBed is newBed, with its group moved out of the file as docs/GROUPS.md says.
+// newCommandBed is newBed, with its group moved out of the file as docs/guides/disks.md says.
 func newCommandBed(t *testing.T) *bed {
 	b := newBed(t)
 	src := b.site.Source

@@ -20,10 +20,10 @@ import (
 
 var wholeSystem = flag.Bool("guest.systemd", false, "also emulate a host with systemd, which takes minutes")
 
-// inUseBlock returns the lines of a block of docs/IN-USE.md.
+// inUseBlock returns the lines of a block of docs/guides/attach.md.
 func (b *bed) inUseBlock(heading string, n int) []string {
 	b.Helper()
-	page, err := os.ReadFile("../docs/IN-USE.md")
+	page, err := os.ReadFile("../docs/guides/attach.md")
 	b.must(err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	return strings.Split(strings.TrimSpace(strings.Split(section, "```")[2*n+1]), "\n")

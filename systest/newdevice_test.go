@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
-// A new host whose disks are devices is asked whether it is meant, as docs/FAILOVER.md says, and
+// A new host whose disks are devices is asked whether it is meant, as docs/emergency/primary-lost.md says, and
 // goes on then. From there on a data_dir that is not mounted is missed, and nothing begins in its place.
 func TestNewHostWithDevices(t *testing.T) {
 	if os.Getuid() != 0 {

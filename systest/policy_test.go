@@ -45,7 +45,7 @@ func TestPolicyReachesAllGroups(t *testing.T) {
 	b.journals(off, few, 12<<20)
 }
 
-// The commands of docs/POLICIES.md, with every subject of a policy.
+// The commands of docs/guides/policies.md, with every subject of a policy.
 func TestPolicyFromPutToDelete(t *testing.T) {
 	b := newPolicyBed(t, scripts(t, map[string]string{"fine": "exit 0\n"}))
 	const gold = `name: gold

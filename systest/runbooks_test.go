@@ -17,14 +17,14 @@ import (
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
-// The example values of docs/FAILOVER.md.
+// The example values of docs/emergency/primary-lost.md.
 const (
 	exampleTime   = "2026-03-01T12:00:00Z"
 	exampleBranch = "unstored-2-k7q2mx4a"
 	exampleSize   = "20G"
 )
 
-// drill is a reader of docs/FAILOVER.md who knows what the disk must hold.
+// drill is a reader of docs/emergency/primary-lost.md who knows what the disk must hold.
 type drill struct {
 	*reader
 	t1, t2 *site.Node
@@ -32,9 +32,9 @@ type drill struct {
 	writes int
 }
 
-// Every command block of docs/FAILOVER.md is run as it is printed, on a site that the README has set up.
+// Every command block of docs/emergency/primary-lost.md is run as it is printed, on a site that the README has set up.
 func TestFailoverRunbooks(t *testing.T) {
-	r := newReader(t, "../docs/FAILOVER.md")
+	r := newReader(t, "../docs/emergency/primary-lost.md")
 	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: r.setUpSite()}
 	d.run(typed{"t1", "redoubt host label host1 env=prod"})
 	gold, err := os.ReadFile("../packaging/policies/gold.yaml")
@@ -170,7 +170,7 @@ func (d *drill) replaceDisk() {
 	d.atHome()
 }
 
-// leave runs the section "Leave" of docs/OPERATIONS.md, up to the removal of the package.
+// leave runs the section "Leave" of docs/guides/nodes.md, up to the removal of the package.
 func (d *drill) leave() {
 	d.write(d.host)
 	d.unused("shop")
@@ -179,7 +179,7 @@ func (d *drill) leave() {
 	for _, b := range branches.Branches {
 		d.run(typed{"host1", "redoubt branch drop shop " + b.Id})
 	}
-	page, err := os.ReadFile("../docs/OPERATIONS.md")
+	page, err := os.ReadFile("../docs/guides/nodes.md")
 	d.must(err)
 	_, section, _ := bytes.Cut(page, []byte("\n## Leave\n"))
 	section, _, _ = bytes.Cut(section, []byte("\n## "))

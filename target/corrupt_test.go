@@ -46,7 +46,7 @@ func fileOf(n uint64) string {
 	return string(b) + ".shards"
 }
 
-// headerOf is the length of a record's header: see docs/formats/shardlog.md.
+// headerOf is the length of a record's header: see docs/internals/formats/shardlog.md.
 func headerOf(i segment.Info) int64 {
 	return 80 + int64(len(i.Group)) + int64(len(i.UUID)) + 4*((int64(i.ShardLen)+65535)/65536) + 4
 }

@@ -8043,7 +8043,7 @@ func (x *DiskExtents) GetTruncated() bool {
 	return false
 }
 
-// ErrorDetail travels with every refusal. See docs/CLI.md for the reasons.
+// ErrorDetail travels with every refusal. See docs/reference/cli.md for the reasons.
 type ErrorDetail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`   // stable name of the condition, such as "state" or "fenced"

@@ -196,7 +196,7 @@ type Check struct {
 	Node          string                 `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
 	Passed        bool                   `protobuf:"varint,7,opt,name=passed,proto3" json:"passed,omitempty"`
 	Rto           *durationpb.Duration   `protobuf:"bytes,8,opt,name=rto,proto3" json:"rto,omitempty"`                       // from the request to the first byte of every disk
-	Receipt       []byte                 `protobuf:"bytes,9,opt,name=receipt,proto3" json:"receipt,omitempty"`               // signed: docs/formats/receipt.md
+	Receipt       []byte                 `protobuf:"bytes,9,opt,name=receipt,proto3" json:"receipt,omitempty"`               // signed: docs/internals/formats/receipt.md
 	NotRun        bool                   `protobuf:"varint,10,opt,name=not_run,json=notRun,proto3" json:"not_run,omitempty"` // the script could not look at the disks: no verdict on the point
 	Boot          *Boot                  `protobuf:"bytes,11,opt,name=boot,proto3" json:"boot,omitempty"`                    // unset unless a machine was started
 	unknownFields protoimpl.UnknownFields

@@ -1,6 +1,6 @@
 // Proof measures what verification costs on a real site of one source and three nodes: the time
 // of a repeated proof, the size of the chunk digests, and the effect of a background pass on
-// foreground I/O. See docs/PERFORMANCE.md.
+// foreground I/O. See docs/plan/performance.md.
 package main
 
 import (

@@ -35,7 +35,7 @@ const (
 // JobStep is a step of a job. The numbers are part of the stored formats.
 type JobStep uint8
 
-// The steps. What each does, and who does it, stands in docs/formats/cluster.md.
+// The steps. What each does, and who does it, stands in docs/internals/formats/cluster.md.
 const (
 	StepNone    JobStep = 0
 	StepShip    JobStep = 1 // the source ships until it is close behind

@@ -10,7 +10,7 @@ import (
 // numbers are part of the stored formats and never change.
 type State uint8
 
-// The states. Their meaning stands in docs/formats/cluster.md.
+// The states. Their meaning stands in docs/internals/formats/cluster.md.
 const (
 	StateNone                  State = 0 // no state: Group.Prior when there is none
 	StateUnprotected           State = 1

@@ -10,11 +10,11 @@ import (
 
 //go:generate go test -run ^TestStatesAreDocumented$ -args -write
 
-var write = flag.Bool("write", false, "write docs/STATES.md instead of comparing it")
+var write = flag.Bool("write", false, "write docs/reference/states.md instead of comparing it")
 
-// docs/STATES.md is made from the table, so it cannot say anything else.
+// docs/reference/states.md is made from the table, so it cannot say anything else.
 func TestStatesAreDocumented(t *testing.T) {
-	const path = "../../docs/STATES.md"
+	const path = "../../docs/reference/states.md"
 	want := statesDoc()
 	if *write {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -24,7 +24,7 @@ func TestStatesAreDocumented(t *testing.T) {
 	}
 	got, err := os.ReadFile(path)
 	if err != nil || string(got) != want {
-		t.Errorf("docs/STATES.md is not what the table says (%v): go generate ./cluster/catalog", err)
+		t.Errorf("docs/reference/states.md is not what the table says (%v): go generate ./cluster/catalog", err)
 	}
 	for _, s := range States() {
 		if s.Meaning() == "" {

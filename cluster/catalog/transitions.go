@@ -18,7 +18,7 @@ type Transition struct {
 }
 
 // Transitions returns the row of the table for s: which operations are allowed
-// and where they lead. This table is the only place that knows; docs/STATES.md
+// and where they lead. This table is the only place that knows; docs/reference/states.md
 // is made from it.
 func Transitions(s State) []Transition {
 	to := func(op Operation, next State) Transition { return Transition{Op: op, Next: next} }

@@ -67,5 +67,5 @@ func requireNBD(ctx context.Context, devices string) error {
 		return nil
 	}
 	return &redoubt.Error{Op: "attach disk", Err: fmt.Errorf("this kernel has no NBD driver (modprobe nbd: %s): %w", cmp.Or(strings.TrimSpace(string(out)), err.Error()), redoubt.ErrUnavailable),
-		Hint: "install the kernel's modules; or show the disk as a file with nbdfuse: see \"Use the disk\" in docs/GETTING-STARTED.md"}
+		Hint: "install the kernel's modules; or show the disk as a file with nbdfuse: see \"Use the disk\" in docs/start/tutorial.md"}
 }

@@ -42,7 +42,7 @@ func TestCertificateCommandsAreWhole(t *testing.T) {
 
 // Every command and every flag has a place in the reference.
 func TestEveryCommandIsDocumented(t *testing.T) {
-	b, err := os.ReadFile("../../docs/CLI.md")
+	b, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,11 +58,11 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 		}
 		n++
 		if !strings.Contains(doc, "`"+c.CommandPath()) {
-			t.Errorf("docs/CLI.md does not name %q", c.CommandPath())
+			t.Errorf("docs/reference/cli.md does not name %q", c.CommandPath())
 		}
 		c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 			if f.Name != "help" && !strings.Contains(doc, "`--"+f.Name) {
-				t.Errorf("docs/CLI.md does not name --%s of %q", f.Name, c.CommandPath())
+				t.Errorf("docs/reference/cli.md does not name --%s of %q", f.Name, c.CommandPath())
 			}
 		})
 	}
@@ -70,7 +70,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 	walk(root)
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		if !strings.Contains(doc, "| `--"+f.Name) {
-			t.Errorf("docs/CLI.md does not name the global flag --%s", f.Name)
+			t.Errorf("docs/reference/cli.md does not name the global flag --%s", f.Name)
 		}
 	})
 	if n < 20 {

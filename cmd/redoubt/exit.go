@@ -14,7 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 )
 
-// The exit codes; docs/CLI.md promises them.
+// The exit codes; docs/reference/cli.md promises them.
 const (
 	exitOK          = 0
 	exitFailed      = 1 // anything else

@@ -123,7 +123,7 @@ func renewCommand(a *app) *cobra.Command {
 				return err
 			}
 			if len(cred.Trust().Nodes) == 0 {
-				return &redoubt.Error{Op: "renew", Object: a.identity, Err: fmt.Errorf("it was issued by hand: %w", redoubt.ErrState), Hint: "issue another one: docs/CERTIFICATES.md"}
+				return &redoubt.Error{Op: "renew", Object: a.identity, Err: fmt.Errorf("it was issued by hand: %w", redoubt.ErrState), Hint: "issue another one: docs/guides/certificates.md"}
 			}
 			if err := enrol.Renew(c.Context(), cred, relays.or(cred.Trust().Nodes), ""); err != nil {
 				return err

@@ -165,7 +165,7 @@ func (m *machine) newcomer() enrol.Newcomer {
 
 // configuration returns the text of redoubtd.yaml.
 func (m *machine) configuration() []byte {
-	b := []byte("# Every key is explained in CONFIG.md.\n")
+	b := []byte("# Every key is explained in docs/reference/configuration.md.\n")
 	for _, kv := range [][2]string{{"name", m.name}, {"advertise", m.advertise}, {"listen", m.listen}, {"data_dir", m.dataDir}, {"run_dir", m.runDir}, {"identity", m.identity}} {
 		if kv[1] != "" {
 			b = fmt.Appendf(b, "%s: %q\n", kv[0], kv[1])

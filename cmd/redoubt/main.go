@@ -1,6 +1,6 @@
 // Command redoubt is the operator's command: it asks a redoubtd over its admin
 // RPC, makes certificates, and reads journals and shard logs offline. Every
-// command stands in docs/CLI.md.
+// command stands in docs/reference/cli.md.
 package main
 
 import (

@@ -96,7 +96,7 @@ are there. The exit code is 2 if anything is wrong.`,
 			if err := a.show(r, func(w io.Writer) { printValidation(w, args[0], r) }); err != nil || len(r.Faults) == 0 {
 				return err
 			}
-			return &redoubt.Error{Op: "validate plan", Object: args[0], Err: fmt.Errorf("%d faults: %w", len(r.Faults), redoubt.ErrInvalid), Hint: "every key is explained in docs/PLANS.md"}
+			return &redoubt.Error{Op: "validate plan", Object: args[0], Err: fmt.Errorf("%d faults: %w", len(r.Faults), redoubt.ErrInvalid), Hint: "every key is explained in docs/guides/recovery-plans.md"}
 		}),
 	}
 	c.Flags().BoolVar(&offline, "offline", false, "ask no node: check the file only")

@@ -32,7 +32,7 @@ func readPolicy(path string) (b []byte, err error) {
 		b, err = io.ReadAll(io.LimitReader(f, policy.MaxText+1))
 	}
 	if err != nil {
-		return nil, &redoubt.Error{Op: "read policy", Err: err, Hint: "an example is in docs/POLICIES.md"}
+		return nil, &redoubt.Error{Op: "read policy", Err: err, Hint: "an example is in docs/guides/policies.md"}
 	}
 	return b, nil
 }
@@ -63,7 +63,7 @@ func (a *app) previewPolicy(ctx context.Context, path string, offline bool, vali
 	}); err != nil {
 		return err
 	}
-	return &redoubt.Error{Op: "validate policy", Object: path, Err: redoubt.ErrInvalid, Hint: "every key is explained in docs/POLICIES.md"}
+	return &redoubt.Error{Op: "validate policy", Object: path, Err: redoubt.ErrInvalid, Hint: "every key is explained in docs/guides/policies.md"}
 }
 
 func policyValidateCommand(a *app) *cobra.Command {

@@ -61,7 +61,7 @@ func (m *machine) found(authority string) error {
 		return nil
 	case cred != nil || m.configured:
 		return &redoubt.Error{Op: "found site", Err: fmt.Errorf("this machine has a certificate in %s, or %s: %w", m.identity, m.config, redoubt.ErrExists),
-			Hint: "move both away to begin again; a site that was set up by hand gets an authority by redoubt site rotate: docs/CERTIFICATES.md"}
+			Hint: "move both away to begin again; a site that was set up by hand gets an authority by redoubt site rotate: docs/guides/certificates.md"}
 	}
 	if err := m.checkDataDir(""); err != nil {
 		return err

@@ -244,7 +244,7 @@ func FuzzParse(f *testing.F) {
 
 // Every key has a line in the reference.
 func TestEveryKeyIsDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/CONFIG.md")
+	doc, err := os.ReadFile("../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +272,7 @@ func TestEveryKeyIsDocumented(t *testing.T) {
 	}
 	for _, k := range keys {
 		if !strings.Contains(string(doc), "| `"+k+"` |") {
-			t.Errorf("docs/CONFIG.md has no line for %s", k)
+			t.Errorf("docs/reference/configuration.md has no line for %s", k)
 		}
 	}
 }

@@ -124,7 +124,7 @@ func (k *checker) oidc(o *OIDC) {
 		k.add("console.oidc.issuer", strconv.Quote(o.Issuer)+" is no https address", "as the provider's /.well-known/openid-configuration has it")
 	}
 	if o.ClientID == "" {
-		k.add("console.oidc.client_id", "is missing", "register the console at the provider: docs/CONSOLE.md")
+		k.add("console.oidc.client_id", "is missing", "register the console at the provider: docs/guides/console.md")
 	}
 	if o.ClientSecretFile != "" {
 		k.path("console.oidc.client_secret_file", o.ClientSecretFile)

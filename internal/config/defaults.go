@@ -16,7 +16,7 @@ const DefaultPort = "7700"
 
 // preset fills a value before the file is read over it, so that an explicit
 // zero is a zero and is judged as one. Every default stands in this file and in
-// docs/CONFIG.md.
+// docs/reference/configuration.md.
 func (c *Config) preset() {
 	c.DataDir = "/var/lib/redoubt"
 	c.RunDir = "/run/redoubt"

@@ -36,7 +36,7 @@ func Load(path string) (*Config, error) {
 	}
 	c, err := Parse(b)
 	if err != nil {
-		return fail(err, "every key is explained in docs/CONFIG.md")
+		return fail(err, "every key is explained in docs/reference/configuration.md")
 	}
 	return c, nil
 }

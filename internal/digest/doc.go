@@ -12,5 +12,5 @@
 //   - A Memo serves recovery points. Their data never changes, so a sum is stored with a
 //     fingerprint of the writes that make up the chunk, and holds wherever the fingerprint does.
 //
-// The files are described in docs/formats/digests.md.
+// The files are described in docs/internals/formats/digests.md.
 package digest

@@ -1,7 +1,7 @@
 // Package enrol gives hosts their certificates, and keeps them alive. A Registrar on each
 // node of the secondary site admits keys by tokens and remembers them in the catalog; an
 // Agent in each daemon follows what the site trusts, and has its certificate renewed.
-// docs/CERTIFICATES.md has the rules, docs/formats/enrol.md the bytes.
+// docs/guides/certificates.md has the rules, docs/internals/formats/enrol.md the bytes.
 //
 //   - A host is its key. It proves that key in a handshake in which its certificate counts
 //     for nothing, so one that has expired is renewed like any other.

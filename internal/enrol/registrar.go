@@ -103,7 +103,7 @@ func (r *Registrar) Run(ctx context.Context, log *slog.Logger) {
 func (r *Registrar) signer(t pki.Trust) (*pki.Signer, error) {
 	const op = "issue certificate"
 	if t.Signer == "" {
-		return nil, refuse(op, "", redoubt.ErrState, "its certificates are made with `redoubt ca issue`; or give it one with `redoubt ca delegate` and `redoubt site rotate --authority`: docs/CERTIFICATES.md", "this site has no authority of its own")
+		return nil, refuse(op, "", redoubt.ErrState, "its certificates are made with `redoubt ca issue`; or give it one with `redoubt ca delegate` and `redoubt site rotate --authority`: docs/guides/certificates.md", "this site has no authority of its own")
 	}
 	s, err := r.cred.Signer(t.Signer)
 	if errors.Is(err, redoubt.ErrNotFound) {

@@ -4,7 +4,7 @@
 // A host sends all of its Specs when it starts and after each change. The site stores them in one
 // catalog document per host. It keeps the Spec of a group that the host leaves out for as long as
 // it has the group itself, and marks that group as missing: a new, empty host therefore erases
-// nothing. The calls and the document are described in docs/formats/groups.md.
+// nothing. The calls and the document are described in docs/internals/formats/groups.md.
 package groupspec
 
 import (

@@ -56,7 +56,7 @@ func (s survey) needs(p *Packages, upgrade bool) (*packageFile, error) {
 	case !s.systemd:
 		return nil, &Failure{Unsupported, "systemd does not run there", `install there with "make install", then: redoubt join --no-start`}
 	case s.unpackaged:
-		return nil, &Failure{OtherVersion, "it has /usr/local/bin/redoubtd, which is from no package", `docs/PACKAGES.md tells how to go from "make install" to a package`}
+		return nil, &Failure{OtherVersion, "it has /usr/local/bin/redoubtd, which is from no package", `docs/start/install.md tells how to go from "make install" to a package`}
 	case s.version == p.Version && s.intact:
 		return nil, nil
 	case s.version != "" && s.version != p.Version && !upgrade:

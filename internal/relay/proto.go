@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// The frames of a deposit: docs/formats/spool.md.
+// The frames of a deposit: docs/internals/formats/spool.md.
 const (
 	frameHello   = 1 // host
 	frameWelcome = 2 // relay

@@ -1,6 +1,6 @@
 // Package relay stores and forwards the sealed deltas of the hosts of a site: a Relay takes them
 // into spools and feeds the trunk from these, a Client deposits them. See DESIGN.md and
-// docs/formats/spool.md.
+// docs/internals/formats/spool.md.
 package relay
 
 import (

@@ -246,7 +246,7 @@ func (s *site) checkOneWriter() {
 	if len(writers) < 2 {
 		return
 	}
-	// docs/FAILOVER.md: a secondary that is restored to a time when it had production serves
+	// docs/emergency/primary-lost.md: a secondary that is restored to a time when it had production serves
 	// the disks again, and both sites are Critical.
 	quiet := slices.ContainsFunc(writers, func(h *host) bool { return h.group.GetHealth().GetLevel() != admin.HealthCritical })
 	if quiet || !s.model.secondaryRestored {

@@ -15,5 +15,5 @@
 //   - broken.go disables fixes, to show that the simulator finds what they fixed.
 //
 // A seed fixes the choices of a run but not the interleaving of goroutines, so a list of steps
-// that fails may pass when it is replayed. docs/TESTING.md explains how to run the simulator.
+// that fails may pass when it is replayed. docs/internals/testing.md explains how to run the simulator.
 package simulator

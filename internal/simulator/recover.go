@@ -100,7 +100,7 @@ func hinted(g *adminv1.Group, text string) bool {
 	return slices.ContainsFunc(g.GetHealth().GetReasons(), func(r *adminv1.HealthReason) bool { return strings.Contains(r.GetHint(), text) })
 }
 
-// nextCommand runs the command that docs/STATES.md or a hint gives for the present state.
+// nextCommand runs the command that docs/reference/states.md or a hint gives for the present state.
 func (s *site) nextCommand(node *host) {
 	g, source := node.group, s.source()
 	run := func(h *host, line string) bool { return s.operate(h.name, strings.Fields(line)) }

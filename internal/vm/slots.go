@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// See docs/formats/machine.md.
+// See docs/internals/formats/machine.md.
 const (
 	magic      = "RDBTMACH"
 	version    = 1

@@ -1,5 +1,5 @@
 # redoubtd on a relay of the primary site. Copy to /etc/redoubt/redoubtd.yaml;
-# every key is explained in docs/CONFIG.md. Hosts name it in source.targets as
+# every key is explained in docs/reference/configuration.md. Hosts name it in source.targets as
 # relay/relay1@relay1.example.net:7700.
 name: relay1                    # = the name in the certificate
 advertise: relay1.example.net:7700

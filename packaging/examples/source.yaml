@@ -1,5 +1,5 @@
 # redoubtd on a host whose disks are protected. Copy to
-# /etc/redoubt/redoubtd.yaml; every key is explained in docs/CONFIG.md.
+# /etc/redoubt/redoubtd.yaml; every key is explained in docs/reference/configuration.md.
 name: host1                       # = the name in the certificate
 advertise: host1.example.net:7700 # the secondary site connects here for the failback
 identity: /etc/redoubt/identity   # redoubt ca issue --role source --name host1

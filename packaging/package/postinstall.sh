@@ -6,13 +6,13 @@ case $1 in configure | [1-9]) ;; *) exit 0 ;; esac
 
 systemd-sysusers redoubt.conf
 systemd-tmpfiles --create redoubt.conf || true # it needs /proc, and runs again at boot
-/usr/share/redoubt/libvirt/allow-qemu || echo "redoubt: QEMU may not reach protected disks: see /usr/share/doc/redoubt/docs/HYPERVISORS.md"
+/usr/share/redoubt/libvirt/allow-qemu || echo "redoubt: QEMU may not reach protected disks: see /usr/share/doc/redoubt/docs/guides/hypervisors.md"
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 
 if [ -f /etc/systemd/system/redoubtd.service ]; then
 	echo "redoubt: /etc/systemd/system/redoubtd.service is used in place of this package's unit."
-	echo "If it comes from \"make install\": see /usr/share/doc/redoubt/docs/PACKAGES.md"
+	echo "If it comes from \"make install\": see /usr/share/doc/redoubt/docs/start/install.md"
 fi
 systemctl --quiet is-active redoubtd || exit 0
 

@@ -1,6 +1,6 @@
 # A shop of two protection groups: a database, and a virtual machine that runs
 # from its exported disks. The scripts are in packaging/plans/scripts; they belong
-# into the folder that `scripts:` of t1's redoubtd.yaml names. docs/PLANS.md explains
+# into the folder that `scripts:` of t1's redoubtd.yaml names. docs/guides/recovery-plans.md explains
 # every key.
 version: 1
 name: shop

@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
-// The file in data_dir that has the host's policies: docs/formats/policy.md.
+// The file in data_dir that has the host's policies: docs/internals/formats/policy.md.
 const (
 	fileName = "policies"
 	magic    = "redoubt-policies 1\n"

@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
-// The kinds of the catalog's documents: docs/formats/policy.md.
+// The kinds of the catalog's documents: docs/internals/formats/policy.md.
 const (
 	kindPolicy    = "policy"           // Record, by its name
 	kindLabels    = "labels"           // policy.Labels, by host

@@ -54,7 +54,7 @@ func (s *Store) Put(ctx context.Context, text []byte, replaces uint64, o Order) 
 	const op = "put policy"
 	p, err := policy.Parse(text)
 	if err != nil {
-		return nil, nil, &redoubt.Error{Op: op, Err: err, Hint: "every key is explained in docs/POLICIES.md"}
+		return nil, nil, &redoubt.Error{Op: op, Err: err, Hint: "every key is explained in docs/guides/policies.md"}
 	}
 	changes, err := s.change(ctx, op, p.Name, o, func(d *documents) ([]catalog.Document, error) {
 		r := d.records[p.Name].body

@@ -8,7 +8,7 @@
 // busy. Separate processes give each test its own CPU time, environment, heap
 // and mounts, so no test has to be written for parallel use.
 //
-// tiers.go says which test belongs to which tier. docs/TESTING.md is the manual.
+// tiers.go says which test belongs to which tier. docs/internals/testing.md is the manual.
 package main
 
 import (

@@ -13,7 +13,7 @@ import (
 )
 
 // note is what is or may be frozen, as it stands in a file: made durable before
-// the first step, removed after the last. docs/formats/source.md.
+// the first step, removed after the last. docs/internals/formats/source.md.
 type note struct {
 	Version int      `json:"version"` // 1
 	Group   string   `json:"group"`

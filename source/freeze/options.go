@@ -21,7 +21,7 @@ type Options struct {
 	// Own are paths that the daemon needs meanwhile, such as its journal: a mount
 	// point that holds one of them is refused, because nothing would ever thaw it.
 	Own    []string
-	Env    []string // for the scripts, beside what docs/HOOKS.md lists
+	Env    []string // for the scripts, beside what docs/guides/hooks.md lists
 	Logger *slog.Logger
 }
 

@@ -39,7 +39,7 @@ func (s *sparse) EachData(_ context.Context, d redoubt.DiskID, fn func(off uint6
 	return nil
 }
 
-// plain is the digest as docs/formats/receipt.md says it, over whole images.
+// plain is the digest as docs/internals/formats/receipt.md says it, over whole images.
 func plain(disks [][]byte) string {
 	root := sha256.New()
 	root.Write([]byte("redoubt-root-1\n"))

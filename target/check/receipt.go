@@ -28,7 +28,7 @@ const (
 	maxListed = 64
 )
 
-// Receipt says what a check found. docs/formats/receipt.md explains it.
+// Receipt says what a check found. docs/internals/formats/receipt.md explains it.
 type Receipt struct {
 	Version   int              `json:"version"`
 	ID        string           `json:"id"`

@@ -140,7 +140,7 @@ func (r *run) look(ctx context.Context, in *export.Instance, out *Receipt) error
 	return saysOf(res, err)
 }
 
-// environment is documented in docs/HOOKS.md.
+// environment is documented in docs/guides/hooks.md.
 func (r *run) environment(in *export.Instance) []string {
 	kv := []string{"REDOUBT_CHECK", r.id, "REDOUBT_GROUP", string(in.Group), "REDOUBT_POINT", in.Point.String(), "REDOUBT_POINT_TIME", in.Time.UTC().Format(time.RFC3339Nano),
 		"REDOUBT_NODE", r.c.o.Name, "REDOUBT_SOCKET", in.Socket, "REDOUBT_SCRATCH", r.dir, "REDOUBT_TIME_LIMIT", strconv.Itoa(int(r.c.o.Time / time.Second)),

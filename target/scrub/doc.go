@@ -1,7 +1,7 @@
 // Package scrub reads everything that a node keeps, again and again, so that corruption of
 // data that is never read is found while it can still be rebuilt: every record and file of
 // the shard log, and every block of the index. The page cache is dropped for what is read,
-// or memory would be verified. Its place survives a restart (docs/formats/scrub.md).
+// or memory would be verified. Its place survives a restart (docs/internals/formats/scrub.md).
 //
 // A shard that does not match, or that the disk cannot read, is forgotten and repaired at
 // once; a footer is written again from the records; a run of the index is dropped and

@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// An authority is changed for another one node by node, as docs/CERTIFICATES.md
+// An authority is changed for another one node by node, as docs/guides/certificates.md
 // says: at every moment each node lets in each other one, in both directions.
 func TestChangeOfTheAuthority(t *testing.T) {
 	first, second := authority(t), authority(t)

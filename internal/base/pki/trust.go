@@ -53,7 +53,7 @@ func (t Trust) Check(cert *x509.Certificate) error {
 	}
 	if key, revoked := t.Revoked[id.String()]; revoked && key != KeyOf(cert) {
 		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("it is revoked: %w", redoubt.ErrDenied),
-			Hint: "its holder needs a new key: docs/CERTIFICATES.md"}
+			Hint: "its holder needs a new key: docs/guides/certificates.md"}
 	}
 	return err
 }

@@ -1,6 +1,6 @@
 // Package wire frames messages on a byte stream: a preface that names the protocol and its
 // version, then length-prefixed frames with a CRC32C each. It knows nothing of what the
-// messages mean. See docs/formats/wire.md.
+// messages mean. See docs/internals/formats/wire.md.
 //
 // TLS already authenticates the bytes; the checksum is for what happens between the
 // encoder and TLS, on both sides, and for recorded streams. A writer that knows its body's

@@ -231,7 +231,7 @@ func (r *Registry) check(rec record) error {
 		err = valid(r.cfg, g)
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "check group", Object: rec.Name, Err: err, Hint: "every key is explained in docs/CONFIG.md"}
+		return &redoubt.Error{Op: "check group", Object: rec.Name, Err: err, Hint: "every key is explained in docs/reference/configuration.md"}
 	}
 	return errors.Join(checkScripts(g), checkPlaces(r.cfg, g), r.claims(rec.Name).take(g))
 }

@@ -44,7 +44,7 @@ type record struct {
 	notes  []string // warnings for the command that has just created it
 }
 
-// stored is the list of the groups that commands have made; see docs/formats/groups.md.
+// stored is the list of the groups that commands have made; see docs/internals/formats/groups.md.
 type stored struct {
 	Serial uint64   `json:"serial"` // rises with each change; 0: there was none
 	Groups []record `json:"groups"`

@@ -57,7 +57,7 @@ func described(c prometheus.Collector) []string {
 
 // Every metric has a row in the reference, and every row a metric.
 func TestMetricsAreDocumented(t *testing.T) {
-	b, err := os.ReadFile("../../../docs/METRICS.md")
+	b, err := os.ReadFile("../../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,12 +69,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 	exported := described(newCollector(fixedStatus{}))
 	for _, n := range exported {
 		if !slices.Contains(documented, n) {
-			t.Errorf("docs/METRICS.md has no row for %s", n)
+			t.Errorf("docs/reference/metrics.md has no row for %s", n)
 		}
 	}
 	for _, n := range documented {
 		if !slices.Contains(exported, n) {
-			t.Errorf("docs/METRICS.md has a row for %s, which is not exported", n)
+			t.Errorf("docs/reference/metrics.md has a row for %s, which is not exported", n)
 		}
 	}
 	if len(slices.Compact(documented)) != len(exported) || len(exported) < 50 {

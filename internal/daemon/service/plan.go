@@ -37,7 +37,7 @@ type plans struct {
 func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv1.PutPlanResponse, error) {
 	p, err := plan.Parse(r.GetText(), nil)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "put plan", Err: err, Hint: "every key is explained in docs/PLANS.md"}
+		return nil, &redoubt.Error{Op: "put plan", Err: err, Hint: "every key is explained in docs/guides/recovery-plans.md"}
 	}
 	w, _ := s.planWorld(ctx, p)
 	_, err = plan.Parse(r.GetText(), w)

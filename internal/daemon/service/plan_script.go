@@ -107,7 +107,7 @@ func checkVariable(kv string) error {
 	name, value, ok := strings.Cut(kv, "=")
 	own := ok && strings.HasPrefix(name, "REDOUBT_") && strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") == ""
 	if !own || strings.Contains(value, "\x00") {
-		return &redoubt.Error{Op: "run script with", Object: strconv.Quote(name), Err: redoubt.ErrDenied, Hint: "docs/PLANS.md lists the variables of a script; run the same version on all nodes"}
+		return &redoubt.Error{Op: "run script with", Object: strconv.Quote(name), Err: redoubt.ErrDenied, Hint: "docs/guides/recovery-plans.md lists the variables of a script; run the same version on all nodes"}
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
-// What another node says of the environment reaches a script as far as docs/PLANS.md
+// What another node says of the environment reaches a script as far as docs/guides/recovery-plans.md
 // lists it: a name such as BASH_ENV would make the script run something else.
 func TestAScriptOfAPlanTakesNothingElseFromItsEnvironment(t *testing.T) {
 	dir := t.TempDir()

@@ -35,7 +35,7 @@ func (s *signIns) served() (*console.Server, error) {
 			Hint: "correct that, then: systemctl reload redoubtd"}
 	case s.console == nil:
 		return nil, &redoubt.Error{Op: "find console", Err: fmt.Errorf("this node serves none: %w", redoubt.ErrState),
-			Hint: "set console.listen in its redoubtd.yaml (docs/CONSOLE.md); `redoubt console` needs no setting"}
+			Hint: "set console.listen in its redoubtd.yaml (docs/guides/console.md); `redoubt console` needs no setting"}
 	}
 	return s.console, nil
 }

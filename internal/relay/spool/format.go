@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
-// A file, as in docs/formats/spool.md:
+// A file, as in docs/internals/formats/spool.md:
 //
 //	| preface | mark | zeros | run | record | record | …
 //	0         12             512

@@ -10,7 +10,7 @@ import (
 
 func tag() wire.Tag { return wire.Tag{'T', 'R', 'N', 'K'} }
 
-// Types of frames; docs/formats/trunk.md has their bodies.
+// Types of frames; docs/internals/formats/trunk.md has their bodies.
 const (
 	frameHello uint8 = iota + 1
 	frameWelcome

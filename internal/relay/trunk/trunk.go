@@ -2,7 +2,7 @@
 // node of the secondary site, the Gateway, which delivers each to its group's owner. Blocks
 // that went before are not sent again, the rest is compressed, and hosts share the link
 // fairly. Nothing here is durable or trusted: seals are checked behind it.
-// See DESIGN.md and docs/formats/trunk.md.
+// See DESIGN.md and docs/internals/formats/trunk.md.
 package trunk
 
 import (

@@ -1,6 +1,6 @@
 // Package dispatch has the machines of failovers run. The master target that has an export
 // chooses a runner, records that in the catalog, gives the order until it is carried out,
-// and serves the disks to that runner alone. docs/RUNNERS.md is the manual.
+// and serves the disks to that runner alone. docs/guides/runners.md is the manual.
 package dispatch
 
 import (

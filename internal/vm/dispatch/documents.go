@@ -9,7 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/document"
 )
 
-// amend commits what change makes of a document. docs/formats/runner.md describes the tables.
+// amend commits what change makes of a document. docs/internals/formats/runner.md describes the tables.
 func amend[T any](ctx context.Context, d *Dispatcher, t document.Table[T], name string, change func(*T) *T) error {
 	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return t.Edit(c, name, change) })
 }

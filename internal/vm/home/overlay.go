@@ -31,7 +31,7 @@ import (
 
 const overlayStateVersion = 1
 
-// overlayState is what the host knows about overlays after a crash. See docs/formats/machine.md.
+// overlayState is what the host knows about overlays after a crash. See docs/internals/formats/machine.md.
 type overlayState struct {
 	Version    int           `json:"version"`
 	Epoch      redoubt.Epoch `json:"epoch"`

@@ -16,7 +16,7 @@ import (
 
 const recordVersion = 1
 
-// record is what a keeper knows after a crash. See docs/formats/machine.md.
+// record is what a keeper knows after a crash. See docs/internals/formats/machine.md.
 type record struct {
 	Version int       `json:"version"`
 	Name    string    `json:"name"` // empty: no domain is in the keeper's care

@@ -28,7 +28,7 @@ func (m *mover) warnOfBackups(disks []libvirtxml.DomainDisk) {
 	for _, item := range lost {
 		m.report.Warn("  - " + item)
 	}
-	m.report.Warn("bookmarks and redoubt export replace them (see docs/MACHINES.md), and redoubt vm release brings them back")
+	m.report.Warn("bookmarks and redoubt export replace them (see docs/guides/virtual-machines.md), and redoubt vm release brings them back")
 }
 
 // warnOfSharers names the other machines that write to an image that the plan leaves behind.
@@ -58,7 +58,7 @@ func (m *mover) vetVersions(ctx context.Context, d *libvirt.Domain, p *plan) err
 		return err
 	}
 	if err := v.Check(); err != nil && p.Direction == protect {
-		return refusal("upgrade this host; docs/HYPERVISORS.md lists the versions", "%v", err)
+		return refusal("upgrade this host; docs/guides/hypervisors.md lists the versions", "%v", err)
 	}
 	if len(p.Disks) > 0 && d.State == libvirt.Running && !v.CopiesUnderLoad() {
 		m.report.Warn(fmt.Sprintf("QEMU %s copies nothing while the guest is writing; if the copy stalls, %s", v.QEMU, m.stallHint()))

@@ -14,7 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// record is what the host keeps of a machine; see docs/formats/moves.md.
+// record is what the host keeps of a machine; see docs/internals/formats/moves.md.
 type record struct {
 	Name       string                 `json:"name,omitempty"` // of the machine, for the hook's messages
 	Plan       *plan                  `json:"plan,omitempty"` // nil: no move is unfinished

@@ -15,7 +15,7 @@ import (
 )
 
 // Mapping says what a machine gets at this site in place of what it has at home. What it
-// does not name stays as it is. docs/RUNNERS.md has the keys.
+// does not name stays as it is. docs/guides/runners.md has the keys.
 type Mapping map[string]string
 
 const defaultLimit = 5 * time.Minute

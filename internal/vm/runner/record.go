@@ -17,7 +17,7 @@ const (
 	serialFile = "serial"
 )
 
-// record is what a runner keeps of a machine: docs/formats/runner.md. It is durable before
+// record is what a runner keeps of a machine: docs/internals/formats/runner.md. It is durable before
 // libvirt hears of the domain, and deleted after it.
 type record struct {
 	Order
