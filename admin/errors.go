@@ -3,14 +3,16 @@ package admin
 import (
 	"errors"
 	"path"
+	"strings"
 
 	"connectrpc.com/connect"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
-// ToConnect turns an error of a room into the refusal that the caller of
+// ToConnect turns an error into the refusal that the caller of
 // procedure gets: a connect code, the error's text, and an ErrorDetail with
 // reason and hint. It returns nil for nil.
 func ToConnect(procedure string, err error) error {
@@ -32,7 +34,9 @@ func ToConnect(procedure string, err error) error {
 	d.Reason = c.Reason
 	if e, ok := err.(*redoubt.Error); ok && e.Err != nil { //nolint:errorlint // only the outermost names op and object
 		d.Op, d.Object, d.Message = e.Op, e.Object, e.Err.Error()
+		d.Steps, _ = errtext.Split(e.Err)
 	}
+	d.Description = errtext.Describe(err)
 	out := connect.NewError(connect.Code(c.Status), errors.New(err.Error()))
 	if det, derr := connect.NewErrorDetail(d); derr == nil {
 		out.AddDetail(det)
@@ -53,7 +57,11 @@ func FromConnect(target, procedure string, err error) error {
 	}
 	if d := detailOf(ce); d != nil {
 		c, _ := conditionNamed(Reason(d.GetReason()))
-		return &redoubt.Error{Op: d.GetOp(), Object: d.GetObject(), Hint: d.GetHint(), Err: redoubt.NewRemoteError(d.GetMessage(), c.Err)}
+		var cause error = redoubt.NewRemoteError(d.GetMessage(), c.Err)
+		if text, ok := strings.CutPrefix(d.GetMessage(), d.GetSteps()+": "); ok && d.GetSteps() != "" {
+			cause = &redoubt.Error{Op: d.GetSteps(), Err: redoubt.NewRemoteError(text, c.Err)}
+		}
+		return &redoubt.Error{Op: d.GetOp(), Object: d.GetObject(), Hint: d.GetHint(), Err: cause}
 	}
 	return noContact(target, procedure, ce)
 }

@@ -8045,12 +8045,16 @@ func (x *DiskExtents) GetTruncated() bool {
 
 // ErrorDetail travels with every refusal. See docs/reference/cli.md for the reasons.
 type ErrorDetail struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`   // stable name of the condition, such as "state" or "fenced"
-	Op            string                 `protobuf:"bytes,2,opt,name=op,proto3" json:"op,omitempty"`           // what was being done
-	Object        string                 `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`   // on what
-	Hint          string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`       // what the operator can do
-	Message       string                 `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"` // the cause, in words
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Reason  string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`   // stable name of the condition, such as "state" or "fenced"
+	Op      string                 `protobuf:"bytes,2,opt,name=op,proto3" json:"op,omitempty"`           // what was being done
+	Object  string                 `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"`   // on what
+	Hint    string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`       // what the operator can do
+	Message string                 `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"` // the cause, in words
+	// The further operations with which message starts, if any, without the final ": ".
+	Steps string `protobuf:"bytes,6,opt,name=steps,proto3" json:"steps,omitempty"`
+	// The whole error as it is shown to people, with the cause first.
+	Description   string `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8116,6 +8120,20 @@ func (x *ErrorDetail) GetHint() string {
 func (x *ErrorDetail) GetMessage() string {
 	if x != nil {
 		return x.Message
+	}
+	return ""
+}
+
+func (x *ErrorDetail) GetSteps() string {
+	if x != nil {
+		return x.Steps
+	}
+	return ""
+}
+
+func (x *ErrorDetail) GetDescription() string {
+	if x != nil {
+		return x.Description
 	}
 	return ""
 }
@@ -8847,13 +8865,15 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x122\n" +
 	"\aextents\x18\x04 \x03(\v2\x18.redoubt.admin.v1.ExtentR\aextents\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"{\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\xb3\x01\n" +
 	"\vErrorDetail\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06object\x18\x03 \x01(\tR\x06object\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xa9N\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
+	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xa9N\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +

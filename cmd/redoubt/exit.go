@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
 // The exit codes; docs/reference/cli.md promises them.
@@ -52,6 +53,10 @@ func (a *app) finish(ctx context.Context, err error) int {
 	if err == nil {
 		return exitOK
 	}
+	description := errtext.Describe(err)
+	if errors.As(err, new(usageError)) { // the operation is the command itself
+		description = strings.TrimSpace(err.Error())
+	}
 	if admin.ReasonOf(err) == admin.ReasonInternal && errors.Is(err, fs.ErrNotExist) {
 		err = missingFile{err}
 	}
@@ -78,7 +83,7 @@ func (a *app) finish(ctx context.Context, err error) int {
 			return code
 		}
 	}
-	fmt.Fprintf(a.err, "error: %s\n", indent(strings.TrimSpace(err.Error())))
+	fmt.Fprintf(a.err, "error: %s\n", indent(description))
 	if hint != "" {
 		fmt.Fprintf(a.err, "hint: %s\n", indent(hint))
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
@@ -72,7 +73,7 @@ func run() int {
 }
 
 func complain(err error) {
-	fmt.Fprintln(os.Stderr, "error:", err)
+	fmt.Fprintln(os.Stderr, "error:", errtext.Describe(err))
 	if h := redoubt.Hint(err); h != "" {
 		fmt.Fprintln(os.Stderr, "hint:", h)
 	}

@@ -49,6 +49,7 @@ export function explain(error: unknown): { message: string; hint: string } {
   const refusal = ConnectError.from(error);
   const [detail] = refusal.findDetails(ErrorDetailSchema);
   if (!detail) return { message: refusal.rawMessage, hint: "" };
+  if (detail.description) return { message: detail.description, hint: detail.hint };
   const subject = `${detail.op} ${detail.object}`.trim();
   return { message: subject ? `${subject}: ${detail.message}` : detail.message, hint: detail.hint };
 }
