@@ -80,20 +80,20 @@ func (m *machine) await(ctx context.Context, try func(context.Context, *admin.Cl
 		return err
 	}
 	defer c.Close()
-	ctx, w := m.waitFor(ctx, "redoubtd", "")
-	defer w.end()
-	for began := time.Now(); ; time.Sleep(200 * time.Millisecond) {
+	began := time.Now()
+	for ctx, w := range m.poll(ctx, "redoubtd", "", 200*time.Millisecond) {
 		one, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := try(one, c)
+		err = try(one, c)
 		cancel()
 		if exitCode(err) != exitUnavailable {
 			return err
 		}
-		if ctx.Err() != nil || m.timeout > 0 && time.Since(began) > m.timeout {
-			return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: daemonLog}
+		if m.timeout > 0 && time.Since(began) > m.timeout {
+			break
 		}
 		w.report("%v", err)
 	}
+	return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: daemonLog}
 }
 
 // report says what the machine is now, and what comes next.

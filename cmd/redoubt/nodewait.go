@@ -15,11 +15,7 @@ import (
 // state is in the cluster, so a wait that is interrupted stops nothing;
 // --timeout bounds each call, not the wait.
 func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.ClusterNode) (bool, string)) (*adminv1.ClusterNode, error) {
-	tick := time.NewTicker(500 * time.Millisecond)
-	defer tick.Stop()
-	ctx, w := a.waitFor(ctx, "node "+name, "")
-	defer w.end()
-	for {
+	for ctx, w := range a.poll(ctx, "node "+name, "", 500*time.Millisecond) {
 		st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 		if err != nil {
 			return nil, err
@@ -33,12 +29,8 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 			progress = fmt.Sprintf("it does not answer, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
 		}
 		w.report("%s", progress)
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-tick.C:
-		}
 	}
+	return nil, ctx.Err()
 }
 
 func findNode(st *adminv1.GetStatusResponse, name string) *adminv1.ClusterNode {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -102,41 +103,39 @@ func (a *app) exportOf(ctx context.Context, group string) (*adminv1.Export, erro
 	return nil, nil
 }
 
-// waitJob polls until the job is over, also when the node that is asked does not
-// answer for a while, and says what it does. --timeout bounds each call, not the
-// wait. A job that failed is an error.
+// waitJob reports the steps of a job until it ends, and returns an error unless it succeeded.
+// The node may be unreachable for up to --timeout at a time; the wait itself has no limit.
 func (a *app) waitJob(ctx context.Context, j *adminv1.Job) (*adminv1.Job, error) {
-	tick := time.NewTicker(jobPoll)
-	defer tick.Stop()
-	ctx, w := a.waitFor(ctx, fmt.Sprintf("job %s/%d", j.Group, j.Id), j.Group)
-	defer w.end()
-	said, line, silent, over := 0, "", time.Time{}, time.Time{}
-	for j.State == "running" || j.State == "cancelling" && (over.IsZero() || time.Since(over) < resumeWait) {
-		select {
-		case <-ctx.Done():
-			return nil, &redoubt.Error{Op: "wait for job", Object: fmt.Sprintf("%s/%d", j.Group, j.Id), Err: ctx.Err(), Hint: "it goes on: redoubt job show " + j.Group}
-		case <-tick.C:
-		}
-		r, err := ask(ctx, a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: j.Group, Id: j.Id})
-		if err != nil {
-			if silent.IsZero() {
-				silent = time.Now()
-			}
-			if ctx.Err() == nil && (a.timeout == 0 || time.Since(silent) < a.timeout) {
-				continue
-			}
-			return nil, err
-		}
-		j, silent = r.Job, time.Time{}
-		if j.State == "cancelling" && over.IsZero() {
-			over = time.Now()
-		}
-		said, line = a.sayJob(j, said, line)
+	name := fmt.Sprintf("%s/%d", j.Group, j.Id)
+	var failingSince, cancellingSince time.Time
+	active := func() bool {
+		return j.State == "running" || j.State == "cancelling" && (cancellingSince.IsZero() || time.Since(cancellingSince) < resumeWait)
 	}
-	if j.State == "done" {
-		return j, nil
+	said, line := 0, ""
+	for ctx := range a.poll(ctx, "job "+name, j.Group, jobPoll) {
+		if active() {
+			r, err := ask(ctx, a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: j.Group, Id: j.Id})
+			if err != nil {
+				failingSince = cmp.Or(failingSince, time.Now())
+				if a.timeout == 0 || time.Since(failingSince) < a.timeout {
+					continue
+				}
+				return nil, err
+			}
+			j, failingSince = r.Job, time.Time{}
+			if j.State == "cancelling" {
+				cancellingSince = cmp.Or(cancellingSince, time.Now())
+			}
+			said, line = a.sayJob(j, said, line)
+		}
+		if j.State == "done" {
+			return j, nil
+		}
+		if !active() {
+			return nil, failedJob(j)
+		}
 	}
-	return nil, failedJob(j)
+	return nil, &redoubt.Error{Op: "wait for job", Object: name, Err: ctx.Err(), Hint: "the job continues; to see its progress, run redoubt job show " + j.Group}
 }
 
 // sayJob says what is new since said steps and line.

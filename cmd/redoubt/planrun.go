@@ -97,31 +97,25 @@ func (a *app) afterwards(ctx context.Context, r *adminv1.PlanRun, noWait bool) e
 	return nil
 }
 
-// followRun waits as long as the run goes on by itself, and says what it does.
-// It is in the cluster: a wait that is interrupted stops nothing. A node that
-// dies meanwhile is asked again when it is back.
+// followRun reports the steps of a run until it no longer advances by itself. The cluster
+// drives the run, so interrupting the wait does not cancel it.
 func (a *app) followRun(ctx context.Context, r *adminv1.PlanRun) (*adminv1.PlanRun, error) {
-	tick := time.NewTicker(300 * time.Millisecond)
-	defer tick.Stop()
-	ctx, w := a.waitFor(ctx, "run "+r.Id, "")
-	defer w.end()
+	active := func() bool { return r.State == "running" || r.State == "undoing" }
 	said := map[string]string{}
-	for r.State == "running" || r.State == "undoing" {
-		a.sayProgress(r, said)
+	for ctx, w := range a.poll(ctx, "run "+r.Id, "", 300*time.Millisecond) {
+		if a.sayProgress(r, said); active() {
+			now, err := ask(ctx, a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: r.Id})
+			if err != nil {
+				return nil, &redoubt.Error{Op: "follow run", Object: r.Id, Err: err, Hint: "the run continues; to ask another node, run redoubt --server https://NODE plan status " + r.Id}
+			}
+			r = now.Run
+		}
+		if a.sayProgress(r, said); !active() {
+			return r, nil
+		}
 		w.report("%s", strings.Join(activeSteps(r), ", "))
-		select {
-		case <-ctx.Done():
-			return nil, &redoubt.Error{Op: "follow", Object: r.Id, Err: ctx.Err(), Hint: "it goes on; redoubt plan status " + r.Id}
-		case <-tick.C:
-		}
-		now, err := ask(ctx, a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: r.Id})
-		if err != nil {
-			return nil, &redoubt.Error{Op: "follow", Object: r.Id, Err: err, Hint: "it goes on; ask another node: redoubt --server https://NODE plan status " + r.Id}
-		}
-		r = now.Run
 	}
-	a.sayProgress(r, said)
-	return r, nil
+	return nil, &redoubt.Error{Op: "follow run", Object: r.Id, Err: ctx.Err(), Hint: "the run continues; to see its progress, run redoubt plan status " + r.Id}
 }
 
 // activeSteps describes the steps of a run that are under way or need an answer.

@@ -14,7 +14,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const (
@@ -53,10 +52,9 @@ func (r *relayWait) before(ctx context.Context, groups ...string) (left []string
 
 // wait returns when each relay has reported again, and all that it had then is committed.
 func (r *relayWait) wait(ctx context.Context, groups []string) error {
-	ctx, w := r.waitFor(ctx, "the relay of "+strings.Join(groups, ", "), "")
-	defer w.end()
 	var began time.Time // by the node's clock
-	for start := time.Now(); ; {
+	start := time.Now()
+	for ctx, w := range r.poll(ctx, "the relay of "+strings.Join(groups, ", "), "", 200*time.Millisecond) {
 		st, err := r.look(ctx, groups)
 		if err != nil {
 			return err
@@ -81,10 +79,8 @@ func (r *relayWait) wait(ctx context.Context, groups []string) error {
 				Hint: "nothing was changed: wait longer, or fail over without --wait-for-relay"}
 		}
 		w.report("%s", why)
-		if err := uptime.Sleep(ctx, 200*time.Millisecond); err != nil {
-			return err
-		}
 	}
+	return context.Cause(ctx)
 }
 
 // look returns the secondary's status of these groups.

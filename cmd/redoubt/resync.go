@@ -49,11 +49,7 @@ which of them is right.`,
 
 // awaitResync polls until the group has points again. An interrupted wait stops nothing.
 func (a *app) awaitResync(ctx context.Context, group string) error {
-	tick := time.NewTicker(300 * time.Millisecond)
-	defer tick.Stop()
-	ctx, w := a.waitFor(ctx, "the resynchronisation of "+group, group)
-	defer w.end()
-	for {
+	for ctx, w := range a.poll(ctx, "the resynchronisation of "+group, group, 300*time.Millisecond) {
 		_, g, err := a.findGroup(ctx, group)
 		switch {
 		case err != nil:
@@ -65,10 +61,6 @@ func (a *app) awaitResync(ctx context.Context, group string) error {
 			return &redoubt.Error{Op: "wait for the resynchronisation of", Object: group, Err: redoubt.ErrState, Hint: "the group is " + g.State + "; redoubt group show " + group}
 		}
 		w.report("stored up to %s", position(g.Committed))
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
 	}
+	return ctx.Err()
 }

@@ -79,12 +79,8 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 // call, and how long the node that has production may say nothing; not the wait.
 func (a *app) waitInSync(ctx context.Context, group string) error {
 	const op = "wait for reverse replication"
-	ctx, w := a.waitFor(ctx, "reverse replication of "+group, group)
-	defer w.end()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	heard := time.Now()
-	for {
+	for ctx := range a.poll(ctx, "reverse replication of "+group, group, time.Second) {
 		_, g, err := a.findGroup(ctx, group)
 		if err != nil {
 			return err
@@ -103,10 +99,6 @@ func (a *app) waitInSync(ctx context.Context, group string) error {
 			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s, which has production, does not say how far it is: %w", g.Writer, redoubt.ErrUnavailable),
 				Hint: "redoubt status " + group + " shows what is wrong"}
 		}
-		select {
-		case <-ctx.Done():
-			return &redoubt.Error{Op: op, Object: group, Err: ctx.Err(), Hint: "it goes on; redoubt status " + group + " shows how far it is"}
-		case <-tick.C:
-		}
 	}
+	return &redoubt.Error{Op: op, Object: group, Err: ctx.Err(), Hint: "it goes on; redoubt status " + group + " shows how far it is"}
 }

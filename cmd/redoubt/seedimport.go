@@ -12,7 +12,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/seed"
 )
 
@@ -84,9 +83,7 @@ func (a *app) importSeed(ctx context.Context, r *seed.Reader) (*adminv1.ImportSe
 // awaitFirstPoint waits for the comparison that follows an import. The node that is asked
 // may hear of its beginning a moment after the owner.
 func (a *app) awaitFirstPoint(ctx context.Context, group string) error {
-	ctx, w := a.waitFor(ctx, "the first recovery point of "+group, group)
-	defer w.end()
-	for {
+	for ctx, w := range a.poll(ctx, "the first recovery point of "+group, group, 100*time.Millisecond) {
 		_, g, err := a.findGroup(ctx, group)
 		if err != nil {
 			return err
@@ -95,8 +92,6 @@ func (a *app) awaitFirstPoint(ctx context.Context, group string) error {
 			w.end()
 			return a.awaitResync(ctx, group)
 		}
-		if err := uptime.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
 	}
+	return context.Cause(ctx)
 }

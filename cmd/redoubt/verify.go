@@ -77,11 +77,7 @@ func (a *app) fixPoint(ctx context.Context, group, at string) (string, error) {
 // awaitVerify polls until the verification is over and says every two seconds
 // how far it is. An interrupted wait stops nothing.
 func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began time.Time) error {
-	tick := time.NewTicker(300 * time.Millisecond)
-	defer tick.Stop()
-	ctx, w := a.waitFor(ctx, "the verification of "+req.Group, req.Group)
-	defer w.end()
-	for {
+	for ctx, w := range a.poll(ctx, "the verification of "+req.Group, req.Group, 300*time.Millisecond) {
 		r, err := ask(ctx, a, (*admin.Client).GetVerify, &adminv1.GetVerifyRequest{Group: req.Group, At: req.At})
 		if err != nil {
 			return err
@@ -93,12 +89,8 @@ func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began
 			return a.verified(ctx, req.Group, st, began)
 		}
 		w.report("%s", bytesOf(st.DoneBlocks*verifyBlock, st.AllBlocks*verifyBlock))
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
 	}
+	return ctx.Err()
 }
 
 func printVerifying(w io.Writer, group string, st *adminv1.VerifyStatus) {

@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -53,11 +52,18 @@ func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
 }
 
 func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
-	ctx, w := l.waitFor(ctx, "the machine of "+x.Group, x.Group)
-	defer w.end()
-	for said := false; x.Placement != nil; {
+	first, said := true, false
+	for ctx, w := range l.poll(ctx, "the machine of "+x.Group, x.Group, jobPoll) {
+		if !first {
+			r, err := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: x.Group, Export: x.Id})
+			if err != nil {
+				return err
+			}
+			x.Placement = r.Placement
+		}
+		first = false
 		switch p := x.Placement; {
-		case p.State == "ready", p.State == "booting" && l.screenshot == "":
+		case p == nil, p.State == "ready", p.State == "booting" && l.screenshot == "":
 			return nil
 		case p.State != "starting" && p.State != "booting":
 			return &redoubt.Error{Op: "machine", Object: x.Group, Err: jobFailure{cmp.Or(p.Problem, "it is "+p.State), redoubt.ErrState}, Hint: p.Hint}
@@ -66,14 +72,8 @@ func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 			fmt.Fprintf(l.err, "%s boots at %s; waiting for the proof: %s\n", p.Domain, p.Runner, p.Proof)
 		}
 		w.report("it is %s", x.Placement.State)
-		_ = uptime.Sleep(ctx, jobPoll) // the call fails then
-		r, err := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: x.Group, Export: x.Id})
-		if err != nil {
-			return err
-		}
-		x.Placement = r.Placement
 	}
-	return nil
+	return ctx.Err()
 }
 
 // followProduction is follow behind a job, whose answer has no export.

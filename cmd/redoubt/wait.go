@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"strings"
 	"sync"
 	"time"
@@ -12,8 +13,8 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
-// No command waits silently. A command that polls calls app.waitFor and reports its
-// progress to the result; ask does the same for every single call. While the wait lasts,
+// No command waits silently. A command that polls ranges over app.poll and reports its
+// progress to the wait; ask does the same for every single call. While the wait lasts,
 // a goroutine writes to standard error what the command is waiting for, how far that is,
 // and each health reason of the node and the group with its hint:
 //
@@ -45,6 +46,35 @@ type wait struct {
 }
 
 type waitKey struct{}
+
+// ticks yields 1 at once, and the next number after each interval, until ctx is done.
+func ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for n := 1; yield(n); n++ {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick.C:
+			}
+		}
+	}
+}
+
+// poll runs the body of a range loop at each of the ticks, inside one wait (see waitFor).
+// The loop ends by itself only if ctx is done.
+func (a *app) poll(ctx context.Context, what, group string, interval time.Duration) iter.Seq2[context.Context, *wait] {
+	return func(yield func(context.Context, *wait) bool) {
+		ctx, w := a.waitFor(ctx, what, group)
+		defer w.end()
+		for range ticks(ctx, interval) {
+			if !yield(ctx, w) {
+				return
+			}
+		}
+	}
+}
 
 // waitFor starts to report that the command waits for what, a phrase such as "the failback
 // of db". The group may be empty. Calls made with the returned context belong to this wait
@@ -79,13 +109,9 @@ func (w *wait) end() {
 }
 
 func (w *wait) watch(ctx context.Context) {
-	tick := time.NewTicker(cmp.Or(w.app.waitInterval, waitInterval))
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+	for n := range ticks(ctx, cmp.Or(w.app.waitInterval, waitInterval)) {
+		if n == 1 {
+			continue // a short wait stays quiet
 		}
 		activity, obstacles := w.look(ctx)
 		if ctx.Err() == nil {

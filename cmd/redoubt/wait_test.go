@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -115,5 +116,22 @@ func TestWaitShowsOnlyNews(t *testing.T) {
 func TestWaitsKeepJSONErrorsParsable(t *testing.T) {
 	if (&app{json: true, err: &bytes.Buffer{}}).showsWaits() {
 		t.Error("waits are written to a standard error that a program may parse")
+	}
+}
+
+func TestPollRunsAtOnceAndEndsWithItsContext(t *testing.T) {
+	a := &app{json: true, err: io.Discard}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	rounds := 0
+	for ctx, w := range a.poll(ctx, "nothing", "", time.Hour) {
+		if ctx.Value(waitKey{}) != w {
+			t.Error("calls in the loop do not belong to its wait")
+		}
+		rounds++
+		cancel()
+	}
+	if rounds != 1 {
+		t.Errorf("%d rounds, want 1", rounds)
 	}
 }

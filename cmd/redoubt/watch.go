@@ -15,8 +15,6 @@ import (
 // watchStatus shows rates between two looks. It goes on when the node does not
 // answer: that is when an operator watches most closely.
 func (a *app) watchStatus(ctx context.Context, group string, every time.Duration, count int) error {
-	tick := time.NewTicker(max(every, 100*time.Millisecond))
-	defer tick.Stop()
 	_, onTerminal := terminalOf(a.out)
 	show := a.appendRows()
 	switch {
@@ -26,7 +24,7 @@ func (a *app) watchStatus(ctx context.Context, group string, every time.Duration
 		show = a.redraw()
 	}
 	var old *adminv1.GetStatusResponse
-	for n := 1; ; n++ {
+	for n := range ticks(ctx, max(every, 100*time.Millisecond)) {
 		st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
 		if err == nil {
 			fillRates(old, st)
@@ -37,14 +35,10 @@ func (a *app) watchStatus(ctx context.Context, group string, every time.Duration
 			a.finish(ctx, err)
 		}
 		if n == count {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
+			break
 		}
 	}
+	return nil
 }
 
 // redraw draws each look over the one before. What is old is wiped line by
