@@ -19,13 +19,14 @@ type importRule struct {
 }
 
 // libraries are the bottom layer, which every other package may import.
-var libraries = []string{".", "internal/base", "internal/document"}
+var libraries = []string{".", "internal/base", "internal/document", "internal/states"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/internals/architecture.md.
 var importTable = []importRule{
 	{".", nil},
 	{"internal/base", []string{"."}},
+	{"internal/states", nil},
 	{"internal/guestfs", libraries},
 	{"internal/push", libraries},
 	{"internal/relay/tunnel", libraries},
@@ -79,16 +80,16 @@ var importTable = []importRule{
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
-	{"internal/simulator", []string{".", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki"}},
+	{"internal/simulator", []string{".", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/states"}},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
-	{"demo", []string{".", "internal/oracle", "admin"}},
+	{"demo", []string{".", "internal/oracle", "admin", "internal/states"}},
 	{"bench", []string{".", "internal/oracle", "internal/base/vfs", "admin/v1", "demo/site", "bench/stats"}},
-	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site"}},
-	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan"}},
+	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site", "internal/states"}},
+	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan", "internal/states"}},
 	{"bench/coldcache", []string{"internal/base/vfs"}},
 	{"bench/stats", nil},
-	{"bench/proof", []string{"internal/oracle", "admin/v1", "demo/site", "bench/stats"}},
+	{"bench/proof", []string{"internal/oracle", "admin/v1", "demo/site", "bench/stats", "internal/states"}},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
 	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
 	{"systest", []string{".", "internal/oracle", "admin/v1", "demo"}},

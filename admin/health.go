@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -96,7 +97,7 @@ func (h *health) writer(down string) {
 		return
 	}
 	hint := "start redoubtd there: what was written is in its journal"
-	if h.g.GetState() == "FailoverCommitPending" {
+	if h.g.GetState() == states.FailoverCommitPending {
 		hint += ". If the node is lost, go on with what is stored: redoubt failover commit " + h.g.GetId() + ", then redoubt failover unplanned " + h.g.GetId() +
 			" at another master target. Or without what was written since the failover: redoubt failover change " + h.g.GetId()
 	} else {
@@ -120,28 +121,28 @@ func (h *health) broken() {
 func (h *health) state() {
 	id := h.g.GetId()
 	switch h.g.GetState() {
-	case "Unprotected":
+	case states.Unprotected:
 		h.add(false, "unprotected", h.unprotectedHint(), "nothing is replicated")
-	case "InitialSync":
+	case states.InitialSync:
 		h.firstCopy()
-	case "Protected":
+	case states.Protected:
 		if n := h.g.GetDelays().GetAddingDisks(); n > 0 {
 			h.add(false, "adding-disk", "redoubt disk list at the source shows the progress", "%d of its disks are being added: a failover would open without them", n)
 		}
-	case "Resyncing":
+	case states.Resyncing:
 		h.add(false, "copying", "", "a copy is under way: new recovery points exist when it is complete")
-	case "ResyncRequired":
+	case states.ResyncRequired:
 		h.add(true, "resync-required", "at the secondary: redoubt resync "+id+" if the source's disks are right; if they are lost, redoubt failover unplanned "+id,
 			"the journal was lost: there are no new recovery points")
-	case "Paused":
+	case states.Paused:
 		h.add(false, "paused", "redoubt group resume "+id, "replication is paused")
-	case "FailingOver":
+	case states.FailingOver:
 		h.add(false, "job", "", "a failover is under way")
-	case "FailoverCommitPending":
+	case states.FailoverCommitPending:
 		h.add(false, "commit-pending", "redoubt failover commit "+id+", or cancel", "the failover is not committed: production is not protected, and old points are not pruned")
-	case "FailedOver":
+	case states.FailedOver:
 		h.add(false, "failed-over", "redoubt reverse "+id, "production is at the secondary, without reverse replication to the primary")
-	case "Fenced":
+	case states.Fenced:
 		h.add(false, "fenced", "redoubt reverse "+id+", at the secondary", "another writer has taken over: %s", h.g.GetReadOnlyReason())
 	}
 }
@@ -149,7 +150,7 @@ func (h *health) state() {
 // unprotectedHint offers both ways on, because the group may have been ended on purpose.
 func (h *health) unprotectedHint() string {
 	remove := "redoubt group delete %[1]s"
-	if h.g.GetRole() == "target" {
+	if h.g.GetRole() == states.RoleTarget {
 		remove = "redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s"
 	}
 	return fmt.Sprintf("to remove it: "+remove+"; to protect it again: redoubt group protect %[1]s", h.g.GetId())
@@ -158,14 +159,14 @@ func (h *health) unprotectedHint() string {
 // ships reports whether writes should be on their way to the other site.
 func (h *health) ships() bool {
 	switch h.g.GetState() {
-	case "InitialSync", "Protected", "Resyncing", "ReverseReplicating", "FailedOver", "FailoverCommitPending":
+	case states.InitialSync, states.Protected, states.Resyncing, states.ReverseReplicating, states.FailedOver, states.FailoverCommitPending:
 		return true
 	}
 	return false
 }
 
 // follows reports whether the other site's writes should be on their way here.
-func (h *health) follows() bool { return h.g.GetState() == "Replica" }
+func (h *health) follows() bool { return h.g.GetState() == states.Replica }
 
 func (h *health) stream() {
 	g := h.g
@@ -194,7 +195,7 @@ func (h *health) journal() {
 		h.add(part >= journalCritical, "journal-full", "the journal keeps writes until the other site has them: restore the link, resume, or give the journal more room",
 			"the journal is %.0f %% full", part*100)
 	}
-	held := h.g.GetState() == "Paused" || !h.g.GetLink().GetConnected() && h.ships()
+	held := h.g.GetState() == states.Paused || !h.g.GetLink().GetConnected() && h.ships()
 	if lasts := time.Duration(j.GetLastsSeconds() * float64(time.Second)); held && j.LastsSeconds != nil && lasts < lastsWarning {
 		h.add(lasts < lastsCritical, "journal-lasts", "", "journal space lasts about %s", lasts.Round(time.Second))
 	}
@@ -229,7 +230,7 @@ func (h *health) gap() {
 			p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince()))
 	}
 	// An eighth of room is left: what comes next is failed writes.
-	if j := h.g.GetJournal(); h.g.GetRole() == "source" && !h.g.GetReadOnly() && holdsBack(j) && j.UsedBytes > j.MaxBytes/8*7 {
+	if j := h.g.GetJournal(); h.g.GetRole() == states.RoleSource && !h.g.GetReadOnly() && holdsBack(j) && j.UsedBytes > j.MaxBytes/8*7 {
 		h.add(true, "writes-fail", "restore the link, raise journal.max, or set journal.on_full: track",
 			"the journal is almost full: writes will be held back for %s and then fail", time.Duration(j.FullWaitNs))
 	}

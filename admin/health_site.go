@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // Site is what the health of everything at one node depends on, whatever the group.
@@ -84,7 +85,7 @@ const NeededNodeHint = "start redoubtd there. If the node is lost, so are the re
 // away: while a node is silent, what it holds has one shard less.
 func (h *health) away(s Site) {
 	for _, n := range s.Nodes {
-		member := n.GetState() == "active" || n.GetState() == "draining"
+		member := n.GetState() == states.NodeActive || n.GetState() == states.NodeDraining
 		if !member || n.GetAlive() || n.GetSelf() || s.NoMajority > 0 || n.LastContact != nil && s.Now.Sub(n.LastContact.AsTime()) < awayAfter {
 			continue
 		}
@@ -103,7 +104,7 @@ func (h *health) away(s Site) {
 // room: a node whose disk is full takes no shards.
 func (h *health) room(nodes []*adminv1.ClusterNode) {
 	for _, n := range nodes {
-		if n.GetRoom() == "" || n.GetState() == "removed" {
+		if n.GetRoom() == "" || n.GetState() == states.NodeRemoved {
 			continue
 		}
 		full := n.GetRoom() != "low"

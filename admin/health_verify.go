@@ -6,12 +6,13 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // verification adds the reasons that concern the equality of the two sites.
 func (h *health) verification() {
 	id, state, st := h.g.GetId(), h.g.GetState(), h.g.GetVerify()
-	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != "Resyncing" {
+	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != states.Resyncing {
 		h.add(true, "differs", DifferenceHint(id, state, v), "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
 	}
 	// Damaged production is the reason "failed" already.
@@ -19,7 +20,7 @@ func (h *health) verification() {
 		h.add(false, "unproven", p.Hint, "a failback would wait, because the old primary cannot be proven equal: %s", p.Error)
 	}
 	// In the other states the sites are known not to be equal, and that is a reason already.
-	if !slices.Contains([]string{"Protected", "Paused", "ReverseReplicating", "Replica"}, state) {
+	if !slices.Contains([]string{states.Protected, states.Paused, states.ReverseReplicating, states.Replica}, state) {
 		return
 	}
 	hint := "a verification runs by itself and ends this; redoubt verify " + id + " waits for its result"
@@ -37,7 +38,7 @@ func (h *health) verification() {
 // DifferenceHint says which site has changed according to a verification that found a difference,
 // and what to do about it in the group's state.
 func DifferenceHint(group, state string, v *adminv1.Verification) string {
-	if slices.Contains([]string{"FailoverCommitPending", "FailedOver", "ReverseReplicating", "Fenced", "Replica"}, state) {
+	if slices.Contains([]string{states.FailoverCommitPending, states.FailedOver, states.ReverseReplicating, states.Fenced, states.Replica}, state) {
 		return "reverse replication saves what differs at the old primary as a branch, and then overwrites it: redoubt reverse " + group + " --wait"
 	}
 	repair := "redoubt repair " + group + " restores the source's blocks from the secondary"

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // RPO returns how far the other site is behind the site that has a group's production, in seconds,
@@ -13,11 +14,11 @@ import (
 // After a failover Group.lag_seconds is not the RPO: it only says how far the secondary's own
 // history is behind the disks that the secondary serves.
 func RPO(g *adminv1.Group) (seconds *float64, oneSite bool) {
-	if g.GetRole() != "target" || !strings.HasPrefix(g.GetWriter(), "target/") {
+	if g.GetRole() != states.RoleTarget || !strings.HasPrefix(g.GetWriter(), "target/") {
 		return g.LagSeconds, false
 	}
 	switch r := g.GetReverse(); {
-	case g.GetState() != "ReverseReplicating":
+	case g.GetState() != states.ReverseReplicating:
 		return nil, true
 	case r == nil: // only the node that has production knows
 		return nil, false

@@ -11,6 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func (t *tour) path(elem ...string) string { return filepath.Join(append([]string{t.dir}, elem...)...) }
@@ -99,7 +100,7 @@ func (t *tour) protect(ctx context.Context) error {
 			shown = time.Now()
 			t.progress("%s: copied %s of %s", g.State, size(c.DoneBytes), size(c.TotalBytes))
 		}
-		if !c.GetComplete() || g.State != "Protected" {
+		if !c.GetComplete() || g.State != states.Protected {
 			return fmt.Errorf("state %s, copied %d of %d bytes", g.GetState(), c.GetDoneBytes(), c.GetTotalBytes())
 		}
 		return nil

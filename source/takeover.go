@@ -5,6 +5,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -24,7 +25,7 @@ func awaitsCopy(w ship.Welcome) bool {
 	anew, _ := w.Lineage.Find(w.Anew)
 	newest, _ := w.Lineage.Find(w.Epoch)
 	nothingWritten := newest.At <= anew.At
-	copying := w.State == "Resyncing" || w.State == "InitialSync"
+	copying := w.State == states.Resyncing || w.State == states.InitialSync
 	return nothingWritten || copying
 }
 

@@ -13,6 +13,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 const (
@@ -82,7 +83,7 @@ func one(ctx context.Context, o options, size, backlog uint64) (r result, err er
 // history fills the disk a little and waits until that is safe.
 func (b *bench) history() error {
 	g, err := b.Wait(b.ctx, b.Source, patience, "the initial copy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if !g.GetCopy().GetComplete() || g.State != "Protected" || len(g.Disks) == 0 {
+		if !g.GetCopy().GetComplete() || g.State != states.Protected || len(g.Disks) == 0 {
 			return fmt.Errorf("state %s", g.GetState())
 		}
 		return nil
@@ -180,7 +181,7 @@ func (b *bench) onPurpose(r *result, backlog uint64) error {
 		return err
 	}
 	_, err = b.Wait(b.ctx, b.Source, patience, "the source to go on", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if g.GetReadOnly() || g.State != "Protected" || g.GetCommitted().GetLsn() < g.GetHead().GetLsn() {
+		if g.GetReadOnly() || g.State != states.Protected || g.GetCommitted().GetLsn() < g.GetHead().GetLsn() {
 			return fmt.Errorf("state %s", g.GetState())
 		}
 		return nil

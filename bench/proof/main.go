@@ -23,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/bench/stats"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 const (
@@ -140,7 +141,7 @@ func (b *bench) restartWith(keys string) error {
 // settle waits until the secondary and the image have every write.
 func (b *bench) settle() (*adminv1.Group, error) {
 	return b.Wait(b.ctx, b.Source, patience, "replication", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if head := g.GetHead().GetLsn(); g.GetState() != "Protected" || g.GetCommitted().GetLsn() != head || g.GetAppliedLsn() != head {
+		if head := g.GetHead().GetLsn(); g.GetState() != states.Protected || g.GetCommitted().GetLsn() != head || g.GetAppliedLsn() != head {
 			return errors.New("it is behind")
 		}
 		return nil

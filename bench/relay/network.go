@@ -11,6 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/systest/lan"
 )
 
@@ -169,7 +170,7 @@ func (n *network) waitProtected(ctx context.Context, host *site.Site, path repli
 	_, err := host.Wait(ctx, host.Source, waitTimeout, host.Group+" to be protected", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		legs := g.GetWay().GetLegs()
 		switch {
-		case g.GetState() != "Protected" || g.GetReadOnly():
+		case g.GetState() != states.Protected || g.GetReadOnly():
 			return fmt.Errorf("state %s, read-only %t", g.GetState(), g.GetReadOnly())
 		case len(g.Disks) == 0 || g.Disks[0].Socket == "":
 			return errors.New("the disk is not served")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func pauseCommand(a *app) *cobra.Command {
@@ -125,7 +126,7 @@ func standing(g *adminv1.Group) (out []string) {
 	if d := s.GetDeletion(); len(d.GetNodesLeft()) > 0 {
 		out = append(out, fmt.Sprintf("deleting %d segments, %s: not done yet on %v", d.Segments, iec(d.Bytes), d.NodesLeft))
 	}
-	if l := g.GetJournal(); l.GetLastsSeconds() > 0 && g.State == "Paused" {
+	if l := g.GetJournal(); l.GetLastsSeconds() > 0 && g.State == states.Paused {
 		out = append(out, fmt.Sprintf("journal space lasts about %s", span(time.Duration(*l.LastsSeconds*float64(time.Second)))))
 	}
 	return out

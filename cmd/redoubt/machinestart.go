@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 const daemonLog = "journalctl -u redoubtd says why; when that is mended, run this again, without --replace"
@@ -67,7 +68,7 @@ func (m *machine) takesPart(ctx context.Context, c *admin.Client) error {
 	if err != nil || m.role != pki.RoleTarget {
 		return err
 	}
-	if findNode(st, m.name).GetState() == "active" {
+	if findNode(st, m.name).GetState() == states.NodeActive {
 		return nil
 	}
 	return fmt.Errorf("it is no member yet; do the other nodes reach it at %s? %w", m.advertise, redoubt.ErrUnavailable)

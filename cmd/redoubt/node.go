@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func nodeCommand(a *app) *cobra.Command {
@@ -62,7 +63,7 @@ func printNodes(w io.Writer, st *adminv1.GetStatusResponse) {
 	t.flush()
 	led := slices.ContainsFunc(st.Cluster, func(n *adminv1.ClusterNode) bool { return n.Leader })
 	for _, n := range st.Cluster {
-		if !led && !n.Alive && n.State != "removed" && n.Address != "" {
+		if !led && !n.Alive && n.State != states.NodeRemoved && n.Address != "" {
 			fmt.Fprintf(w, "no leader; %s is looked for at %s\n", n.Id, n.Address)
 		}
 		if n.Failed != "" {

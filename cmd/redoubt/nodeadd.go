@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func nodeAddCommand(a *app) *cobra.Command {
@@ -28,9 +29,9 @@ node and "redoubt join TOKEN" on the new one instead.`,
 			if !noWait {
 				r.Node, err = a.waitNode(c.Context(), args[0], func(n *adminv1.ClusterNode) (bool, string) {
 					switch n.GetState() {
-					case "active":
+					case states.NodeActive:
 						return true, ""
-					case "invited":
+					case states.NodeInvited:
 						return false, "waiting for it to come: start redoubtd there, with target.join"
 					}
 					return false, "catching up"

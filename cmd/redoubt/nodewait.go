@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // waitNode polls until done accepts the node, which is nil while the cluster
@@ -44,7 +45,7 @@ func findNode(st *adminv1.GetStatusResponse, name string) *adminv1.ClusterNode {
 
 // drained accepts a node that has nothing left, or that stays after all.
 func drained(n *adminv1.ClusterNode) (bool, string) {
-	if n == nil || n.State != "draining" || len(n.Holds) == 0 {
+	if n == nil || n.State != states.NodeDraining || len(n.Holds) == 0 {
 		return true, ""
 	}
 	return false, fmt.Sprintf("it has %s; %d shards under way", strings.Join(n.Holds, ", "), n.ShardsGoing)

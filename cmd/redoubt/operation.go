@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // operationArg is the usage of what findOperation reads.
@@ -55,7 +56,7 @@ func (a *app) findOperation(c *cobra.Command, args []string) (group string, job 
 func printOperations(w io.Writer, list []*adminv1.Operation) {
 	t := newTable(w, "JOB", "KIND", "STATE", "STEP", "BEGAN", "TOOK", "BY", "NODE", "ERROR")
 	for _, o := range list {
-		t.row(operationName(o), o.Kind, o.State, strings.Join(stepsIn(o, "running", "waiting"), ", "), stamp(o.Began), tookFrom(o.Began, o.Ended), o.By, o.Node, o.Error)
+		t.row(operationName(o), o.Kind, o.State, strings.Join(stepsIn(o, states.StepRunning, states.StepWaiting), ", "), stamp(o.Began), tookFrom(o.Began, o.Ended), o.By, o.Node, o.Error)
 	}
 	t.flush()
 }
@@ -68,10 +69,10 @@ func operationName(o *adminv1.Operation) string {
 	return o.Group + " " + number(o.Number)
 }
 
-// stepsIn names the steps that are in one of the states.
-func stepsIn(o *adminv1.Operation, states ...string) (out []string) {
+// stepsIn names the steps that are in one of the wanted states.
+func stepsIn(o *adminv1.Operation, wanted ...string) (out []string) {
 	for _, s := range o.Steps {
-		for _, st := range states {
+		for _, st := range wanted {
 			if s.State == st {
 				out = append(out, s.Step)
 			}
@@ -87,15 +88,15 @@ func runLines(list []*adminv1.Operation) (out []string) {
 		if o.Plan == "" {
 			continue
 		}
-		line := fmt.Sprintf("plan %s: %s, %s, %d of %d steps", o.Id, o.Kind, o.State, len(stepsIn(o, "done", "skipped")), len(o.Steps))
-		if now := stepsIn(o, "running"); len(now) > 0 {
+		line := fmt.Sprintf("plan %s: %s, %s, %d of %d steps", o.Id, o.Kind, o.State, len(stepsIn(o, states.StepDone, states.StepSkipped)), len(o.Steps))
+		if now := stepsIn(o, states.StepRunning); len(now) > 0 {
 			line += ", step " + strings.Join(now, ", ")
 		}
 		out = append(out, line)
-		for _, s := range stepsIn(o, "waiting") {
+		for _, s := range stepsIn(o, states.StepWaiting) {
 			out = append(out, fmt.Sprintf("plan %s: waits for an answer: redoubt plan confirm %s %s", o.Id, o.Id, s))
 		}
-		if o.State == "stopped" {
+		if o.State == states.RunStopped {
 			out = append(out, fmt.Sprintf("plan %s: %s; redoubt plan resume|cancel %s", o.Id, o.Error, o.Id))
 		}
 	}

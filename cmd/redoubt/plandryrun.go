@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func planDryRunCommand(a *app) *cobra.Command {
@@ -86,13 +87,13 @@ func planFindings(groups []*adminv1.PredictedGroup) (lines []string) {
 	for _, g := range groups {
 		for _, c := range g.Checks {
 			line := g.Group + ": " + c.Text
-			if c.Result == "failed" {
+			if c.Result == states.CheckFailed {
 				line = g.Group + " would fail: " + c.Text
 			}
 			if c.Hint != "" {
 				line += "; " + c.Hint
 			}
-			if c.Result != "ok" {
+			if c.Result != states.CheckOK {
 				lines = append(lines, line)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // jobPoll is how often a job that is waited for is looked at.
@@ -75,7 +76,7 @@ It is a job and goes on when this command ends: redoubt job show, redoubt failov
 // printPlanned says what came of it, and where the disks are.
 func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, machine *adminv1.Placement) {
 	printJob(w, j)
-	if j.State != "done" {
+	if j.State != states.JobDone {
 		return
 	}
 	switch x, err := a.exportOf(ctx, j.Group); {
@@ -109,7 +110,7 @@ func (a *app) waitJob(ctx context.Context, j *adminv1.Job) (*adminv1.Job, error)
 	name := fmt.Sprintf("%s/%d", j.Group, j.Id)
 	var failingSince, cancellingSince time.Time
 	active := func() bool {
-		return j.State == "running" || j.State == "cancelling" && (cancellingSince.IsZero() || time.Since(cancellingSince) < resumeWait)
+		return j.State == states.JobRunning || j.State == states.JobCancelling && (cancellingSince.IsZero() || time.Since(cancellingSince) < resumeWait)
 	}
 	said, line := 0, ""
 	for ctx := range a.poll(ctx, "job "+name, j.Group, jobPoll) {
@@ -123,12 +124,12 @@ func (a *app) waitJob(ctx context.Context, j *adminv1.Job) (*adminv1.Job, error)
 				return nil, err
 			}
 			j, failingSince = r.Job, time.Time{}
-			if j.State == "cancelling" {
+			if j.State == states.JobCancelling {
 				cancellingSince = cmp.Or(cancellingSince, time.Now())
 			}
 			said, line = a.sayJob(j, said, line)
 		}
-		if j.State == "done" {
+		if j.State == states.JobDone {
 			return j, nil
 		}
 		if !active() {
@@ -156,7 +157,7 @@ func (a *app) sayJob(j *adminv1.Job, said int, line string) (int, string) {
 
 func failedJob(j *adminv1.Job) error {
 	out := jobFailure{text: fmt.Sprintf("job %d %s: %s", j.Id, j.State, j.Error), is: redoubt.ErrUnavailable}
-	if j.State == "cancelled" {
+	if j.State == states.JobCancelled {
 		out.is = redoubt.ErrState
 	}
 	return &redoubt.Error{Op: j.Kind + " of", Object: j.Group, Err: out, Hint: j.Hint}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func printRun(w io.Writer, r *adminv1.PlanRun) {
@@ -23,7 +24,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 	fmt.Fprintln(w)
 	t := newTable(w, "STEP", "TYPE", "STATE", "NODE", "TOOK", "ATTEMPTS", "BY")
 	for _, s := range r.Steps {
-		if undoing(s) && s.State == "pending" {
+		if undoing(s) && s.State == states.StepPending {
 			continue
 		}
 		t.row(s.Key, s.Type, s.State, s.Node, stepTook(s), number(s.Attempt), s.By)
@@ -60,7 +61,7 @@ func stepTook(s *adminv1.PlanStep) string {
 // printStep prints what there is to read about a step: its question, its
 // error, its warnings, the end of its output.
 func printStep(w io.Writer, s *adminv1.PlanStep) {
-	if s.State == "waiting" {
+	if s.State == states.StepWaiting {
 		fmt.Fprintf(w, "\n%s waits: %s\n", s.Key, s.Question)
 	}
 	if s.Error != "" {
@@ -69,13 +70,13 @@ func printStep(w io.Writer, s *adminv1.PlanStep) {
 			fmt.Fprintf(w, "  hint: %s\n", s.Hint)
 		}
 	}
-	if s.State == "skipped" {
+	if s.State == states.StepSkipped {
 		fmt.Fprintf(w, "  skipped by %s\n", s.By)
 	}
 	for _, warning := range s.Warnings {
 		fmt.Fprintf(w, "\n%s: warning: %s\n", s.Key, warning)
 	}
-	if s.Output == "" || undoing(s) && s.State == "done" {
+	if s.Output == "" || undoing(s) && s.State == states.StepDone {
 		return
 	}
 	fmt.Fprintf(w, "\n%s", s.Key)

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func planTestCommand(a *app) *cobra.Command {
@@ -90,7 +91,7 @@ func (a *app) afterwards(ctx context.Context, r *adminv1.PlanRun, noWait bool) e
 		return err
 	}
 	switch r.State {
-	case "stopped", "failed":
+	case states.RunStopped, states.RunFailed:
 		return &redoubt.Error{Op: "carry out", Object: r.Id, Err: fmt.Errorf("it is %s, %d steps failed", r.State, r.Failed),
 			Hint: "repair what failed, then redoubt plan resume " + r.Id + "; or cancel it"}
 	}
@@ -100,7 +101,7 @@ func (a *app) afterwards(ctx context.Context, r *adminv1.PlanRun, noWait bool) e
 // followRun reports the steps of a run until it no longer advances by itself. The cluster
 // drives the run, so interrupting the wait does not cancel it.
 func (a *app) followRun(ctx context.Context, r *adminv1.PlanRun) (*adminv1.PlanRun, error) {
-	active := func() bool { return r.State == "running" || r.State == "undoing" }
+	active := func() bool { return r.State == states.RunRunning || r.State == states.RunUndoing }
 	said := map[string]string{}
 	for ctx, w := range a.poll(ctx, "run "+r.Id, "", 300*time.Millisecond) {
 		if a.sayProgress(r, said); active() {
@@ -121,7 +122,7 @@ func (a *app) followRun(ctx context.Context, r *adminv1.PlanRun) (*adminv1.PlanR
 // activeSteps describes the steps of a run that are under way or need an answer.
 func activeSteps(r *adminv1.PlanRun) (steps []string) {
 	for _, s := range r.Steps {
-		if s.State == "running" || s.State == "waiting" {
+		if s.State == states.StepRunning || s.State == states.StepWaiting {
 			steps = append(steps, s.Key+" is "+s.State)
 		}
 	}
@@ -134,12 +135,12 @@ func (a *app) sayProgress(r *adminv1.PlanRun, said map[string]string) {
 		return
 	}
 	for _, s := range r.Steps {
-		if s.State == "pending" || said[s.Key] == s.State {
+		if s.State == states.StepPending || said[s.Key] == s.State {
 			continue
 		}
 		said[s.Key] = s.State
 		fmt.Fprintf(a.err, "%s: %s %s\n", r.Id, s.Key, s.State)
-		if s.State == "waiting" {
+		if s.State == states.StepWaiting {
 			fmt.Fprintf(a.err, "  %s\n  redoubt plan confirm %s %s\n", s.Question, r.Id, s.Key)
 		}
 	}

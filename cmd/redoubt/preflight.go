@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func dryRunChecksFlag(c *cobra.Command, on *bool) {
@@ -28,7 +29,7 @@ func (a *app) checkFailover(ctx context.Context, request *adminv1.CheckFailoverR
 	}
 	var failed []string
 	for _, c := range r.Checks {
-		if c.Result == "failed" {
+		if c.Result == states.CheckFailed {
 			failed = append(failed, c.Name)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 const (
@@ -87,7 +88,7 @@ func (r *relayWait) wait(ctx context.Context, groups []string) error {
 func (r *relayWait) look(ctx context.Context, groups []string) (*adminv1.GetStatusResponse, error) {
 	st, err := ask(ctx, r.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 	if err == nil {
-		st.Groups = slices.DeleteFunc(st.Groups, func(g *adminv1.Group) bool { return g.Role != "target" || !slices.Contains(groups, g.Id) })
+		st.Groups = slices.DeleteFunc(st.Groups, func(g *adminv1.Group) bool { return g.Role != states.RoleTarget || !slices.Contains(groups, g.Id) })
 	}
 	return st, err
 }

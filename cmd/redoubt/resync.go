@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func resyncCommand(a *app) *cobra.Command {
@@ -54,8 +55,8 @@ func (a *app) awaitResync(ctx context.Context, group string) error {
 		switch {
 		case err != nil:
 			return err
-		case g.State == "Resyncing":
-		case g.State == "Protected":
+		case g.State == states.Resyncing:
+		case g.State == states.Protected:
 			return nil
 		default:
 			return &redoubt.Error{Op: "wait for the resynchronisation of", Object: group, Err: redoubt.ErrState, Hint: "the group is " + g.State + "; redoubt group show " + group}

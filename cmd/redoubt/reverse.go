@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func reverseCommand(a *app) *cobra.Command {
@@ -93,7 +94,7 @@ func (a *app) waitInSync(ctx context.Context, group string) error {
 			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s: %w", r.Proof.Error, redoubt.ErrCorrupt), Hint: r.Proof.Hint}
 		case r != nil:
 			heard = time.Now()
-		case g.State != "ReverseReplicating":
+		case g.State != states.ReverseReplicating:
 			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("it ended, the group is %s: %w", g.State, redoubt.ErrState)}
 		case a.timeout > 0 && time.Since(heard) >= a.timeout:
 			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s, which has production, does not say how far it is: %w", g.Writer, redoubt.ErrUnavailable),

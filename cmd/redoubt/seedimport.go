@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/seed"
 )
 
@@ -88,7 +89,7 @@ func (a *app) awaitFirstPoint(ctx context.Context, group string) error {
 		if err != nil {
 			return err
 		}
-		if g.State != "InitialSync" && !g.GetDelays().GetSeeding() {
+		if g.State != states.InitialSync && !g.GetDelays().GetSeeding() {
 			w.end()
 			return a.awaitResync(ctx, group)
 		}

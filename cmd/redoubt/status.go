@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func statusCommand(a *app) *cobra.Command {
@@ -168,7 +169,7 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 			add("%d of these are without redundancy: the loss of another shard would lose them", r.BareSegments-r.LostSegments)
 		}
 	}
-	if note := keptNote(g.GetJournal(), g.GetCommitted().GetLsn()); note != "" && g.Role == "source" && g.GetJournal().GetWholeLsn() > 0 {
+	if note := keptNote(g.GetJournal(), g.GetCommitted().GetLsn()); note != "" && g.Role == states.RoleSource && g.GetJournal().GetWholeLsn() > 0 {
 		add("%s", note)
 	}
 	if v := g.GetVerify(); v.GetRunning() || v.GetError() != "" || v.GetLast().GetDifferingBlocks() > 0 {
@@ -186,7 +187,7 @@ func otherSide(g *adminv1.Group) string {
 	switch {
 	case g.GetLink().GetPeer() != "":
 		return g.GetLink().GetPeer()
-	case g.Role == "target":
+	case g.Role == states.RoleTarget:
 		return "the source"
 	}
 	return "the secondary"

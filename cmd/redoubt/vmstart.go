@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // launch is what a command does about the machine of the disks that it opens.
@@ -46,7 +47,7 @@ func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
 	}
 	l.failure = l.wait(ctx, x)
 	l.placement = x.Placement
-	if l.screenshot != "" && (l.failure == nil || x.Placement.GetState() == "unproven") {
+	if l.screenshot != "" && (l.failure == nil || x.Placement.GetState() == states.PlacementUnproven) {
 		l.failure = cmp.Or(l.failure, l.screenshot.fetch(ctx, l.app, &adminv1.GetScreenshotRequest{Group: x.Group, Export: x.Id}))
 	}
 }
@@ -63,11 +64,11 @@ func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 		}
 		first = false
 		switch p := x.Placement; {
-		case p == nil, p.State == "ready", p.State == "booting" && l.screenshot == "":
+		case p == nil, p.State == states.PlacementReady, p.State == states.PlacementBooting && l.screenshot == "":
 			return nil
-		case p.State != "starting" && p.State != "booting":
+		case p.State != states.PlacementStarting && p.State != states.PlacementBooting:
 			return &redoubt.Error{Op: "machine", Object: x.Group, Err: jobFailure{cmp.Or(p.Problem, "it is "+p.State), redoubt.ErrState}, Hint: p.Hint}
-		case p.State == "booting" && !said && !l.json:
+		case p.State == states.PlacementBooting && !said && !l.json:
 			said = true
 			fmt.Fprintf(l.err, "%s boots at %s; waiting for the proof: %s\n", p.Domain, p.Runner, p.Proof)
 		}
@@ -97,7 +98,7 @@ func (l *launch) end(printed error) error {
 
 func printPlacement(w io.Writer, p *adminv1.Placement) {
 	state := p.GetState()
-	if state == "ready" {
+	if state == states.PlacementReady {
 		state = fmt.Sprintf("ready after %s (%s)", p.ReadyAfter.AsDuration().Round(100*time.Millisecond), p.Proof)
 	}
 	fields(w, "machine", p.GetDomain(), "runner", p.GetRunner(), "state", state, "isolated network", p.GetNetwork())

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
 
@@ -54,7 +55,7 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 		err = a.atHypervisor(ctx, func(h *move.Host) error {
 			machines, err := h.Machines(ctx)
 			for _, m := range machines {
-				out = append(out, vmStatus{Machine: m, Host: st.Node.Name, Protection: "Unprotected"})
+				out = append(out, vmStatus{Machine: m, Host: st.Node.Name, Protection: states.Unprotected})
 			}
 			return err
 		})
@@ -119,7 +120,7 @@ func (a *app) showVM(ctx context.Context, name string) error {
 		return err
 	}
 	for _, meant := range []func(vmStatus) bool{
-		func(v vmStatus) bool { return v.Name == name && (v.Group == "" || v.Protection != "Unprotected") },
+		func(v vmStatus) bool { return v.Name == name && (v.Group == "" || v.Protection != states.Unprotected) },
 		func(v vmStatus) bool { return v.Name == name || v.Group == name },
 	} {
 		if i := slices.IndexFunc(all, meant); i >= 0 && a.json {

@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // checkGroups refuses a configuration whose groups could not be opened. What is wrong
@@ -40,7 +41,7 @@ func failedGroups(socket string) (names []string) {
 		return nil
 	}
 	for _, g := range st.GetGroups() {
-		if g.GetRole() == "source" && g.GetState() == "Failed" {
+		if g.GetRole() == states.RoleSource && g.GetState() == states.Failed {
 			names = append(names, g.GetId())
 		}
 	}

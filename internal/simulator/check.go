@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // check compares what the site serves and offers with the model. It runs after each step.
@@ -189,7 +190,7 @@ func (s *site) settle(limit time.Duration) bool {
 
 func caughtUp(g *adminv1.Group) bool {
 	copying := g.GetCopy() != nil && !g.Copy.GetComplete() || g.GetDelays().GetAddingDisks() > 0
-	return g.GetState() == "Protected" && !copying && position(g.GetCommitted()) == position(g.GetHead())
+	return g.GetState() == states.Protected && !copying && position(g.GetCommitted()) == position(g.GetHead())
 }
 
 // normal reports whether health is Normal, but for leftovers that wait for an operator to drop them

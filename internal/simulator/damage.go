@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // backup takes a snapshot of each host at one instant, whether or not its daemon runs.
@@ -161,7 +162,7 @@ func (s *site) restoreDataDir() {
 	s.restore(sourceName, "data")
 	s.start(source)
 	time.Sleep(time.Second)
-	if after := s.readImages(); s.refresh(source).GetState() != "Replica" && !after.matches(before, 0) {
+	if after := s.readImages(); s.refresh(source).GetState() != states.Replica && !after.matches(before, 0) {
 		fail("lost write", "with an older data_dir, redoubtd changed the images from %v\nto %v", before, after)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 const (
@@ -56,7 +57,7 @@ func (s *site) recover() {
 // recovered reports whether all is Normal, and a new write reaches the newest point at every node.
 func (s *site) recovered(node *host) bool {
 	source := s.source()
-	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != "Protected" || !normal(node.group) {
+	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != states.Protected || !normal(node.group) {
 		return false
 	}
 	if !s.write("write", "data", 0) {
@@ -108,25 +109,25 @@ func (s *site) nextCommand(node *host) {
 	switch state := g.GetState(); {
 	case undrainHint.MatchString(s.lastOutput):
 		run(node, undrainHint.FindString(s.lastOutput))
-	case state == "Unprotected" && source.group != nil:
+	case state == states.Unprotected && source.group != nil:
 		run(node, "group protect g")
-	case state == "Paused":
+	case state == states.Paused:
 		run(node, "group resume g")
-	case state == "ResyncRequired":
+	case state == states.ResyncRequired:
 		run(node, "resync g")
-	case state == "FailoverCommitPending":
+	case state == states.FailoverCommitPending:
 		run(node, "failover commit g")
-	case state == "FailedOver":
+	case state == states.FailedOver:
 		run(node, "reverse g")
-	case state == "ReverseReplicating" && g.GetReverse().GetProof().GetProductionDamaged():
+	case state == states.ReverseReplicating && g.GetReverse().GetProof().GetProductionDamaged():
 		run(node, "failback g --unproven")
-	case state == "ReverseReplicating":
+	case state == states.ReverseReplicating:
 		run(node, "failback g")
-	case source.group.GetState() == "Paused":
+	case source.group.GetState() == states.Paused:
 		run(source, "group resume g")
-	case source.group.GetState() == "Unprotected":
+	case source.group.GetState() == states.Unprotected:
 		run(source, "group protect g")
-	case state == "Protected" && either("differs"):
+	case state == states.Protected && either("differs"):
 		run(node, "resync g")
 	case either("replaced"):
 		run(source, "verify g")
@@ -150,7 +151,7 @@ func (s *site) lastResort(node *host) {
 			return
 		}
 	}
-	if node != nil && node.group.GetState() == "FailingOver" && s.operate(node.name, []string{"failover", "cancel", group}) {
+	if node != nil && node.group.GetState() == states.FailingOver && s.operate(node.name, []string{"failover", "cancel", group}) {
 		return
 	}
 	if s.reopenProduction(node) || s.restartAsHinted() {
@@ -177,7 +178,7 @@ func (s *site) lastResort(node *host) {
 		s.groupDisks = node.group.GetDisks()
 		s.reinstall("same")
 	case s.putBack(source):
-	case source.group.GetState() == "Failed" && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "move the folder journal"):
+	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "move the folder journal"):
 		s.goOnWithoutJournal()
 	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
 		// The source was fenced by a failover that the restored secondary has forgotten.
@@ -324,6 +325,6 @@ func (s *site) restoreMissingDisks(node *host) (did bool) {
 
 func (s *site) isMember(asked *host, name string) bool {
 	return slices.ContainsFunc(s.members(asked), func(n *adminv1.ClusterNode) bool {
-		return n.GetId() == name && !strings.EqualFold(n.GetState(), "removed")
+		return n.GetId() == name && !strings.EqualFold(n.GetState(), states.NodeRemoved)
 	})
 }

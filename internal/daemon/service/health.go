@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -89,14 +90,14 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 // beside is what the health of g depends on, apart from g; site is this node's.
 func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
-	if s.target != nil && g.GetRole() == "target" {
+	if s.target != nil && g.GetRole() == states.RoleTarget {
 		b.Unreadable, b.WayOut = s.unreadable(redoubt.GroupID(g.GetId()))
 		b.Site = slices.Concat(b.Site, s.waitingForHost(g))
 		b.Site = slices.Concat(b.Site, s.leftovers(redoubt.GroupID(g.GetId())))
 		b.Site = slices.Concat(b.Site, reasons(s.noNewPoints(redoubt.GroupID(g.GetId()))), s.unfit(redoubt.GroupID(g.GetId())), reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
 		b.Site = slices.Concat(b.Site, reasons(s.unreachable(redoubt.GroupID(g.GetId()))))
 	}
-	if s.source == nil || g.GetRole() != "source" {
+	if s.source == nil || g.GetRole() != states.RoleSource {
 		return b
 	}
 	b.Site = s.Certificates() // this node may be a part of another site than that to which it ships
@@ -140,7 +141,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	var later *ship.FencedError
 	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
 	var failedOver bool
-	if s.source != nil && g.GetRole() == "source" {
+	if s.source != nil && g.GetRole() == states.RoleSource {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
 			refused, blocked = st.Refused, sg.Blocked()

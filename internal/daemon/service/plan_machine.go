@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/plan"
 )
@@ -33,7 +34,7 @@ func (p planSite) goHome(ctx context.Context, m plan.Move) error {
 		for _, g := range p.groups(m.Group) {
 			home = g.Machine
 		}
-		if home.GetState() == "running" && (home.Agent || !here.Proof.NeedsAgent()) {
+		if home.GetState() == states.VMRunning && (home.Agent || !here.Proof.NeedsAgent()) {
 			break
 		}
 		if limit := mapping.ReadyLimit(); time.Since(began) > limit {

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -65,7 +66,7 @@ func (v groupPreview) add(name, result, text, hint string) {
 func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step, kind catalog.RunKind, direction catalog.RunDirection, at groupPoint) {
 	g, ok := s.target.Node.Catalog().Group(redoubt.GroupID(v.Group))
 	if !ok {
-		v.add("state", "failed", "the site has no such group", "remove it from the plan, or protect it")
+		v.add("state", states.CheckFailed, "the site has no such group", "remove it from the plan, or protect it")
 		return
 	}
 	request := &adminv1.CheckFailoverRequest{Group: v.Group, Kind: catalog.JobPlanned.String(), Node: step.Node, NoMachine: step.Group.NoMachine}
@@ -84,17 +85,17 @@ func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step
 		s.previewSilence(v, &g)
 	case direction == catalog.RunFailover:
 	case g.State == catalog.StateFailoverCommitPending:
-		v.add("state", "failed", "its failover is not committed", fmt.Sprintf("commit it first: `redoubt plan commit RUN` or `redoubt failover commit %s`", g.ID))
+		v.add("state", states.CheckFailed, "its failover is not committed", fmt.Sprintf("commit it first: `redoubt plan commit RUN` or `redoubt failover commit %s`", g.ID))
 		return
 	case g.State == catalog.StateFailedOver: // the checks of a failback would refuse what the run does first
-		v.add("state", "warning", fmt.Sprintf("reverse replication is off: the run starts it, and waits until %s has caught up", g.Source), "")
+		v.add("state", states.CheckWarning, fmt.Sprintf("reverse replication is off: the run starts it, and waits until %s has caught up", g.Source), "")
 		return
 	default:
 		request.Kind, request.Node = catalog.JobFailback.String(), ""
 	}
 	r, err := ask(ctx, s.site.router, "CheckFailover", request, s.site.failovers.CheckFailover)
 	if err != nil {
-		v.add("checks", "warning", "the checks could not be run: "+err.Error(), redoubt.Hint(err))
+		v.add("checks", states.CheckWarning, "the checks could not be run: "+err.Error(), redoubt.Hint(err))
 	}
 	for _, c := range r.GetChecks() {
 		v.add(c.Name, c.Result, c.Text, c.Hint)
@@ -114,7 +115,7 @@ func (s *plans) previewSilence(v groupPreview, g *catalog.Group) {
 	if head > g.Committed.LSN {
 		text += fmt.Sprintf(", and so are the writes that it reported and did not replicate (%d)", head-g.Committed.LSN)
 	}
-	v.add("silent", "warning", text, "it may still be running: cut it off before users work at the secondary site")
+	v.add("silent", states.CheckWarning, text, "it may still be running: cut it off before users work at the secondary site")
 }
 
 // previewPoint notes the point that the step would open, and returns it. It returns nil if there is none.
@@ -124,11 +125,11 @@ func (s *plans) previewPoint(ctx context.Context, v groupPreview, at groupPoint)
 		v.Point, err = s.points.ResolvePoint(ctx, &adminv1.ResolvePointRequest{Group: v.Group, Point: at.point})
 	}
 	if err != nil {
-		v.add("point", "failed", err.Error(), redoubt.Hint(err))
+		v.add("point", states.CheckFailed, err.Error(), redoubt.Hint(err))
 		return nil
 	}
 	for _, warning := range slices.Concat(at.warnings, v.Point.Warnings) {
-		v.add("point", "warning", warning, "")
+		v.add("point", states.CheckWarning, warning, "")
 	}
 	return spec
 }

@@ -16,6 +16,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -261,7 +262,7 @@ func (s *plans) planRun(r *catalog.Run) *adminv1.PlanRun {
 // confirmation waiting when its run is cancelled or undone, although it can no longer be answered.
 func stepState(state catalog.TaskState, runState string) string {
 	if state == catalog.TaskWaiting && runState != catalog.RunRunning.String() {
-		return "cancelled"
+		return states.StepCancelled
 	}
 	return state.String()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // checkLists holds, for each operation, the checks that follow those of the quorum and the group's
@@ -24,13 +25,6 @@ var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobFailback: {(*preflight).checkNode, (*preflight).checkProduction, (*preflight).checkMachineAtRunner,
 		(*preflight).checkOldPrimary},
 }
-
-// The results of a check.
-const (
-	checkOK      = "ok"
-	checkWarning = "warning"
-	checkFailed  = "failed"
-)
 
 // preflight is one run of the checks, at the node that would carry the operation out.
 type preflight struct {
@@ -74,7 +68,7 @@ func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequ
 		return nil, err
 	}
 	for _, c := range p.results {
-		if c.Result == checkWarning {
+		if c.Result == states.CheckWarning {
 			warnings = append(warnings, strings.TrimSuffix(c.Text+"; "+c.Hint, "; "))
 		}
 	}
@@ -117,11 +111,11 @@ func (p *preflight) run(ctx context.Context, all bool) error {
 func (p *preflight) op() string { return strings.ReplaceAll(p.kind.String(), "-", " ") }
 
 func (p *preflight) pass(name, format string, v ...any) {
-	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: checkOK, Text: fmt.Sprintf(format, v...)})
+	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: states.CheckOK, Text: fmt.Sprintf(format, v...)})
 }
 
 func (p *preflight) warn(name, text, hint string) {
-	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: checkWarning, Text: text, Hint: hint})
+	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: states.CheckWarning, Text: text, Hint: hint})
 }
 
 // warnAll adds warnings that include their advice.
@@ -136,7 +130,7 @@ func (p *preflight) fail(name string, err error) {
 	if e, ok := err.(*redoubt.Error); ok && e.Object == string(p.id) && e.Err != nil {
 		text = e.Err.Error() // The list is about this group anyway.
 	}
-	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: checkFailed, Text: text, Hint: redoubt.Hint(err)})
+	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: states.CheckFailed, Text: text, Hint: redoubt.Hint(err)})
 	if p.refusal == nil {
 		p.refusal = err
 	}

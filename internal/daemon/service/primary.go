@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -48,7 +49,7 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 // failed describes a group that could not be opened: nothing is known of it
 // but its configuration.
 func (s *primary) failed(f source.Failure) *adminv1.Group {
-	out := &adminv1.Group{Id: string(f.ID), Role: "source", State: "Failed", Source: s.node.Name, SourceAddress: s.node.Advertise,
+	out := &adminv1.Group{Id: string(f.ID), Role: states.RoleSource, State: states.Failed, Source: s.node.Name, SourceAddress: s.node.Advertise,
 		Error: f.Err.Error(), Hint: redoubt.Hint(f.Err), ReadOnly: true, ReadOnlyReason: "the group could not be opened; it is tried again by itself"}
 	for _, d := range f.Disks {
 		out.Disks = append(out.Disks, &adminv1.Disk{Name: d.Name, Path: d.Path, ReadOnly: true, ReadOnlyReason: out.ReadOnlyReason})
@@ -58,7 +59,7 @@ func (s *primary) failed(f source.Failure) *adminv1.Group {
 
 func (s *primary) group(st source.Status) *adminv1.Group {
 	out := &adminv1.Group{
-		Id: string(st.ID), Uuid: st.UUID, Role: "source", State: sourceState(st), Epoch: uint64(st.Role.Epoch),
+		Id: string(st.ID), Uuid: st.UUID, Role: states.RoleSource, State: sourceState(st), Epoch: uint64(st.Role.Epoch),
 		Lineage: admin.FromLineage(st.Role.Lineage), Source: s.node.Name, SourceAddress: s.node.Advertise,
 		Head: admin.FromPosition(st.Head), HeadTime: stamp(st.HeadAt), DurableLsn: uint64(st.Durable), AppliedLsn: uint64(st.Applied),
 		Committed:      admin.FromPosition(redoubt.Position{Epoch: st.Role.Epoch, LSN: st.Acked}),
@@ -85,7 +86,7 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 	out.Overflow = overflow(st)
 	out.Journal.HoldsBack, out.Journal.FullWaitNs = !st.Track, uint64(st.FullWait)
 	out.Standing, out.Journal.LastsSeconds = sourceStanding(st), lasts(st)
-	if st.Hold.State == "Unprotected" {
+	if st.Hold.State == states.Unprotected {
 		out.LagSeconds, out.Copy = nil, nil // nothing is on its way
 	}
 	if st.Err != nil {
@@ -107,27 +108,27 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 func sourceState(st source.Status) string {
 	switch {
 	case st.Lost != "":
-		return "ResyncRequired"
+		return states.ResyncRequired
 	case st.Role.Mode == source.ModeFenced:
-		return "Fenced"
+		return states.Fenced
 	case st.Role.Mode == source.ModeReplica && st.Whole:
-		return "Replica"
+		return states.Replica
 	case st.Role.Mode == source.ModeReplica:
-		return "Resyncing"
+		return states.Resyncing
 	case st.Stopped != nil:
-		return "Quiesced"
+		return states.Quiesced
 	case st.Hold.State != "":
 		return st.Hold.State
 	case st.Refused != nil:
-		return "Refused"
+		return states.Refused
 	case !st.CopyComplete && (st.Comparing || st.CopyAgain):
-		return "Resyncing"
+		return states.Resyncing
 	case !st.CopyComplete, st.Sender != nil && st.Acked < st.Sender.Baseline: // the first point needs what was written during the copy
-		return "InitialSync"
+		return states.InitialSync
 	case st.GapOn:
-		return "Resyncing"
+		return states.Resyncing
 	}
-	return "Protected"
+	return states.Protected
 }
 
 func readOnlyReason(st source.Status) string {

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -119,17 +120,17 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 		m := &adminv1.Machine{Name: p.Domain, Host: p.Runner, State: string(p.State), Problem: p.Problem, Hint: p.Hint}
 		switch p.State {
 		case runner.Booting, runner.Ready, runner.Unproven:
-			if m.State = "running"; p.Halted {
-				m.State = "stopping"
+			if m.State = states.VMRunning; p.Halted {
+				m.State = states.VMStopping
 			}
 		case runner.Off:
 			if !p.Halted {
 				m.Problem = "production is switched off at " + p.Runner
 			}
 		case runner.Failed, runner.Crashed:
-			m.State, m.Critical = "off", true
+			m.State, m.Critical = states.VMOff, true
 		case runner.Unreachable:
-			m.State, m.Critical = "unknown", true
+			m.State, m.Critical = states.VMUnknown, true
 		}
 		if a := p.Astray; a.Problem != "" && m.Critical {
 			m.Problem += "; " + a.Problem

@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // status says what this node knows: itself, its groups, the cluster, the disks that it
@@ -42,7 +43,7 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 	s.relays.traceWays(out.Groups)
 	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
 	for _, g := range out.Groups {
-		if want != "" && g.Role == "target" && g.Reverse == nil {
+		if want != "" && g.Role == states.RoleTarget && g.Reverse == nil {
 			g.Reverse = s.reverseElsewhere(ctx, g.Id)
 		}
 		beside := s.health.beside(g, out.Node.Health)

@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // watchInterval is how long a snapshot serves all watchers.
@@ -89,7 +90,7 @@ func (w *watch) current() (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	site.Groups = slices.DeleteFunc(site.Groups, func(g *adminv1.Group) bool { return g.Role != "target" })
+	site.Groups = slices.DeleteFunc(site.Groups, func(g *adminv1.Group) bool { return g.Role != states.RoleTarget })
 	for _, g := range site.Groups {
 		if g.Reverse == nil && g.State == catalog.StateReverseReplicating.String() {
 			g.Reverse = w.reverse(g)

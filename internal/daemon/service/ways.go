@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -53,7 +54,7 @@ func (s *status) DescribeWays() map[string]*adminv1.Way {
 // traceWays completes the ways of groups with what others have reported.
 func (s *relays) traceWays(groups []*adminv1.Group) {
 	for _, g := range groups {
-		if g.Role == "target" {
+		if g.Role == states.RoleTarget {
 			g.Way = s.board.AtSite(g)
 		} else if g.Way != nil {
 			s.board.AtHost(g)

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 const (
@@ -78,7 +79,7 @@ func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document,
 func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
 	r, err := reports.Get(c, g.GetId())
 	if err != nil {
-		return &adminv1.Machine{State: "unknown", Host: g.GetSource(), Problem: plain(err.Error()), Hint: redoubt.Hint(err)}
+		return &adminv1.Machine{State: states.VMUnknown, Host: g.GetSource(), Problem: plain(err.Error()), Hint: redoubt.Hint(err)}
 	}
 	if r == nil || r.UUID != g.GetUuid() || r.Machine == nil {
 		return nil
@@ -90,9 +91,9 @@ func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
 	}
 	switch l := g.GetLink(); {
 	case g.GetWriter() != catalog.SourceWriter(g.GetSource()), g.GetState() == catalog.StateUnprotected.String():
-		return &adminv1.Machine{Name: out.Name, State: "unknown"}
+		return &adminv1.Machine{Name: out.Name, State: states.VMUnknown}
 	case l != nil && !l.Connected:
-		out.State, out.Agent = "unknown", false
+		out.State, out.Agent = states.VMUnknown, false
 	}
 	return out
 }

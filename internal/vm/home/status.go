@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/source"
@@ -34,7 +35,7 @@ func (k *Keeper) show(m *adminv1.Machine) {
 		return
 	}
 	k.news.ring()
-	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != "moving" {
+	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != states.VMMoving {
 		k.log.Warn("the machine has a problem", "problem", p, "hint", m.GetHint())
 	}
 }
@@ -42,15 +43,15 @@ func (k *Keeper) show(m *adminv1.Machine) {
 // describe makes a status of a round's domain and error. Both may be nil.
 func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 	r := k.records.now()
-	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: "unknown"}
+	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown}
 	switch {
 	case d != nil:
 		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
 		k.noteObstacle(m, d)
 		if r.Start && r.Stopping == d.Run {
-			m.State = "stopping"
+			m.State = states.VMStopping
 		} else if d.Starting || r.Start && r.Stopping == 0 && d.State == libvirt.Off {
-			m.State = "starting"
+			m.State = states.VMStarting
 		}
 		if errors.Is(problem, errHeld) {
 			m.State, m.Critical = vm.Held, true
@@ -62,9 +63,9 @@ func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 			problem = trouble(d.Name, "it goes on by itself when its disks take writes", "it is paused by an I/O error")
 		}
 	case errors.Is(problem, errMoving):
-		m.State = "moving"
+		m.State = states.VMMoving
 	case errors.Is(problem, redoubt.ErrNotFound):
-		m.State, m.Critical = "missing", k.group.Role().Mode == source.ModeWriter
+		m.State, m.Critical = states.VMMissing, k.group.Role().Mode == source.ModeWriter
 		problem = trouble(r.Name, "`redoubt vm definition` prints it for virsh define; if it has left for good: redoubt group delete "+string(k.id),
 			"libvirt at %s does not have it any more", m.Host)
 	}

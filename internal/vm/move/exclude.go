@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -51,7 +52,7 @@ func (m *mover) tieExclusions(ctx context.Context, d *libvirt.Domain) error {
 		return err
 	}
 	for _, g := range st.Groups {
-		if g.Role != "source" || g.GetMachine().GetName() != m.name {
+		if g.Role != states.RoleSource || g.GetMachine().GetName() != m.name {
 			continue
 		}
 		for _, k := range g.Machine.Disks {

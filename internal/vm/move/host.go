@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -58,7 +59,7 @@ func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, er
 func (h *Host) group(ctx context.Context, name string) (*adminv1.Group, error) {
 	st, err := ask(ctx, h.daemon.GetStatus, &adminv1.GetStatusRequest{})
 	for _, g := range st.GetGroups() {
-		if g.Id == name && g.Role == "source" {
+		if g.Id == name && g.Role == states.RoleSource {
 			return g, nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -74,7 +75,7 @@ func (m *mover) ownGroup(ctx context.Context, d *libvirt.Domain) (*adminv1.Group
 		return nil, refusal("leave --group out, or release the machine first", "%s is in group %s", m.name, name)
 	}
 	g, err := m.production(ctx, name)
-	if other := g.GetMachine(); cmp.Or(other.GetName(), m.name) != m.name && other.State != "missing" { // missing: it was renamed
+	if other := g.GetMachine(); cmp.Or(other.GetName(), m.name) != m.name && other.State != states.VMMissing { // missing: it was renamed
 		return nil, refusal("take them from it: virsh edit "+Word(m.name), "%s has disks of group %s, which is machine %s", m.name, name, other.Name)
 	}
 	return g, err

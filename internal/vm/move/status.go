@@ -8,6 +8,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -99,7 +100,7 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 				done, total, joining = j.DoneBytes, j.TotalBytes, true
 			}
 		}
-		if g.State == "Protected" && !joining {
+		if g.State == states.Protected && !joining {
 			if defined == nil {
 				if defined, err = h.define(ctx, group, name); err != nil {
 					return false, err
@@ -138,7 +139,7 @@ func holdUp(g *adminv1.Group) string {
 		}
 	}
 	switch {
-	case !slices.Contains([]string{"InitialSync", "Resyncing", "Protected"}, g.State):
+	case !slices.Contains([]string{states.InitialSync, states.Resyncing, states.Protected}, g.State):
 		return "the group is " + g.State
 	case !g.Link.GetConnected():
 		return "the secondary does not answer"

@@ -9,6 +9,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -36,7 +37,7 @@ func (m *mover) vetStray(ctx context.Context, d *libvirt.Domain, way direction) 
 	st, err := ask(ctx, m.daemon.GetStatus, &adminv1.GetStatusRequest{})
 	for _, g := range st.GetGroups() {
 		switch kept := g.GetMachine(); {
-		case g.Role != "source", kept.GetName() != m.name, kept.State == "missing":
+		case g.Role != states.RoleSource, kept.GetName() != m.name, kept.State == states.VMMissing:
 		case kept.State == vm.Held:
 			return refusal(kept.Hint, "%s", kept.Problem)
 		case way == protect && !m.options.AcceptDisks && strings.Contains(kept.Problem, vm.HalfMerged):
