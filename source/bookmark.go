@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/source/freeze"
 )
 
@@ -212,7 +213,7 @@ func (bm *bookmarks) repeat(ctx, schedule context.Context, every time.Duration) 
 	for {
 		now := bm.host.Now()
 		due := now.Truncate(every).Add(every)
-		if pause(schedule, due.Sub(now)); schedule.Err() != nil {
+		if uptime.Sleep(schedule, due.Sub(now)) != nil {
 			return
 		}
 		if _, _, whole := bm.copy.Progress(); !whole {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -13,7 +14,7 @@ import (
 func (c *overflow) coalesce(ctx context.Context) {
 	whileSet(ctx, c.core, func(s *settings) time.Duration { return s.Link.CoalesceAfter }, func(ctx context.Context, after time.Duration) {
 		for before := c.shipped(); ctx.Err() == nil; {
-			pause(ctx, min(after/4, time.Minute))
+			_ = uptime.Sleep(ctx, min(after/4, time.Minute))
 			acked := c.shipped()
 			if acked > before && ctx.Err() == nil && c.behind(after) { // a link that carries nothing would gain nothing
 				if err := c.leaveOut(); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // restartFrom begins a copy of what differs from r's base. It runs as soon as
@@ -79,7 +80,7 @@ func (c *copier) differing(ctx context.Context, st copyState, q *queue) error {
 			return err
 		}
 		c.log.Warn("the comparison with the secondary is interrupted", "err", err, "hint", redoubt.Hint(err))
-		pause(ctx, retryAfter)
+		_ = uptime.Sleep(ctx, retryAfter)
 	}
 	return ctx.Err()
 }

@@ -8,11 +8,9 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync/atomic"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -125,5 +123,3 @@ func loadState[T any](c *core, key string) (v T, ok bool, err error) {
 	}
 	return v, true, nil
 }
-
-func pause(ctx context.Context, d time.Duration) { _ = uptime.Sleep(ctx, d) }

@@ -10,7 +10,7 @@
 //     read-only and ask the secondary who the writer is; a replica also takes
 //     the writes of the site that has taken over (reverse replication).
 //  3. The secondary's catalog moves it to another mode: each answer names the
-//     writer and its epoch. Group.obey acts on a later epoch than this side's:
+//     writer and its epoch. Group.handleNewerEpoch acts on a later epoch:
 //     it fences the disks, or takes over if the writer is this host.
 //
 // What this host may do now is known in one place, authority. transitions.go

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -40,7 +41,7 @@ func (c *overflow) frees(cur *journal.Cursor, upTo redoubt.LSN) bool {
 // entrust lets the journal go of each segment that enough relays hold, if they are trusted so, until ctx is done.
 func (c *overflow) entrust(ctx context.Context) {
 	whileSet(ctx, c.core, func(s *settings) bool { return s.Relay.Safe && c.host.Relays != nil }, func(ctx context.Context, _ bool) {
-		for ; ctx.Err() == nil; pause(ctx, trackEvery) {
+		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, trackEvery) {
 			cur, upTo := c.secondary(), min(c.custody.Reach().All, c.journal.Oldest(c.journal.Stats().UsedBytes))
 			for name, at := range c.journal.Cursors() {
 				if name != cursorName && name != keepName { // such as that of a comparison

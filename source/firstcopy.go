@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/seed"
 )
 
@@ -35,7 +36,7 @@ func (l LinkConfig) waitsFor(now time.Time) string {
 // await returns when the copy may go on. It looks at the clock again and again: that may be set.
 func (c *copier) await(ctx context.Context) error {
 	for c.waitsFor() != "" && ctx.Err() == nil {
-		pause(ctx, c.cfg.PollInterval)
+		_ = uptime.Sleep(ctx, c.cfg.PollInterval)
 	}
 	return ctx.Err()
 }

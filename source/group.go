@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -68,7 +69,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
-	g.lease = &lease{core: c, authority: a, contact: g.contact, obey: g.obey}
+	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
 	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: make(chan struct{}, 1)}
 	g.tuner = &tuner{Group: g}
 	return g
@@ -87,7 +88,7 @@ func (g *Group) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if err := g.writer().beginDecided(); err != nil {
 			g.complain("the group could not begin its new history", "err", err, "hint", redoubt.Hint(err))
-			pause(ctx, retryAfter)
+			_ = uptime.Sleep(ctx, retryAfter)
 			continue
 		}
 		role, changed := g.authority.currentRole()
@@ -134,11 +135,11 @@ func (g *Group) close() error {
 	return err
 }
 
-// obey acts on a Welcome that names a later epoch: it takes over if the
+// handleNewerEpoch acts on a Welcome that names a later epoch: it takes over if the
 // catalog made this source the writer again, and fences itself otherwise. It
 // reports whether the role changed. A resynchronisation is left to the sender,
 // which hears of it too: all others that ask run beside the copies.
-func (g *Group) obey(w ship.Welcome) bool {
+func (g *Group) handleNewerEpoch(w ship.Welcome) bool {
 	g.contact.keepWelcome(w)
 	if g.resyncHere(&w) {
 		return false

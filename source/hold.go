@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -84,7 +85,7 @@ func (m writer) runHeld(ctx context.Context) {
 				}
 			}
 		}
-		pause(ctx, m.cfg.PollInterval)
+		_ = uptime.Sleep(ctx, m.cfg.PollInterval)
 	}
 }
 
@@ -118,7 +119,7 @@ func (m writer) heed(w ship.Welcome) (changed bool, err error) {
 		changed = true
 	}
 	if w.Epoch > m.authority.Role().Epoch {
-		return m.obey(w) || changed, err
+		return m.handleNewerEpoch(w) || changed, err
 	}
 	if m.authority.held().Ask != nil {
 		return changed, err // this answer is older than what is asked for now

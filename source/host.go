@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Host runs the source role: the protection groups of one host. Its methods
@@ -213,7 +214,7 @@ func (s *slot) opened() *Group {
 // run opens the group, however often that takes, and runs it until ctx is done.
 func (s *slot) run(ctx context.Context, host *Config) {
 	for s.opened() == nil {
-		if pause(ctx, reopenAfter); ctx.Err() != nil {
+		if uptime.Sleep(ctx, reopenAfter) != nil {
 			return
 		}
 		if s.open(host) == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const (
@@ -88,7 +89,7 @@ func (in *interference) run(ctx context.Context) {
 			in.complain("cannot record that an image was changed by another program", "err", err)
 		}
 		in.noteProgress()
-		pause(ctx, inspectEvery)
+		_ = uptime.Sleep(ctx, inspectEvery)
 	}
 }
 

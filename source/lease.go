@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -16,9 +17,9 @@ import (
 // catalog); what an owner says that is cut off from the others is none.
 type lease struct {
 	*core
-	authority *authority
-	contact   *contact
-	obey      func(ship.Welcome) (changed bool) // what names a later epoch
+	authority        *authority
+	contact          *contact
+	handleNewerEpoch func(ship.Welcome) (changed bool)
 
 	mu    sync.Mutex
 	until time.Time // zero: never granted since the start; guarded by mu
@@ -77,7 +78,7 @@ func (l *lease) keep(ctx context.Context, length time.Duration) {
 	defer wg.Wait()
 	wg.Go(func() {
 		for ctx.Err() == nil {
-			pause(ctx, length/leaseLook)
+			_ = uptime.Sleep(ctx, length/leaseLook)
 			l.apply(ctx)
 		}
 	})
@@ -96,7 +97,7 @@ func (l *lease) awaitAsking(ctx context.Context, began time.Time, length time.Du
 		if left <= 0 {
 			return
 		}
-		pause(ctx, min(left, leaseDoubt))
+		_ = uptime.Sleep(ctx, min(left, leaseDoubt))
 		if l.disks.InDoubt() {
 			return
 		}
@@ -111,7 +112,7 @@ func (l *lease) ask(ctx context.Context, began time.Time, length time.Duration) 
 	switch {
 	case err != nil:
 	case w.Epoch > l.authority.Role().Epoch:
-		l.obey(w)
+		l.handleNewerEpoch(w)
 	case w.Epoch == l.authority.Role().Epoch && !w.Fenced:
 		l.grant(began.Add(length - length/leaseEarly))
 		l.apply(ctx)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -150,7 +151,7 @@ func (c *overflow) run(ctx context.Context) {
 			c.log.Error("catching up stopped; it is tried again", "err", err, "hint", redoubt.Hint(err))
 		}
 		if !busy || err != nil {
-			pause(ctx, catchUpPoll)
+			_ = uptime.Sleep(ctx, catchUpPoll)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -36,14 +37,14 @@ const (
 // connection that stays.
 type planned struct {
 	*stopper
-	obey    func(ship.Welcome) (changed bool) // what names a later epoch
-	verify  *verifier
-	report  *ship.JobReport // what the next probe says
-	job     uint64          // that is being shipped for, and since when
-	since   time.Time
-	leaving uint64 // the job for which the tenant was asked to leave
-	warned  time.Time
-	again   *time.Timer // asks for news without a notice
+	handleNewerEpoch func(ship.Welcome) (changed bool)
+	verify           *verifier
+	report           *ship.JobReport // what the next probe says
+	job              uint64          // that is being shipped for, and since when
+	since            time.Time
+	leaving          uint64 // the job for which the tenant was asked to leave
+	warned           time.Time
+	again            *time.Timer // asks for news without a notice
 }
 
 // run follows orders until ctx is done.
@@ -59,7 +60,7 @@ func (p *planned) run(ctx context.Context) {
 				return
 			}
 		}
-		pause(ctx, p.round(ctx))
+		_ = uptime.Sleep(ctx, p.round(ctx))
 	}
 }
 
@@ -86,7 +87,7 @@ func (p *planned) round(ctx context.Context) time.Duration {
 	}
 	switch {
 	case w.Epoch > p.authority.Role().Epoch:
-		p.obey(w)
+		p.handleNewerEpoch(w)
 		return p.cfg.PollInterval
 	case !w.Jobs: // an older node answered: it does not know
 		p.noteNews()
@@ -207,7 +208,7 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 				break
 			}
 		}
-		pause(ctx, lookAgain)
+		_ = uptime.Sleep(ctx, lookAgain)
 	}
 	r.Head, r.Acked = p.journal.Head().LSN, p.shipped()
 	p.report = r

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -126,7 +127,7 @@ func (g *Group) awaitReplication(ctx context.Context) error {
 		if ctx.Err() != nil || st.Sender == nil || !st.Sender.Connected {
 			return refuseRemoval(st.ID, obstacle("there are unreplicated writes"), "wait until redoubt status shows no lag; with --force the images have them, and no recovery point does")
 		}
-		pause(ctx, ackPoll)
+		_ = uptime.Sleep(ctx, ackPoll)
 	}
 }
 

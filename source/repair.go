@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Repair says what a repair of the source from the secondary has done.
@@ -67,7 +68,7 @@ func (v *verifier) restore(ctx context.Context, c *compare.Client, o compare.Opt
 		if err = v.restoreOnce(ctx, c, o, x); !errors.Is(err, errWrittenMeanwhile) {
 			break
 		}
-		pause(ctx, lookAgain)
+		_ = uptime.Sleep(ctx, lookAgain)
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -42,7 +43,7 @@ func (m writer) awaitResync(ctx context.Context, w ship.Welcome) {
 				m.complain("the journal keeps what is not shipped any more", "err", err)
 			}
 		}
-		pause(ctx, m.cfg.PollInterval)
+		_ = uptime.Sleep(ctx, m.cfg.PollInterval)
 	}
 }
 

@@ -20,7 +20,7 @@ func TestResyncIsLeftToTheSender(t *testing.T) {
 	}
 	at := g.journal.Head()
 	w := ship.Welcome{Epoch: 2, Lineage: redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: at.LSN}}, Writer: "source/host1", Compare: at, UUID: g.authority.uuid()}
-	if g.obey(w) {
+	if g.handleNewerEpoch(w) {
 		t.Error("the role changed")
 	}
 	if _, err := g.writer().heed(w); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -145,7 +146,7 @@ func (ro *roster) run(ctx context.Context) {
 			complained = time.Now()
 			ro.log.Warn("a disk is added or removed later", "err", err, "hint", redoubt.Hint(err))
 		}
-		pause(ctx, settlePoll)
+		_ = uptime.Sleep(ctx, settlePoll)
 	}
 }
 
@@ -156,7 +157,7 @@ const settlePoll = 100 * time.Millisecond
 // which disks it knows then.
 func (ro *roster) confirm(ctx context.Context, upTo redoubt.LSN) error {
 	for c := ro.secondary(); c == nil || c.Acked() < upTo; c = ro.secondary() {
-		if pause(ctx, ackPoll); ctx.Err() != nil {
+		if uptime.Sleep(ctx, ackPoll) != nil {
 			return ctx.Err()
 		}
 	}

@@ -110,7 +110,7 @@ func TestPlannedFailoverAndDisks(t *testing.T) {
 	}
 	h, g := openOne(t, cfg)
 	defer h.Close()
-	p, head := &planned{verify: g.verify, stopper: g.stopper, obey: g.obey}, g.journal.Head()
+	p, head := &planned{verify: g.verify, stopper: g.stopper, handleNewerEpoch: g.handleNewerEpoch}, g.journal.Head()
 	for _, step := range []string{"ship", "quiesce"} {
 		p.report = nil
 		p.act(t.Context(), &ship.JobOrder{ID: 7, Step: step, Limit: int64(time.Minute)})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -207,6 +208,6 @@ func (o *outlook) watch(ctx context.Context) {
 			bytes += d.WriteBytes
 		}
 		o.note(o.host.Now(), bytes)
-		pause(ctx, outlookEvery)
+		_ = uptime.Sleep(ctx, outlookEvery)
 	}
 }

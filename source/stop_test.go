@@ -186,7 +186,7 @@ func TestForcedSourceRefusesTheJob(t *testing.T) {
 	if g.disks.ReadOnly() != nil {
 		t.Error("the clients are stopped")
 	}
-	p := &planned{verify: g.verify, stopper: g.stopper, obey: g.obey}
+	p := &planned{verify: g.verify, stopper: g.stopper, handleNewerEpoch: g.handleNewerEpoch}
 	for _, step := range []string{"quiesce", "drain"} {
 		p.act(context.Background(), &ship.JobOrder{ID: 3, Step: step, Limit: 1})
 		if p.report == nil || p.report.What != ship.JobRefused {
@@ -202,7 +202,7 @@ func TestStoppedSourceActs(t *testing.T) {
 	cfg.Now = func() time.Time { return now }
 	h, g := openOne(t, cfg)
 	defer h.Close()
-	p := &planned{verify: g.verify, stopper: g.stopper, obey: g.obey}
+	p := &planned{verify: g.verify, stopper: g.stopper, handleNewerEpoch: g.handleNewerEpoch}
 	act := func(o *ship.JobOrder) string {
 		t.Helper()
 		p.report = nil
@@ -241,7 +241,7 @@ func TestStoppedSourceActs(t *testing.T) {
 func TestUnprotectedWhilePlanned(t *testing.T) {
 	h, g := openOne(t, nbdConfig(t, ""))
 	defer h.Close()
-	p := &planned{verify: g.verify, stopper: g.stopper, obey: g.obey}
+	p := &planned{verify: g.verify, stopper: g.stopper, handleNewerEpoch: g.handleNewerEpoch}
 	ctx, cancel := context.WithCancel(t.Context())
 	_, changed := g.authority.currentRole()
 	go func() { <-changed; cancel() }() // as run does

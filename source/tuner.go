@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -108,7 +109,7 @@ func (t *tuner) begin() error {
 
 // retry tries again what was put off, until ctx is done.
 func (t *tuner) retry(ctx context.Context) {
-	for pause(ctx, reopenAfter); ctx.Err() == nil; pause(ctx, reopenAfter) {
+	for uptime.Sleep(ctx, reopenAfter) == nil {
 		t.mu.Lock()
 		if len(t.unapplied) > 0 {
 			t.tune()

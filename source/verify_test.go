@@ -50,7 +50,7 @@ func TestSuspicionSurvivesARestart(t *testing.T) {
 	}
 	h, g = openOne(t, cfg)
 	defer h.Close()
-	p := &planned{verify: g.verify, stopper: g.stopper, obey: g.obey}
+	p := &planned{verify: g.verify, stopper: g.stopper, handleNewerEpoch: g.handleNewerEpoch}
 	p.act(t.Context(), &ship.JobOrder{ID: 1, Step: "quiesce", Limit: int64(time.Minute)})
 	if p.report == nil || p.report.What != ship.JobRefused || g.VerifyStatus().Suspicion != "a test says so" {
 		t.Errorf("report %+v, status %+v", p.report, g.VerifyStatus())

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -42,7 +43,8 @@ func (m writer) ship(ctx context.Context) {
 	defer cancel()
 	stopCopy := m.runCopies(ctx)
 	defer stopCopy()
-	wg.Go(func() { (&planned{stopper: m.stopper, obey: m.obey, verify: m.verify}).run(ctx) })
+	failovers := &planned{stopper: m.stopper, handleNewerEpoch: m.handleNewerEpoch, verify: m.verify}
+	wg.Go(func() { failovers.run(ctx) })
 	wg.Go(func() { m.overflow.track(ctx) })
 	wg.Go(func() { m.overflow.entrust(ctx) })
 	wg.Go(func() { m.bookmarks.run(ctx) })
@@ -70,7 +72,7 @@ func (m writer) ship(ctx context.Context) {
 			m.awaitResync(ctx, lost.Welcome)
 			return // a mode begins again
 		case errors.As(err, &fenced) && fenced.Welcome.Epoch > m.authority.Role().Epoch:
-			if m.obey(fenced.Welcome) {
+			if m.handleNewerEpoch(fenced.Welcome) {
 				return
 			}
 		case again:
@@ -78,7 +80,7 @@ func (m writer) ship(ctx context.Context) {
 		default:
 			m.complain("shipping stopped", "err", err, "hint", redoubt.Hint(err))
 		}
-		pause(ctx, retryAfter)
+		_ = uptime.Sleep(ctx, retryAfter)
 	}
 }
 
@@ -90,7 +92,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for ; ctx.Err() == nil; pause(ctx, retryAfter) {
+		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, retryAfter) {
 			err := m.copy.run(ctx)
 			if err == nil {
 				signal(m.verify.wake)

@@ -87,7 +87,7 @@ func TestCopyRestsForAnew(t *testing.T) {
 
 	at := redoubt.LSN(1000)
 	lineage := redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: at}}
-	if !g.obey(ship.Welcome{Epoch: 2, Lineage: lineage, Writer: "source/host1", Anew: 2, UUID: g.authority.uuid()}) {
+	if !g.handleNewerEpoch(ship.Welcome{Epoch: 2, Lineage: lineage, Writer: "source/host1", Anew: 2, UUID: g.authority.uuid()}) {
 		t.Fatal("the role stays")
 	}
 	eventually(t, "the copy of the new epoch is announced", func() bool {

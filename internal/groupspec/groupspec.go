@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 )
 
 // The methods that a host calls at the secondary site.
@@ -84,7 +86,7 @@ func Assignments(pairs map[string]string) string {
 	for _, key := range slices.Sorted(maps.Keys(pairs)) {
 		word := key + "=" + pairs[key]
 		if !plainWord.MatchString(word) {
-			word = "'" + strings.ReplaceAll(strings.Map(printable, word), "'", `'\''`) + "'"
+			word = shell.Quote(strings.Map(printable, word))
 		}
 		words = append(words, word)
 	}

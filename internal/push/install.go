@@ -60,7 +60,7 @@ type Result struct {
 // Run takes [USER@]HOST as far as it can, and tells progress of each step that it
 // begins. It may be called for many hosts at once.
 func (in *Installation) Run(ctx context.Context, host string, progress func(Step)) Result {
-	v := visit{Installation: in, shell: shell{host, in.SSHConfig}, result: Result{Host: host, Warnings: []string{}}, progress: progress}
+	v := visit{Installation: in, shell: remote{host, in.SSHConfig}, result: Result{Host: host, Warnings: []string{}}, progress: progress}
 	for _, step := range []func(context.Context) error{v.survey, v.install, v.join, v.protect} {
 		if err := step(ctx); err != nil {
 			if !errors.As(err, &v.result.Failure) {
@@ -76,7 +76,7 @@ func (in *Installation) Run(ctx context.Context, host string, progress func(Step
 // visit is one run at one host.
 type visit struct {
 	*Installation
-	shell    shell
+	shell    remote
 	progress func(Step)
 	result   Result
 	found    survey

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 )
 
 // asRoot is the only command that a host's login shell sees, and means the same to
@@ -22,8 +24,8 @@ const prelude = "export LC_ALL=C PATH=/usr/sbin:/usr/bin:/sbin:/bin; unset REDOU
 // sshFailed is the exit status of ssh for its own errors.
 const sshFailed = 255
 
-// shell runs scripts as root at one host.
-type shell struct {
+// remote runs scripts as root at one host.
+type remote struct {
 	host   string // [USER@]HOST
 	config string // of ssh; empty: the user's
 }
@@ -33,7 +35,7 @@ type output struct{ stdout, stderr string }
 
 // run runs a script with arguments. Secrets belong in input, which may be nil: the
 // host's process list and sudo's log show the rest.
-func (s shell) run(ctx context.Context, input io.Reader, script string, args ...string) (output, error) {
+func (s remote) run(ctx context.Context, input io.Reader, script string, args ...string) (output, error) {
 	// Many hosts at once cannot ask questions, or each open the user's forwarded ports.
 	argv := []string{"-T", "-oBatchMode=yes", "-oClearAllForwardings=yes", "-oRemoteCommand=none", "-oConnectTimeout=30", "-oServerAliveInterval=30"}
 	if s.config != "" {
@@ -64,7 +66,7 @@ func (s shell) run(ctx context.Context, input io.Reader, script string, args ...
 func request(input io.Reader, script string, args []string) io.Reader {
 	text := prelude + "set --"
 	for _, a := range args {
-		text += " '" + strings.ReplaceAll(a, "'", `'\''`) + "'"
+		text += " " + shell.Quote(a)
 	}
 	line := strings.NewReader(base64.StdEncoding.EncodeToString([]byte(text+"\n"+script)) + "\n")
 	if input == nil {

@@ -20,12 +20,12 @@ func (h *hypervisor) SetMachine(ctx context.Context, r *adminv1.SetMachineReques
 	if err != nil {
 		return nil, err
 	}
-	keeper, ok := g.Tenant().(*home.Keeper)
+	reconciler, ok := g.Tenant().(*home.Reconciler)
 	if p, _ := admin.PeerFrom(ctx); !p.Local || !ok {
 		return nil, &redoubt.Error{Op: "set machine of group", Object: r.GetGroup(), Hint: "run `redoubt vm protect` or `redoubt vm release` at the machine's host",
 			Err: fmt.Errorf("only the host's administrator gives the daemon power over a machine: %w", redoubt.ErrDenied)}
 	}
-	at, err := keeper.Set(ctx, r.GetName(), r.GetExcluded())
+	at, err := reconciler.Set(ctx, r.GetName(), r.GetExcluded())
 	if err != nil {
 		return nil, err
 	}
@@ -34,8 +34,8 @@ func (h *hypervisor) SetMachine(ctx context.Context, r *adminv1.SetMachineReques
 
 // machineAtHome returns nil for a group that is no machine.
 func machineAtHome(g *source.Group) *adminv1.Machine {
-	if keeper, ok := g.Tenant().(*home.Keeper); ok {
-		return keeper.Status()
+	if reconciler, ok := g.Tenant().(*home.Reconciler); ok {
+		return reconciler.Status()
 	}
 	return nil
 }

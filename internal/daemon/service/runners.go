@@ -132,7 +132,7 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 		case runner.Unreachable:
 			m.State, m.Critical = states.VMUnknown, true
 		}
-		if a := p.Astray; a.Problem != "" && m.Critical {
+		if a := p.UnprotectedDisk; a.Problem != "" && m.Critical {
 			m.Problem += "; " + a.Problem
 		} else if a.Problem != "" {
 			m.Problem, m.Hint, m.Critical = a.Problem, "at "+p.Runner+": "+a.Hint, true

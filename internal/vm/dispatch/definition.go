@@ -71,7 +71,7 @@ func (d *Dispatcher) collect(ctx context.Context, p *Placement, in *export.Insta
 
 // salvage is collect for a machine that is about to be removed from a runner, which may be lost.
 func (d *Dispatcher) salvage(ctx context.Context, p *Placement, in *export.Instance) {
-	brief, cancel := context.WithTimeout(ctx, 3*easy)
+	brief, cancel := context.WithTimeout(ctx, 3*slowPoll)
 	defer cancel()
 	d.complain(ctx, p.Group, d.collect(brief, p, in))
 }

@@ -25,10 +25,10 @@ import (
 )
 
 const (
-	pace      = 500 * time.Millisecond // between looks at what is about to change
-	easy      = 3 * time.Second        // and at the rest
-	patience  = 5 * time.Minute        // with a runner that is there
-	sweepTime = time.Minute
+	fastPoll      = 500 * time.Millisecond // for a state that is about to change
+	slowPoll      = 3 * time.Second        // for a steady state
+	runnerTimeout = 5 * time.Minute        // for a call to a runner that is connected
+	sweepTime     = time.Minute
 )
 
 // Options are what a Dispatcher needs; all are required.
@@ -83,7 +83,7 @@ func (d *Dispatcher) Run(ctx context.Context) {
 			d.complain(ctx, "", d.sweep(ctx))
 		}
 	})
-	for uptime.Sleep(ctx, pace) == nil {
+	for uptime.Sleep(ctx, fastPoll) == nil {
 		for _, p := range d.placed() {
 			if in := d.instance(p); in != nil {
 				t := &tender{Dispatcher: d, in: in, heard: d.o.Now()}

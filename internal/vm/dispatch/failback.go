@@ -86,7 +86,7 @@ func (d *Dispatcher) shutDown(ctx context.Context, p *Placement, in *export.Inst
 			return err
 		case now.Sub(began) > d.o.Shutdown:
 			return redoubt.NewRemoteError("it still runs after "+d.o.Shutdown.String(), redoubt.ErrUnavailable)
-		case uptime.Sleep(ctx, pace) != nil:
+		case uptime.Sleep(ctx, fastPoll) != nil:
 			return ctx.Err()
 		}
 	}

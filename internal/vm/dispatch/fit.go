@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/vm"
@@ -52,7 +53,7 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 		wg.Go(func() {
 			fit, err := call[runner.Fit](ctx, d, name, runner.MethodFit, runner.Trial{Group: string(id), Definition: *def, Mapping: m, Test: test, NVRAMSize: new(len(def.NVRAM))})
 			if err != nil {
-				fit.Lacks = []string{withHint(err)}
+				fit.Lacks = []string{errtext.WithHint(err)}
 			} else if len(fit.Lacks) == 0 {
 				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
 			}
@@ -76,8 +77,6 @@ func rejectRisks(fits []Fit) {
 func lacking(id redoubt.GroupID, what string) []Fit {
 	return []Fit{{Group: id, Fit: runner.Fit{Lacks: []string{what}}}}
 }
-
-func withHint(err error) string { return strings.TrimSuffix(err.Error()+": "+redoubt.Hint(err), ": ") }
 
 // unfit says what the runners lack; empty if one lacks nothing.
 func unfit(fits []Fit) string {
@@ -119,7 +118,7 @@ func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) 
 	if def, err := d.newestDefinition(ctx, g.ID); errors.Is(err, vm.ErrNoDefinition) {
 		fits = lacking(g.ID, NoDefinition)
 	} else if err != nil {
-		fits = lacking(g.ID, withHint(err))
+		fits = lacking(g.ID, errtext.WithHint(err))
 	} else {
 		fits = d.try(ctx, g.ID, def, m, false)
 		rejectRisks(fits)
@@ -146,7 +145,7 @@ func (d *Dispatcher) Unfit(id redoubt.GroupID) string {
 // survey checks the machines that this node owns: now and then, and when the site changes.
 func (d *Dispatcher) survey(ctx context.Context) {
 	checked, site := map[string]time.Time{}, ""
-	for uptime.Sleep(ctx, easy) == nil {
+	for uptime.Sleep(ctx, slowPoll) == nil {
 		groups := slices.DeleteFunc(d.catalog.Groups(), func(g catalog.Group) bool { return g.Owner != d.o.Node.ID() || g.Baseline == 0 || !protected(g) })
 		if len(groups) == 0 {
 			continue

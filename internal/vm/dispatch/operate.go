@@ -112,9 +112,9 @@ func (d *Dispatcher) Await(ctx context.Context, id redoubt.GroupID, export strin
 		switch {
 		case p == nil || p.State == runner.Ready:
 			return p, nil
-		case p.State != runner.Starting && p.State != runner.Booting && d.o.Now().Sub(began) > 2*easy:
+		case p.State != runner.Starting && p.State != runner.Booting && d.o.Now().Sub(began) > 2*slowPoll:
 			return p, refuse("wait for the machine of", id, redoubt.ErrState, p.Hint, "%s", strings.TrimSuffix(string(p.State)+": "+p.Problem, ": "))
-		case uptime.Sleep(ctx, pace) != nil:
+		case uptime.Sleep(ctx, fastPoll) != nil:
 			return p, context.Cause(ctx)
 		}
 	}

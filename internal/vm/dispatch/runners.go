@@ -79,7 +79,7 @@ func call[A any](ctx context.Context, d *Dispatcher, name, method string, questi
 	if h == nil {
 		return answer, noRunner(name)
 	}
-	there := rpc.Any{Pool: d.o.Runners, Addrs: func() []string { return []string{netmux.At(name, h.Addr)} }, Patience: patience}
+	there := rpc.Any{Pool: d.o.Runners, Addrs: func() []string { return []string{netmux.At(name, h.Addr)} }, Patience: runnerTimeout}
 	err = there.Call(ctx, method, question, &answer)
 	return answer, err
 }

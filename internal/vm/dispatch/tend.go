@@ -38,7 +38,7 @@ type tender struct {
 // tend works for as long as the export is open and has a placement.
 func (t *tender) tend(ctx context.Context) {
 	defer t.tended.Delete(t.in)
-	for t.look(ctx) && uptime.Sleep(ctx, pace) == nil {
+	for t.look(ctx) && uptime.Sleep(ctx, fastPoll) == nil {
 	}
 }
 
@@ -53,7 +53,7 @@ func (t *tender) look(ctx context.Context) (goOn bool) {
 	if p == nil || t.instance(p) != t.in || t.over(p) {
 		return false
 	}
-	if p.State == runner.Starting || p.State == runner.Booting || t.o.Now().Sub(t.looked) >= easy {
+	if p.State == runner.Starting || p.State == runner.Booting || t.o.Now().Sub(t.looked) >= slowPoll {
 		t.complain(ctx, p.Group, t.step(ctx, p))
 		t.looked = t.o.Now()
 	}
@@ -216,7 +216,7 @@ func (t *tender) makeWay(ctx context.Context, p *Placement) error {
 	}
 	t.cutOff()
 	for began := t.o.Now(); slices.ContainsFunc(t.in.Disks, func(d redoubt.Disk) bool { return t.in.Clients(d.Name) > 0 }); {
-		if t.o.Now().Sub(began) > 3*easy || uptime.Sleep(ctx, pace) != nil {
+		if t.o.Now().Sub(began) > 3*slowPoll || uptime.Sleep(ctx, fastPoll) != nil {
 			return refuse(opStart, p.Group, redoubt.ErrState, "it starts when they are free: redoubt export list, at "+string(t.o.Node.ID()), "another program uses its disks")
 		}
 	}

@@ -24,7 +24,7 @@ type tunnel struct {
 func (d *Dispatcher) Tunnel(c net.Conn, peer pki.Identity) {
 	defer c.Close()
 	var request [1 + runner.IDLength]byte
-	_ = c.SetReadDeadline(time.Now().Add(patience))
+	_ = c.SetReadDeadline(time.Now().Add(runnerTimeout))
 	if _, err := io.ReadFull(c, request[:]); err != nil {
 		return
 	}

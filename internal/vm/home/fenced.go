@@ -13,8 +13,8 @@ import (
 )
 
 // evict ends this host's copy of a machine that another site has taken over, with all that would
-// bring it back. A domain that its administrator has given other disks is not the keeper's to end.
-func (k *Keeper) evict(ctx context.Context, d *libvirt.Domain) error {
+// bring it back. A domain that its administrator has given other disks is not the reconciler's to end.
+func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 	k.Stay()
 	ours := k.uses(d.Config)
 	// A journal that has failed must not keep the machine alive.
@@ -43,7 +43,7 @@ func (k *Keeper) evict(ctx context.Context, d *libvirt.Domain) error {
 }
 
 // welcome prepares the machine's start after a failback, or a failover that was cancelled.
-func (k *Keeper) welcome(ctx context.Context, d *libvirt.Domain, role source.Role) (err error) {
+func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source.Role) (err error) {
 	if !k.records.now().Evicted { // libvirt did not answer in all that time
 		if err := k.evict(ctx, d); err != nil {
 			return err
@@ -83,7 +83,7 @@ func (k *Keeper) welcome(ctx context.Context, d *libvirt.Domain, role source.Rol
 
 // takeBack stores the state that belongs to the disks as they have come back. Nothing else of
 // the definition is taken: the other site does not decide what runs on this host.
-func (k *Keeper) takeBack(d *libvirt.Domain) (start bool, err error) {
+func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
 	def, err := k.read()
 	if errors.Is(err, vm.ErrNoDefinition) {
 		k.log.Warn("the machine is not started: its disks go on from a point at which they were being moved", "machine", d.Name)
@@ -101,7 +101,7 @@ func (k *Keeper) takeBack(d *libvirt.Domain) (start bool, err error) {
 
 // inherit is takeBack for a host that was reinstalled while the machine was away, and has
 // no state of its own.
-func (k *Keeper) inherit(d *libvirt.Domain) error {
+func (k *Reconciler) inherit(d *libvirt.Domain) error {
 	if k.records.now().Name != "" || d.State != libvirt.Off {
 		return nil
 	}

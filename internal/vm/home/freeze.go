@@ -12,38 +12,38 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// agentPatience bounds the calls that no hook's limit does.
-const agentPatience = 20 * time.Second
+// agentTimeout bounds the calls that no hook's limit does.
+const agentTimeout = 20 * time.Second
 
-// frost tells a guest that is frozen for a bookmark from one that was left so.
-type frost struct {
+// freezeState distinguishes a guest that is frozen for a bookmark from one that was left frozen.
+type freezeState struct {
 	sync.Mutex // held while the agent is asked
 	wanted     bool
 }
 
 // Answers implements freeze.Guest.
-func (k *Keeper) Answers() bool {
+func (k *Reconciler) Answers() bool {
 	r := k.records.now()
 	if r.Name == "" || !k.isMachine() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), agentPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), agentTimeout)
 	defer cancel()
 	d, err := k.libvirt.Find(ctx, r.UUID)
 	return err == nil && d.State == libvirt.Running && d.HasAgent() && k.uses(d.Live)
 }
 
 // Freeze implements freeze.Guest.
-func (k *Keeper) Freeze(ctx context.Context) error {
-	k.frost.Lock()
-	defer k.frost.Unlock()
+func (k *Reconciler) Freeze(ctx context.Context) error {
+	k.freezing.Lock()
+	defer k.freezing.Unlock()
 	if err := k.thaw(ctx); err != nil {
 		return err
 	}
 	if err := k.setFrozen(true); err != nil {
 		return err
 	}
-	k.frost.wanted = true
+	k.freezing.wanted = true
 	_, err := k.libvirt.Freeze(ctx, k.records.now().Name)
 	crashpoint.Here("home.guest.frozen")
 	if err != nil && strings.Contains(err.Error(), "has been disabled") { // not ours to thaw
@@ -54,28 +54,28 @@ func (k *Keeper) Freeze(ctx context.Context) error {
 }
 
 // Thaw implements freeze.Guest. If it fails, each round tries again.
-func (k *Keeper) Thaw(ctx context.Context) error {
-	k.frost.Lock()
-	defer k.frost.Unlock()
-	k.frost.wanted = false
+func (k *Reconciler) Thaw(ctx context.Context) error {
+	k.freezing.Lock()
+	defer k.freezing.Unlock()
+	k.freezing.wanted = false
 	return k.thaw(ctx)
 }
 
 // thawLeftover thaws a guest that a crash, or a libvirt that was away, has left frozen.
-func (k *Keeper) thawLeftover(ctx context.Context) error {
-	if !k.frost.TryLock() {
+func (k *Reconciler) thawLeftover(ctx context.Context) error {
+	if !k.freezing.TryLock() {
 		return nil
 	}
-	defer k.frost.Unlock()
-	if k.frost.wanted {
+	defer k.freezing.Unlock()
+	if k.freezing.wanted {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, agentPatience)
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	return k.thaw(ctx)
 }
 
-func (k *Keeper) thaw(ctx context.Context) error {
+func (k *Reconciler) thaw(ctx context.Context) error {
 	r := k.records.now()
 	if !r.Frozen {
 		return nil
@@ -88,6 +88,6 @@ func (k *Keeper) thaw(ctx context.Context) error {
 	return k.setFrozen(false)
 }
 
-func (k *Keeper) setFrozen(frozen bool) error {
+func (k *Reconciler) setFrozen(frozen bool) error {
 	return k.records.change(func(r *record) { r.Frozen = frozen })
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -65,14 +66,8 @@ func countDevices(d *libvirtxml.Domain) map[string]int {
 		if e.Tag == "controller" || e.Tag == "hub" || e.Tag == "emulator" {
 			continue
 		}
-		attr := func(path, name string) string {
-			if found := e.FindElement(path); found != nil {
-				return found.SelectAttrValue(name, "")
-			}
-			return ""
-		}
 		name := "devices/" + e.Tag
-		if label := cmp.Or(attr("mac", "address"), attr("target", "dev"), attr("target", "name"), attr("target", "dir"), attr(".", "model"), attr(".", "type")); label != "" {
+		if label := vm.DeviceLabel(e); label != "" {
 			name += " (" + label + ")"
 		}
 		count[name]++

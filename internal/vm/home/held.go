@@ -18,7 +18,7 @@ var errHeld = errors.New("it is not started")
 
 // hold returns errHeld unless the domain has exactly the disks of the definition that came back.
 // unchanged says that the group's disks are as this host left them.
-func (k *Keeper) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool) error {
+func (k *Reconciler) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool) error {
 	back := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}}
 	_ = back.Unmarshal(def.XML) // without it only the protected disks count
 	want, defined := k.storage(back), k.storage(d.Config)
@@ -49,7 +49,7 @@ func (k *Keeper) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool) err
 }
 
 // storage says, by target, what is behind the disks that a domain writes to and that are not excluded.
-func (k *Keeper) storage(d *libvirtxml.Domain) map[string]string {
+func (k *Reconciler) storage(d *libvirtxml.Domain) map[string]string {
 	out, excluded := map[string]string{}, k.records.now().Exclusions
 	for _, disk := range d.Devices.Disks {
 		switch name, ours := libvirt.ExportOf(disk.Source, k.socket); {

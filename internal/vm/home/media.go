@@ -15,7 +15,7 @@ import (
 )
 
 // findMedia lists the CDs, floppies and read-only disks of a domain, without reading them.
-func (k *Keeper) findMedia(ctx context.Context, d *libvirt.Domain) (media []vm.Medium, _ error) {
+func (k *Reconciler) findMedia(ctx context.Context, d *libvirt.Domain) (media []vm.Medium, _ error) {
 	for _, disk := range d.Config.Devices.Disks {
 		if _, protected := libvirt.ExportOf(disk.Source, k.socket); protected || writable(disk) || disk.Source == nil {
 			continue

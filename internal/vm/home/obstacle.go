@@ -10,8 +10,8 @@ import (
 )
 
 // obstacle returns why the machine may not be shut down for a planned failover, or nil.
-func (k *Keeper) obstacle(d *libvirt.Domain) error {
-	if err := k.astray(d); err != nil {
+func (k *Reconciler) obstacle(d *libvirt.Domain) error {
+	if err := k.checkDisks(d); err != nil {
 		return err
 	}
 	askedToStop := d.State != libvirt.Off && k.records.now().Stopping == d.Run
@@ -22,7 +22,7 @@ func (k *Keeper) obstacle(d *libvirt.Domain) error {
 }
 
 // noteObstacle adds the result of obstacle to a status, so that the site can tell beforehand.
-func (k *Keeper) noteObstacle(m *adminv1.Machine, d *libvirt.Domain) {
+func (k *Reconciler) noteObstacle(m *adminv1.Machine, d *libvirt.Domain) {
 	if err := k.obstacle(d); err != nil {
 		m.Obstacle, m.ObstacleHint = redoubt.Clip(err.Error(), 1000), redoubt.Clip(redoubt.Hint(err), 1000)
 	}

@@ -99,7 +99,7 @@ func (t *overlayTracker) observe(p poll) bool {
 	}
 	last := t.Consistent
 	missed := p.first && p.Run == last.Run && last.Layers != 0 && p.Layers > last.Layers && p.after > last.LSN
-	away := t.awayFromGroup(p.Disks)
+	away := t.divertedDisks(p.Disks)
 	t.noteUnmerged(p, away)
 	unsettled := len(away) > 0 || len(t.Unmerged) > 0
 	if unsettled || p.committed || missed {
@@ -161,18 +161,14 @@ func (t *overlayTracker) open(targets []string) {
 	t.Until, t.Targets = 0, targets
 }
 
-// awayFromGroup returns the targets of the protected disks whose writes go elsewhere. A disk that
+// divertedDisks returns the targets of the protected disks whose writes go elsewhere. A disk that
 // had an overlay stays among them if the overlay no longer names it, as after a block pull.
-func (t *overlayTracker) awayFromGroup(disks []libvirtxml.DomainDisk) (targets []string) {
+func (t *overlayTracker) divertedDisks(disks []libvirtxml.DomainDisk) (targets []string) {
 	for _, disk := range disks {
 		if _, direct := libvirt.ExportOf(disk.Source, t.socket); direct || disk.Target == nil {
 			continue
 		}
-		away := slices.Contains(t.Targets, disk.Target.Dev)
-		for layer := disk.BackingStore; layer != nil && !away; layer = layer.BackingStore {
-			_, away = libvirt.ExportOf(layer.Source, t.socket)
-		}
-		if away {
+		if slices.Contains(t.Targets, disk.Target.Dev) || libvirt.IsOverlay(disk, t.socket) {
 			targets = append(targets, disk.Target.Dev)
 		}
 	}

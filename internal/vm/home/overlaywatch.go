@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -31,7 +32,7 @@ const (
 
 // overlayWatcher marks the spans of a machine's external snapshots in its group's history.
 type overlayWatcher struct {
-	k         *Keeper
+	k         *Reconciler
 	tracker   overlayTracker
 	committed bool // libvirt has reported a commit that the tracker has not seen yet
 	dirty     bool // the span has changed since the state was saved
@@ -44,9 +45,9 @@ type overlayWatcher struct {
 	answer  atomic.Pointer[markAnswer]
 }
 
-// watchOverlays runs until ctx ends. It does not share the keeper's rounds, which can wait for a
+// watchOverlays runs until ctx ends. It does not share the reconciler's rounds, which can wait for a
 // guest for minutes.
-func (k *Keeper) watchOverlays(ctx context.Context) {
+func (k *Reconciler) watchOverlays(ctx context.Context) {
 	w := &overlayWatcher{k: k, tracker: overlayTracker{socket: k.socket}}
 	b, err := k.group.MarkState()
 	if err == nil {
@@ -65,10 +66,10 @@ func (k *Keeper) watchOverlays(ctx context.Context) {
 	}()
 	for ctx.Err() == nil {
 		if id, ok := w.domain(); ok {
-			// The keeper's round reports that libvirt is away or lacks the domain.
+			// The reconciler's round reports that libvirt is away or lacks the domain.
 			_ = k.libvirt.Watch(ctx, id, func(watch *libvirt.Watch) error { return w.follow(ctx, id, watch) })
 		}
-		sleep(ctx, overlayPoll)
+		_ = uptime.Sleep(ctx, overlayPoll)
 	}
 }
 
@@ -170,7 +171,7 @@ func (w *overlayWatcher) complain(ctx context.Context, err error) {
 // gives up its bookmarks together with its writes, and the mark then has to be placed again.
 func (w *overlayWatcher) confirmMarks(ctx context.Context) {
 	var answered redoubt.Position
-	for ; ctx.Err() == nil; sleep(ctx, confirmEvery) {
+	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, confirmEvery) {
 		at := w.pending.Load()
 		if at == nil || *at == answered {
 			continue
@@ -181,13 +182,6 @@ func (w *overlayWatcher) confirmMarks(ctx context.Context) {
 			answered = *at
 			w.answer.Store(a)
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

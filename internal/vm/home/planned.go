@@ -30,7 +30,7 @@ type departure struct {
 }
 
 // Leave implements source.Tenant.
-func (k *Keeper) Leave(job uint64) (gone bool, err error) {
+func (k *Reconciler) Leave(job uint64) (gone bool, err error) {
 	if !k.isMachine() {
 		return true, nil
 	}
@@ -50,7 +50,7 @@ func (k *Keeper) Leave(job uint64) (gone bool, err error) {
 }
 
 // Stay implements source.Tenant.
-func (k *Keeper) Stay() {
+func (k *Reconciler) Stay() {
 	p := &k.departure
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,7 +80,7 @@ func (p *departure) answer(job uint64, gone bool, refusal error) {
 
 // leave has the guest shut down, unless the other site would not get all of the machine.
 // unpublished is why its definition is out of date, if so.
-func (k *Keeper) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpublished error) error {
+func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpublished error) error {
 	refusal := cmp.Or(k.obstacle(d), unpublished)
 	k.departure.answer(job, d.State == libvirt.Off, refusal)
 	if refusal != nil || d.State != libvirt.Running || k.records.now().Stopping == d.Run && k.host.Now().Sub(k.asked) < askEvery {
@@ -98,7 +98,7 @@ func (k *Keeper) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpub
 }
 
 // leaveUnseen answers a failover for a domain that cannot be looked at, and why not.
-func (k *Keeper) leaveUnseen(job uint64, why error) {
+func (k *Reconciler) leaveUnseen(job uint64, why error) {
 	switch {
 	case !k.group.InUse():
 		k.departure.answer(job, true, nil)
@@ -107,9 +107,9 @@ func (k *Keeper) leaveUnseen(job uint64, why error) {
 	}
 }
 
-// restart starts a machine that the keeper has stopped. A guest that was asked to shut down
+// restart starts a machine that the reconciler has stopped. A guest that was asked to shut down
 // cannot be told to stay: it is watched for as long again as it had.
-func (k *Keeper) restart(ctx context.Context, d *libvirt.Domain) error {
+func (k *Reconciler) restart(ctx context.Context, d *libvirt.Domain) error {
 	r, now := k.records.now(), k.host.Now()
 	if _, leaving := k.departure.underWay(now); !r.Start || leaving && r.Stopping != 0 {
 		return nil

@@ -22,7 +22,7 @@ const refreshEvery = 10 * time.Minute
 
 // publish writes the domain's definition if it has changed. That of a domain which has left the
 // group's disks, or one of them, is not theirs: they keep the last one.
-func (k *Keeper) publish(ctx context.Context, d *libvirt.Domain) (err error) {
+func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error) {
 	def := &vm.Definition{Name: d.Name, XML: d.XML}
 	for _, disk := range d.Config.Devices.Disks {
 		name, _ := libvirt.ExportOf(disk.Source, k.socket)
@@ -76,7 +76,7 @@ func (k *Keeper) publish(ctx context.Context, d *libvirt.Domain) (err error) {
 }
 
 // keepLastState gives def the last copy of state whose files have disappeared.
-func (k *Keeper) keepLastState(def *vm.Definition, paths vm.StatePaths) {
+func (k *Reconciler) keepLastState(def *vm.Definition, paths vm.StatePaths) {
 	last, err := k.read()
 	if err != nil {
 		return // there is no copy
@@ -89,12 +89,12 @@ func (k *Keeper) keepLastState(def *vm.Definition, paths vm.StatePaths) {
 	}
 }
 
-func (k *Keeper) isMember(name string) bool {
+func (k *Reconciler) isMember(name string) bool {
 	return slices.ContainsFunc(k.group.Members(), func(m redoubt.Disk) bool { return m.Name == name })
 }
 
 // hasLeft reports whether an overlay or another image has taken the place of a protected disk.
-func (k *Keeper) hasLeft(d *libvirt.Domain) bool {
+func (k *Reconciler) hasLeft(d *libvirt.Domain) bool {
 	last, err := k.read()
 	if err != nil {
 		return false
@@ -124,7 +124,7 @@ func fingerprint(def *vm.Definition, files []string, now time.Time) string {
 	return mark
 }
 
-func (k *Keeper) read() (*vm.Definition, error) {
+func (k *Reconciler) read() (*vm.Definition, error) {
 	v, ok := k.group.Volume(vm.DefinitionDisk)
 	if !ok {
 		return nil, vm.ErrNoDefinition
@@ -132,7 +132,7 @@ func (k *Keeper) read() (*vm.Definition, error) {
 	return vm.Read(device{v})
 }
 
-func (k *Keeper) write(ctx context.Context, def *vm.Definition) error {
+func (k *Reconciler) write(ctx context.Context, def *vm.Definition) error {
 	v, ok := k.group.Volume(vm.DefinitionDisk)
 	if !ok {
 		return fmt.Errorf("disk %s: %w", vm.DefinitionDisk, redoubt.ErrNotFound)

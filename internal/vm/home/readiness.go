@@ -32,7 +32,7 @@ func addLine(list *[]string, format string, v ...any) {
 
 // noteReadiness reports the machine's Readiness while the other site has production. d is nil if
 // the round could not inspect the domain, for the reason in problem.
-func (k *Keeper) noteReadiness(ctx context.Context, d *libvirt.Domain, problem error) {
+func (k *Reconciler) noteReadiness(ctx context.Context, d *libvirt.Domain, problem error) {
 	var r Readiness
 	switch {
 	case k.group.Role().Mode == source.ModeWriter:

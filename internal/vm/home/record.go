@@ -16,24 +16,24 @@ import (
 
 const recordVersion = 1
 
-// record is what a keeper knows after a crash. See docs/internals/formats/machine.md.
+// record is what a reconciler knows after a crash. See docs/internals/formats/machine.md.
 type record struct {
 	Version int       `json:"version"`
-	Name    string    `json:"name"` // empty: no domain is in the keeper's care
+	Name    string    `json:"name"` // empty: no domain is in the reconciler's care
 	UUID    uuid.UUID `json:"uuid"`
 	libvirt.Exclusions
 
 	Tenure redoubt.Epoch `json:"tenure"` // that the domain's memory and firmware variables belong to
 	Epoch  redoubt.Epoch `json:"epoch"`  // the last one of that tenure
 
-	Idle      bool  `json:"idle,omitempty"`      // it was turned off on purpose, and not by the keeper
-	Start     bool  `json:"start,omitempty"`     // the keeper owes it a start
+	Idle      bool  `json:"idle,omitempty"`      // it was turned off on purpose, and not by the reconciler
+	Start     bool  `json:"start,omitempty"`     // the reconciler owes it a start
 	Stopping  int32 `json:"stopping,omitempty"`  // the run that was asked to shut down
 	Evicted   bool  `json:"evicted,omitempty"`   // nothing is left of its memory of Tenure
-	Autostart bool  `json:"autostart,omitempty"` // the keeper has turned autostart off
-	Frozen    bool  `json:"frozen,omitempty"`    // the keeper may have frozen the guest
+	Autostart bool  `json:"autostart,omitempty"` // the reconciler has turned autostart off
+	Frozen    bool  `json:"frozen,omitempty"`    // the reconciler may have frozen the guest
 
-	LastRun *lastRun `json:"last_run,omitempty"` // nil until the keeper has seen the domain run
+	LastRun *lastRun `json:"last_run,omitempty"` // nil until the reconciler has seen the domain run
 }
 
 // tenure returns the epoch since which a writer has not been fenced.

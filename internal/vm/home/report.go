@@ -35,7 +35,7 @@ type report struct {
 }
 
 // report tells the secondary of each change of the status, until ctx ends.
-func (k *Keeper) report(ctx context.Context) {
+func (k *Reconciler) report(ctx context.Context) {
 	for again := (<-chan time.Time)(nil); ; {
 		select {
 		case <-ctx.Done():

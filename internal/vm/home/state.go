@@ -138,14 +138,14 @@ func anyExists(p vm.StatePaths) bool {
 	return false
 }
 
-func (k *Keeper) statePaths(d *libvirt.Domain) vm.StatePaths {
+func (k *Reconciler) statePaths(d *libvirt.Domain) vm.StatePaths {
 	p, _ := locateState(d, k.records.now().LastRun, k.host.Config.Libvirt.TPMDir())
 	return p
 }
 
 // missingState returns an error if a failover would start the machine without its current
 // firmware variables or TPM state.
-func (k *Keeper) missingState(d *libvirt.Domain) error {
+func (k *Reconciler) missingState(d *libvirt.Domain) error {
 	if k.group.MayWrite() != nil {
 		return nil
 	}

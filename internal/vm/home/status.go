@@ -21,7 +21,7 @@ import (
 var errMoving = errors.New("its disks are being moved, and a failover would start no machine")
 
 // Status returns the machine as the last round saw it; nil if the group is none.
-func (k *Keeper) Status() *adminv1.Machine {
+func (k *Reconciler) Status() *adminv1.Machine {
 	m := k.status.Load()
 	if m == nil && k.isMachine() {
 		return k.describe(nil, nil)
@@ -29,7 +29,7 @@ func (k *Keeper) Status() *adminv1.Machine {
 	return proto.CloneOf(m)
 }
 
-func (k *Keeper) show(m *adminv1.Machine) {
+func (k *Reconciler) show(m *adminv1.Machine) {
 	before := k.status.Swap(m)
 	if proto.Equal(before, m) {
 		return
@@ -41,7 +41,7 @@ func (k *Keeper) show(m *adminv1.Machine) {
 }
 
 // describe makes a status of a round's domain and error. Both may be nil.
-func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
+func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 	r := k.records.now()
 	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown}
 	switch {
@@ -55,7 +55,7 @@ func (k *Keeper) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 		}
 		if errors.Is(problem, errHeld) {
 			m.State, m.Critical = vm.Held, true
-		} else if err := cmp.Or(k.halfMerged(d), k.astray(d)); err != nil {
+		} else if err := cmp.Or(k.halfMerged(d), k.checkDisks(d)); err != nil {
 			problem, m.Critical = err, true
 		} else if err := k.missingState(d); err != nil {
 			problem, m.Critical = errors.Join(err, problem), true
@@ -79,8 +79,8 @@ func trouble(machine, hint, format string, v ...any) error {
 	return &redoubt.Error{Op: "machine", Object: machine, Err: fmt.Errorf(format, v...), Hint: hint}
 }
 
-// unnamed says why no domain is in the keeper's care.
-func (k *Keeper) unnamed() error {
+// unnamed says why no domain is in the reconciler's care.
+func (k *Reconciler) unnamed() error {
 	if v, ok := k.group.Volume(vm.DefinitionDisk); ok && vm.Blank(device{v}) && k.group.Role().Mode == source.ModeWriter {
 		return trouble("of group "+string(k.id), "if `redoubt vm protect` or `redoubt vm release` was interrupted, run it again", "%w", errMoving)
 	}
@@ -88,9 +88,9 @@ func (k *Keeper) unnamed() error {
 		"%s has no record of it, and neither stops nor starts it nor copies its definition", k.host.Config.Name)
 }
 
-// astray says what the machine writes to, now or after its next start, that no point has; or
-// who else writes to its disks.
-func (k *Keeper) astray(d *libvirt.Domain) error {
+// checkDisks returns an error if the VM writes, now or after its next start, to a disk that is
+// not replicated, or if another domain writes to its disks.
+func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
 	const back = "`redoubt vm definition` prints the definition that has them"
 	switch {
 	case k.clone != "":
@@ -112,7 +112,7 @@ func (k *Keeper) astray(d *libvirt.Domain) error {
 }
 
 // protectHint says how the unprotected disk at a target becomes protected.
-func (k *Keeper) protectHint(d *libvirt.Domain, target string) string {
+func (k *Reconciler) protectHint(d *libvirt.Domain, target string) string {
 	at := "at " + k.host.Config.Name
 	overlay := slices.ContainsFunc(slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks), func(disk libvirtxml.DomainDisk) bool {
 		return disk.Target.Dev == target && libvirt.IsOverlay(disk, k.socket)
@@ -127,7 +127,7 @@ func (k *Keeper) protectHint(d *libvirt.Domain, target string) string {
 }
 
 // disks returns those that a domain can write to.
-func (k *Keeper) disks(d *libvirtxml.Domain) (out []*adminv1.MachineDisk) {
+func (k *Reconciler) disks(d *libvirtxml.Domain) (out []*adminv1.MachineDisk) {
 	excluded := k.records.now().Exclusions
 	for _, disk := range d.Devices.Disks {
 		if name, ours := libvirt.ExportOf(disk.Source, k.socket); ours || writable(disk) {
@@ -141,13 +141,13 @@ func writable(disk libvirtxml.DomainDisk) bool {
 	return disk.ReadOnly == nil && (disk.Device == "disk" || disk.Device == "lun")
 }
 
-func (k *Keeper) uses(d *libvirtxml.Domain) bool { return len(k.exports(d)) > 0 }
+func (k *Reconciler) uses(d *libvirtxml.Domain) bool { return len(k.exports(d)) > 0 }
 
 // exports names the group's disks that a domain has, be it below the overlay of a snapshot.
-func (k *Keeper) exports(d *libvirtxml.Domain) (names []string) {
+func (k *Reconciler) exports(d *libvirtxml.Domain) (names []string) {
 	for _, disk := range d.Devices.Disks {
-		for layer := (&libvirtxml.DomainDiskBackingStore{Source: disk.Source, BackingStore: disk.BackingStore}); layer != nil; layer = layer.BackingStore {
-			if name, ok := libvirt.ExportOf(layer.Source, k.socket); ok {
+		for _, layer := range libvirt.Layers(disk) {
+			if name, ok := libvirt.ExportOf(layer, k.socket); ok {
 				names = append(names, name)
 			}
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // halfMerged returns an error while a disk that lost its overlay without a pivot keeps a span open.
-func (k *Keeper) halfMerged(d *libvirt.Domain) error {
+func (k *Reconciler) halfMerged(d *libvirt.Domain) error {
 	targets := k.unmerged.Load()
 	if targets == nil || len(*targets) == 0 || k.accepted.Load() || k.group.MayWrite() != nil {
 		return nil
@@ -18,7 +18,7 @@ func (k *Keeper) halfMerged(d *libvirt.Domain) error {
 }
 
 // acceptDisks has the overlay watcher end a span that only unmerged disks keep open.
-func (k *Keeper) acceptDisks() {
+func (k *Reconciler) acceptDisks() {
 	if targets := k.unmerged.Load(); targets != nil && len(*targets) > 0 {
 		k.accepted.Store(true)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// censusEvery is how often one of a host's keepers looks at all its domains.
+// censusEvery is how often one of a host's reconcilers looks at all its domains.
 const censusEvery = 5 * time.Second
 
 // census is the host's domains as they were last seen.
@@ -25,7 +25,7 @@ type census struct {
 
 // clones returns the other domains that have disks of the group. Unless fresh is set, it may
 // miss those that are newer than the census.
-func (k *Keeper) clones(ctx context.Context, fresh bool) (out []*libvirt.Domain, _ error) {
+func (k *Reconciler) clones(ctx context.Context, fresh bool) (out []*libvirt.Domain, _ error) {
 	c, now := &k.host.census, k.host.Now()
 	all := cmp.Or(c.domains.Load(), new([]*libvirt.Domain))
 	if last := c.began.Load(); fresh || (last == nil || now.Sub(*last) >= censusEvery) && c.began.CompareAndSwap(last, &now) {
@@ -52,7 +52,7 @@ func (k *Keeper) clones(ctx context.Context, fresh bool) (out []*libvirt.Domain,
 }
 
 // stopClones turns them off, and their autostart. Neither is undone.
-func (k *Keeper) stopClones(ctx context.Context, fresh bool) error {
+func (k *Reconciler) stopClones(ctx context.Context, fresh bool) error {
 	clones, err := k.clones(ctx, fresh)
 	for _, d := range clones {
 		if d.Autostart && k.uses(d.Config) {
@@ -67,7 +67,7 @@ func (k *Keeper) stopClones(ctx context.Context, fresh bool) error {
 }
 
 // VetRemoval refuses to take a disk from a domain that has it; "" is the whole group.
-func (k *Keeper) VetRemoval(ctx context.Context, disk string) error {
+func (k *Reconciler) VetRemoval(ctx context.Context, disk string) error {
 	named := k.records.now().Name != ""
 	if !k.isMachine() || !named && disk == vm.DefinitionDisk {
 		return nil

@@ -1,12 +1,12 @@
 package libvirt
 
-import "strings"
+import "github.com/redoubt-dr/redoubt/internal/base/shell"
 
 // Suspension says why a domain cannot be asked to shut down although its guest has state in memory,
 // and returns a hint that helps. Both are empty if the domain runs, is starting or is simply off.
 func (d *Domain) Suspension() (problem, hint string) {
 	const lost = ", and what it has in memory would be lost"
-	name := "'" + strings.ReplaceAll(d.Name, "'", `'\''`) + "'"
+	name := shell.Quote(d.Name)
 	switch {
 	case d.Starting:
 		return "", ""

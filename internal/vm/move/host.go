@@ -13,12 +13,13 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -104,10 +105,8 @@ func until(ctx context.Context, done func() (bool, error)) error {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if uptime.Sleep(ctx, poll) != nil {
 			return ctx.Err()
-		case <-time.After(poll):
 		}
 	}
 }
@@ -122,10 +121,10 @@ func refusal(hint, format string, v ...any) error {
 	return &redoubt.Error{Op: "move disks", Err: obstacle(fmt.Sprintf(format, v...)), Hint: hint}
 }
 
-// Word returns s as it is typed into a shell.
+// Word returns s as one word of a shell command, quoted only if it has special characters.
 func Word(s string) string {
 	if !notInNames.MatchString(s) {
 		return s
 	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	return shell.Quote(s)
 }

@@ -133,7 +133,7 @@ func (b *builder) firmware(home string) string {
 	case home == "":
 		return ""
 	case !mapped && !strings.HasPrefix(here, packagedFirmware):
-		b.lack("firmware %s is not below /usr/share: %s", home, mapIt("path."+here, "PATH"))
+		b.lack("firmware %s is not below /usr/share: %s", home, mapCommand("path."+here, "PATH"))
 		return ""
 	}
 	b.needs = append(b.needs, need{"file", here, "path." + home})
@@ -176,7 +176,7 @@ func (b *builder) checkFirmwareFormat(version libvirt.Version) {
 	case variables == "qcow2" && b.nvramSize != 0 && version < sinceQcow2Firmware:
 		b.lack("its UEFI variables are in qcow2 format, and libvirt before 9.2 needs raw: upgrade the runner, or %s", convert)
 	case format == "qcow2" && version < sinceQcow2Firmware:
-		b.lack("firmware %s is in qcow2 format, and libvirt before 9.2 needs raw: %s", loader.Text(), mapIt("path."+text(b.home, "os/loader"), "PATH"))
+		b.lack("firmware %s is in qcow2 format, and libvirt before 9.2 needs raw: %s", loader.Text(), mapCommand("path."+text(b.home, "os/loader"), "PATH"))
 	case format != "" && nvram.Parent() != nil && format != variables:
 		b.risk("its UEFI variables are in %s format, and firmware %s is %s: map a firmware of their format, or %s", variables, loader.Text(), format, convert)
 	}
@@ -195,7 +195,7 @@ func (b *builder) checkFirmwareSize(command string) {
 	}
 	if st, err := os.Stat(match[1]); err == nil && (st.Size()+int64(b.nvramSize))%(1<<20) != 0 {
 		home := cmp.Or(text(b.home, "os/loader"), b.observed().Firmware.Loader, "FIRMWARE-AT-HOME")
-		b.risk("its UEFI variables of %d KiB do not fit firmware %s: copy the firmware from home, and %s", b.nvramSize>>10, match[1], mapIt("path."+home, "PATH"))
+		b.risk("its UEFI variables of %d KiB do not fit firmware %s: copy the firmware from home, and %s", b.nvramSize>>10, match[1], mapCommand("path."+home, "PATH"))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/beevik/etree"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
 // The comparison lists every difference between the domain at home and the one that the runner
@@ -161,6 +162,5 @@ func labelOf(e *etree.Element) string {
 	if parent := e.Parent(); parent == nil || parent.Tag != "devices" {
 		return attr(e, ".", "name")
 	}
-	return cmp.Or(attr(e, "mac", "address"), attr(e, "target", "dev"), attr(e, "target", "name"), attr(e, "target", "dir"),
-		attr(e, ".", "type"), attr(e, ".", "model"), attr(e, "model", "type"))
+	return vm.DeviceLabel(e)
 }

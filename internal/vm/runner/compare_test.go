@@ -98,7 +98,7 @@ func TestAnEmptyDriveDoesNotBlockTheFailback(t *testing.T) {
 		if err := disk.Unmarshal("<disk type='file' device='floppy'>" + source + "<target dev='fda'/></disk>"); err != nil {
 			t.Fatal(err)
 		}
-		if what, _ := m.detour(disk, "--live"); (what != "") != blocks {
+		if what, _ := m.checkDisk(disk, "--live"); (what != "") != blocks {
 			t.Errorf("with the source %q: %q", source, what)
 		}
 	}

@@ -127,7 +127,7 @@ func (b *builder) medium(dev, home *etree.Element) (keep bool) {
 	default:
 		why := fmt.Sprintf("%s was not copied: %s", cmp.Or(m.Path, "the medium"), m.Problem)
 		if m.Path != "" && readOnly {
-			why += "; if the runners have a raw copy: " + mapIt("path."+m.Path, "PATH")
+			why += "; if the runners have a raw copy: " + mapCommand("path."+m.Path, "PATH")
 		}
 		if !isRemovable(dev) {
 			b.explain(home, "%s", why)
@@ -162,7 +162,7 @@ func (b *builder) nic(dev, home *etree.Element) (keep bool) {
 		add(dev, "source", "dev", name, "mode", "bridge")
 		typ = "interface"
 	default:
-		b.lack("an interface of type %s needs a network here: %s", typ, mapIt(key, "NETWORK"))
+		b.lack("an interface of type %s needs a network here: %s", typ, mapCommand(key, "NETWORK"))
 		return false
 	}
 	if b.Network == "" {

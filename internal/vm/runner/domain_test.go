@@ -94,7 +94,9 @@ func TestMemoryCannotBeUnderstated(t *testing.T) {
 		if err := b.build(); err != nil {
 			t.Fatal(err)
 		}
-		b.checkNeeds(libvirt.Offer{Memory: 1 << 30})
+		if err := b.checkNeeds(t.Context(), nil, libvirt.Offer{Memory: 1 << 30}); err != nil {
+			t.Fatal(err)
+		}
 		wantAll(t, strings.Join(b.Lacks, ";"), c[2])
 	}
 }

@@ -33,7 +33,7 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 	return b.Fit, nil
 }
 
-// draft builds the domain for an order, and holds it against this host.
+// draft builds the domain for an order, and checks that this host can run it.
 func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSize int) (*builder, error) {
 	b := &builder{Order: o, def: def, dir: r.dir(o.ID), socket: r.socket(o.ID), nvramSize: nvramSize}
 	if err := b.build(); err != nil {
@@ -43,27 +43,12 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	if err != nil {
 		return nil, err
 	}
-	versions, err := r.o.Libvirt.Versions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := versions.Check(); err != nil {
-		b.risk("%v: upgrade the runner", err)
-	}
-	b.adaptTo(versions.Libvirt)
 	if err := offer.Versions.Check(); err != nil {
-		b.lack("%v", err)
+		b.lack("%v: upgrade the runner", err)
 	}
-	b.checkNeeds(offer)
-	for _, n := range b.needs {
-		if n.kind != "network" || !slices.Contains(offer.Networks, n.name) {
-			continue
-		}
-		if problem, err := r.o.Libvirt.NetworkProblem(ctx, n.name); err != nil {
-			return nil, err
-		} else if problem != "" {
-			b.lack("%s: fix the network, or %s", problem, mapIt(n.key, "NETWORK"))
-		}
+	b.adaptTo(offer.Versions.Libvirt)
+	if err := b.checkNeeds(ctx, r.o.Libvirt, offer); err != nil {
+		return nil, err
 	}
 	b.checkProof()
 	if emulator := b.checkPlatform(offer); emulator != "" {
@@ -94,20 +79,25 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	return b, nil
 }
 
-func (b *builder) checkNeeds(offer libvirt.Offer) {
+// checkNeeds notes the files, networks, interfaces and memory that this host lacks.
+func (b *builder) checkNeeds(ctx context.Context, conn *libvirt.Conn, offer libvirt.Offer) error {
 	for _, n := range b.needs {
 		switch n.kind {
 		case "file":
 			if _, err := os.Stat(n.name); err != nil {
-				b.lack("no file %s: install it, or %s", n.name, mapIt(n.key, "PATH"))
+				b.lack("no file %s: install it, or %s", n.name, mapCommand(n.key, "PATH"))
 			}
 		case "network":
 			if !slices.Contains(offer.Networks, n.name) {
-				b.lack("no active network %s: start one, or %s", n.name, mapIt(n.key, "NETWORK"))
+				b.lack("no active network %s: start one, or %s", n.name, mapCommand(n.key, "NETWORK"))
+			} else if problem, err := conn.NetworkProblem(ctx, n.name); err != nil {
+				return err
+			} else if problem != "" {
+				b.lack("%s: fix the network, or %s", problem, mapCommand(n.key, "NETWORK"))
 			}
 		default:
 			if _, err := net.InterfaceByName(n.name); err != nil {
-				b.lack("no %s %s: %s", n.kind, n.name, mapIt(n.key, "bridge:NAME"))
+				b.lack("no %s %s: %s", n.kind, n.name, mapCommand(n.key, "bridge:NAME"))
 			}
 		}
 	}
@@ -118,6 +108,7 @@ func (b *builder) checkNeeds(offer libvirt.Offer) {
 	case b.Needs > offer.Free && b.Test != "":
 		b.lack("it needs %d MiB of memory, and running machines leave %d for a test", b.Needs>>20, max(0, offer.Free>>20))
 	}
+	return nil
 }
 
 // memory returns the bytes that libvirt would give the domain: NUMA cells and memory modules go
@@ -149,16 +140,16 @@ func (b *builder) checkPlatform(offer libvirt.Offer) (emulator string) {
 	case b.Mapping["emulator"] != "":
 		return b.Mapping["emulator"]
 	case i < 0:
-		b.lack("no QEMU for %s: install it, or %s", arch, mapIt("emulator", "PATH"))
+		b.lack("no QEMU for %s: install it, or %s", arch, mapCommand("emulator", "PATH"))
 		return ""
 	}
 	has := offer.Guests[i].Arch
 	if !slices.ContainsFunc(has.Domains, func(d libvirtxml.CapsGuestDomain) bool { return d.Type == typ }) {
-		b.lack("no %s: enable it, or emulate, which is slow: %s", typ, mapIt("type", "qemu"))
+		b.lack("no %s: enable it, or emulate, which is slow: %s", typ, mapCommand("type", "qemu"))
 		has.Emulator = ""
 	}
 	if !slices.ContainsFunc(has.Machines, func(m libvirtxml.CapsGuestMachine) bool { return m.Name == machine }) {
-		b.lack("no machine type %s: %s", machine, mapIt("machine."+machine, "TYPE"))
+		b.lack("no machine type %s: %s", machine, mapCommand("machine."+machine, "TYPE"))
 		has.Emulator = ""
 	}
 	return has.Emulator
@@ -175,7 +166,7 @@ func (b *builder) checkCPU(caps *libvirtxml.DomainCaps) {
 		return m.Supported == "yes" && (m.Name == cpu || m.Name == "custom" &&
 			slices.ContainsFunc(m.Models, func(m libvirtxml.DomainCapsCPUModel) bool { return m.Name == cpu && (lenient || m.Usable != "no") }))
 	}) {
-		b.lack("no CPU %s: %s", cpu, mapIt("cpu."+cpu, "host-model"))
+		b.lack("no CPU %s: %s", cpu, mapCommand("cpu."+cpu, "host-model"))
 	}
 }
 

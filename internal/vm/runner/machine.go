@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -63,8 +64,8 @@ func (m *machine) inspect(ctx context.Context) (*libvirt.Domain, error) {
 
 func isOff(d *libvirt.Domain) bool { return d == nil || d.State == libvirt.Off }
 
-// obey starts the machine if the order has not been carried out yet, and says how it is.
-func (m *machine) obey(ctx context.Context, o Order) (Report, error) {
+// runOrder starts the VM unless the order has already been carried out, and reports its state.
+func (m *machine) runOrder(ctx context.Context, o Order) (Report, error) {
 	if o.Start != m.Start || !maps.Equal(o.Mapping, m.Mapping) || m.r.o.Now().Sub(m.failedAt) > retryStart {
 		m.failure = nil
 	}
@@ -90,13 +91,13 @@ func (m *machine) obey(ctx context.Context, o Order) (Report, error) {
 		return Report{}, err
 	}
 	r, err := m.observe(ctx, d)
-	r.Astray = m.astray(d)
+	r.UnprotectedDisk = m.unprotectedDisk(d)
 	return r, err
 }
 
 func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
 	// A new mapping waits while the domain has disks that defining it again would drop.
-	if d == nil || m.Started == 0 || !maps.Equal(m.Mapping, m.Defined) && m.astray(d) == (Astray{}) {
+	if d == nil || m.Started == 0 || !maps.Equal(m.Mapping, m.Defined) && m.unprotectedDisk(d) == (Finding{}) {
 		if err := m.define(ctx); err != nil {
 			return err
 		}
@@ -214,7 +215,7 @@ func (m *machine) runsIn(boot string) error {
 func (m *machine) report(s State, problem error) Report {
 	r := Report{State: s, Domain: m.Domain, Proof: m.proof(), LeftOut: m.LeftOut}
 	if problem != nil {
-		r.Problem = printable(strings.TrimSuffix(problem.Error()+": "+redoubt.Hint(problem), ": "))
+		r.Problem = printable(errtext.WithHint(problem))
 	}
 	return r
 }

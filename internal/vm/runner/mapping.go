@@ -2,7 +2,6 @@ package runner
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"path"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -89,7 +89,5 @@ func (m Mapping) path(home string) (here string, ok bool) {
 	}
 }
 
-// mapIt is the command that helps.
-func mapIt(key, value string) string {
-	return fmt.Sprintf("redoubt vm map '%s=%s'", strings.ReplaceAll(key, "'", `'\''`), value)
-}
+// mapCommand returns the command that sets a key of the mapping.
+func mapCommand(key, value string) string { return "redoubt vm map " + shell.Quote(key+"="+value) }

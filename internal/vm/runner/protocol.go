@@ -11,7 +11,7 @@ import "github.com/redoubt-dr/redoubt/internal/vm"
 const (
 	MethodFit        = "runner.fit"        // Trial, Fit
 	MethodRun        = "runner.run"        // Order, Report
-	MethodLook       = "runner.look"       // Order.ID, Sight
+	MethodLook       = "runner.look"       // Order.ID, Observation
 	MethodShutdown   = "runner.shutdown"   // Order.ID, whether it is off
 	MethodCollect    = "runner.collect"    // Order.ID, vm.State
 	MethodScreenshot = "runner.screenshot" // Order.ID, PNG
@@ -76,12 +76,12 @@ const (
 
 // Report answers an Order.
 type Report struct {
-	State   State    `json:"state"`
-	Domain  string   `json:"domain,omitempty"`
-	Proof   Proof    `json:"proof,omitempty"`
-	Problem string   `json:"problem,omitempty"`
-	LeftOut []string `json:"left_out,omitempty"`
-	Astray  Astray   `json:"astray,omitzero"`
+	State           State    `json:"state"`
+	Domain          string   `json:"domain,omitempty"`
+	Proof           Proof    `json:"proof,omitempty"`
+	Problem         string   `json:"problem,omitempty"`
+	LeftOut         []string `json:"left_out,omitempty"`
+	UnprotectedDisk Finding  `json:"astray,omitzero"`
 }
 
 // IDLength is that of Order.ID, which consists of base 32 digits.

@@ -110,7 +110,7 @@ func (r *Runner) makeDir(dir string) error {
 // Serve has s answer master targets.
 func (r *Runner) Serve(s *rpc.Server) {
 	handle(r, s, MethodFit, r.Fit)
-	handle(r, s, MethodRun, r.obey)
+	handle(r, s, MethodRun, r.runOrder)
 	handle(r, s, MethodRemove, func(ctx context.Context, id string) (any, error) { return nil, r.remove(ctx, id) })
 	handle(r, s, MethodLook, on(r, (*machine).look))
 	handle(r, s, MethodShutdown, on(r, (*machine).shutdown))
@@ -144,7 +144,7 @@ func on[A any](r *Runner, do func(*machine, context.Context) (A, error)) func(co
 	}
 }
 
-func (r *Runner) obey(ctx context.Context, o Order) (Report, error) {
+func (r *Runner) runOrder(ctx context.Context, o Order) (Report, error) {
 	if !idForm.MatchString(o.ID) {
 		return Report{}, &redoubt.Error{Op: "run machine", Object: o.ID, Err: redoubt.ErrInvalid}
 	}
@@ -154,7 +154,7 @@ func (r *Runner) obey(ctx context.Context, o Order) (Report, error) {
 	if m.broken != nil {
 		return m.report(Failed, m.broken), nil
 	}
-	return m.obey(ctx, o)
+	return m.runOrder(ctx, o)
 }
 
 func (r *Runner) remove(ctx context.Context, id string) error {

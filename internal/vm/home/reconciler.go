@@ -33,7 +33,7 @@ const (
 	hurryEvery = 200 * time.Millisecond
 )
 
-// Host is what the keepers of a host share.
+// Host is what the reconcilers of a host share.
 type Host struct {
 	Config *config.Config
 	Call   func(ctx context.Context, method string, question, answer any) error // the secondary site
@@ -43,9 +43,9 @@ type Host struct {
 	census census
 }
 
-// Keeper is the source.Tenant of a group. That of a group without a definition disk sleeps.
+// Reconciler is the source.Tenant of a group. It is idle while the group has no definition disk.
 // It is safe for concurrent use.
-type Keeper struct {
+type Reconciler struct {
 	host    *Host
 	id      redoubt.GroupID
 	group   source.Premises
@@ -58,7 +58,7 @@ type Keeper struct {
 	readiness atomic.Pointer[Readiness]
 	records   records
 	departure departure
-	frost     frost
+	freezing  freezeState
 
 	unmerged atomic.Pointer[[]string] // overlayState.Unmerged, from the overlay watcher
 	accepted atomic.Bool              // the operator has accepted those disks, and the watcher has yet to see it
@@ -83,31 +83,31 @@ func (b bell) ring() {
 
 // Tenant is source.Config.Tenant.
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
-	k := &Keeper{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
+	k := &Reconciler{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
 		log: h.Logger.With("group", string(id)), due: make(bell, 1), news: make(bell, 1), records: records{group: g}}
 	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
 	return k
 }
 
-func (k *Keeper) isMachine() bool {
+func (k *Reconciler) isMachine() bool {
 	_, ok := k.group.Volume(vm.DefinitionDisk)
 	return ok
 }
 
 // Changed implements source.Tenant.
-func (k *Keeper) Changed() {
+func (k *Reconciler) Changed() {
 	if k.isMachine() {
 		_ = k.admit() // at once, for libvirt's autostart; the round reports a failure
 		k.due.ring()
 	}
 }
 
-func (k *Keeper) admit() error {
+func (k *Reconciler) admit() error {
 	return libvirt.Admit(k.host.Config.Libvirt.Group, k.host.Config.RunDir, k.socket)
 }
 
 // Run implements source.Tenant.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *Reconciler) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { k.report(ctx) })
@@ -135,7 +135,7 @@ func (k *Keeper) Run(ctx context.Context) {
 }
 
 // round does what is due, and shows how that went. The caller holds turn.
-func (k *Keeper) round(ctx context.Context) error {
+func (k *Reconciler) round(ctx context.Context) error {
 	job, _ := k.departure.underWay(k.host.Now())
 	var d *libvirt.Domain
 	r, err := k.records.load()
@@ -170,7 +170,7 @@ func (k *Keeper) round(ctx context.Context) error {
 }
 
 // tend brings the domain to where the group is. job is the planned failover that waits, or 0.
-func (k *Keeper) tend(ctx context.Context, d *libvirt.Domain, job uint64) error {
+func (k *Reconciler) tend(ctx context.Context, d *libvirt.Domain, job uint64) error {
 	role := k.group.Role()
 	switch {
 	case role.Mode != source.ModeWriter:
@@ -201,7 +201,7 @@ func (k *Keeper) tend(ctx context.Context, d *libvirt.Domain, job uint64) error 
 
 // addReconnect completes a definition that was made before libvirt knew <reconnect>. It asks
 // libvirt again when the machine has stopped or started, and from time to time.
-func (k *Keeper) addReconnect(ctx context.Context, d *libvirt.Domain) error {
+func (k *Reconciler) addReconnect(ctx context.Context, d *libvirt.Domain) error {
 	mark := fmt.Sprint(d.Run, k.host.Now().Truncate(refreshEvery).Unix())
 	if mark == k.completed || !libvirt.LacksReconnect(d.Config, k.socket) {
 		return nil
@@ -221,7 +221,7 @@ func (k *Keeper) addReconnect(ctx context.Context, d *libvirt.Domain) error {
 
 // keepConnected has QEMU wait for this daemon when it restarts, and resumes a guest that was
 // paused because it did not.
-func (k *Keeper) keepConnected(ctx context.Context, d *libvirt.Domain) (err error) {
+func (k *Reconciler) keepConnected(ctx context.Context, d *libvirt.Domain) (err error) {
 	if d.State == libvirt.Off || d.Starting || !k.uses(d.Live) {
 		return nil
 	}
@@ -246,10 +246,10 @@ func (k *Keeper) keepConnected(ctx context.Context, d *libvirt.Domain) (err erro
 	return err
 }
 
-// Set puts the domain of that name in the keeper's care, or none. From the position that it
+// Set puts the domain of that name in the reconciler's care, or none. From the position that it
 // returns on, points have the domain's definition, or none. excluded are the targets of disks
 // that are unprotected on purpose.
-func (k *Keeper) Set(ctx context.Context, name string, excluded []string) (_ redoubt.Position, err error) {
+func (k *Reconciler) Set(ctx context.Context, name string, excluded []string) (_ redoubt.Position, err error) {
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	k.published = ""
@@ -264,7 +264,7 @@ func (k *Keeper) Set(ctx context.Context, name string, excluded []string) (_ red
 	return k.group.Status().Head, nil
 }
 
-func (k *Keeper) adopt(ctx context.Context, name string, excluded []string) error {
+func (k *Reconciler) adopt(ctx context.Context, name string, excluded []string) error {
 	if err := k.group.MayWrite(); err != nil {
 		return &redoubt.Error{Op: "protect machine", Object: name, Err: err, Hint: "`redoubt status` says why its group takes no writes here"}
 	}
@@ -295,7 +295,7 @@ func (k *Keeper) adopt(ctx context.Context, name string, excluded []string) erro
 	return k.round(ctx)
 }
 
-func (k *Keeper) release(ctx context.Context) error {
+func (k *Reconciler) release(ctx context.Context) error {
 	if err := k.Thaw(ctx); err != nil {
 		return err
 	}

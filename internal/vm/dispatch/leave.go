@@ -7,8 +7,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 
-// mayLeave refuses to take production from a runner at which writes would stay behind, and
-// says whether it is switched off. The last word of a silent runner stands until it counts as lost.
+// mayLeave refuses to take a production VM from a runner on which writes would stay behind, and
+// reports whether the VM is off. A silent runner's last report counts until it is unreachable.
 // If the guest is to be shut down, it also refuses one that is saved, paused or asleep.
 func (d *Dispatcher) mayLeave(ctx context.Context, op string, p *Placement, shutDown bool) (off bool, _ error) {
 	if p == nil || p.Runner == "" || p.Epoch == 0 {
@@ -16,15 +16,15 @@ func (d *Dispatcher) mayLeave(ctx context.Context, op string, p *Placement, shut
 	}
 	limit := silence
 	if p.State == runner.Unreachable {
-		limit = easy
+		limit = slowPoll
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	seen, err := call[runner.Sight](ctx, d, p.Runner, runner.MethodLook, p.ID)
+	seen, err := call[runner.Observation](ctx, d, p.Runner, runner.MethodLook, p.ID)
 	if err != nil && p.State != runner.Unreachable {
-		seen.Astray = p.Astray
+		seen.UnprotectedDisk = p.UnprotectedDisk
 	}
-	if a := seen.Astray; a.Problem != "" {
+	if a := seen.UnprotectedDisk; a.Problem != "" {
 		return false, refuse(op, p.Group, redoubt.ErrState, "at "+p.Runner+": "+a.Hint, "%s", a.Problem)
 	}
 	if s := seen.Suspended; shutDown && s.Problem != "" {

@@ -1,0 +1,87 @@
+package runner
+
+import (
+	"context"
+	"fmt"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Finding is a problem of a VM and its fix. The zero value means that there is no problem.
+type Finding struct {
+	Problem string `json:"problem"`
+	Hint    string `json:"hint"`
+}
+
+// Observation is the current state of a VM, as far as it matters for leaving its runner.
+type Observation struct {
+	UnprotectedDisk Finding `json:"astray,omitzero"`
+	OffAfter        int     `json:"off_after,omitempty"` // the Order.Start after which it was switched off
+
+	// Suspended says that the guest has state in memory and cannot be asked to shut down.
+	Suspended Finding `json:"suspended,omitzero"`
+}
+
+func (m *machine) look(ctx context.Context) (Observation, error) {
+	d, err := m.inspect(ctx)
+	s := Observation{UnprotectedDisk: m.unprotectedDisk(d)}
+	if d != nil {
+		problem, hint := d.Suspension()
+		if d.Saved { // Only the runner's own start is sure to serve the disks.
+			hint = "let it run first: redoubt vm start " + m.group
+		}
+		s.Suspended = Finding{problem, printable(hint)}
+	}
+	if err == nil && m.Started > 0 && isOff(d) && !m.crashed(ctx) {
+		s.OffAfter = m.Started
+	}
+	return s, err
+}
+
+// unprotectedDisk finds a disk of a production VM whose writes, now or after the next start, do
+// not go to its export.
+func (m *machine) unprotectedDisk(d *libvirt.Domain) Finding {
+	if d == nil || m.Test != "" {
+		return Finding{}
+	}
+	for _, domain := range []*libvirtxml.Domain{d.Live, d.Config} {
+		scope := "--config"
+		if !isOff(d) && domain == d.Live {
+			scope = "--live"
+		}
+		for _, disk := range domain.Devices.Disks {
+			what, hint := m.checkDisk(disk, scope)
+			if what != "" {
+				return Finding{printable(fmt.Sprintf("disk %s of %s %s: what is written there does not go home", disk.Target.Dev, d.Name, what)), printable(hint)}
+			}
+		}
+	}
+	return Finding{}
+}
+
+// isEmpty reports whether a drive has no medium.
+func isEmpty(s *libvirtxml.DomainDiskSource) bool {
+	return s == nil || s.File != nil && s.File.File == ""
+}
+
+// checkDisk returns why the writes to a disk do not reach its export, and the fix.
+func (m *machine) checkDisk(disk libvirtxml.DomainDisk, scope string) (what, hint string) {
+	_, exported := libvirt.ExportOf(disk.Source, m.r.socket(m.id))
+	name := shell.Quote(m.Domain)
+	which := name + " " + disk.Target.Dev
+	switch {
+	case disk.ReadOnly != nil, isEmpty(disk.Source), exported && disk.Mirror == nil:
+		return "", ""
+	case exported:
+		return "is being copied to other storage", "virsh blockjob " + which + " --abort"
+	case libvirt.IsOverlay(disk, m.r.socket(m.id)):
+		return "is the overlay of a snapshot", "merge it while the machine runs: virsh blockcommit " + which + " --active --pivot"
+	}
+	if export, ok := m.Exports[disk.Target.Dev]; ok {
+		return "has left its export", fmt.Sprintf("with the machine off: qemu-img convert -n -O raw IMAGE 'nbd+unix:///%s?socket=%s', and put that source back by virsh edit %s", export, m.r.socket(m.id), name)
+	}
+	return "is not protected", "copy what is needed to a protected disk, then: virsh detach-disk " + which + " " + scope
+}
