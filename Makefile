@@ -189,8 +189,9 @@ bench-proof: build ## a repeated proof of 1 TiB with 10 GiB of data, and the cos
 	$(GO) run ./bench/proof $(BENCH)
 
 .PHONY: generate
-generate: ## the admin RPC's code from its schema
+generate: ## regenerate the admin RPC code and docs/reference/commands.md
 	bash scripts/generate.sh
+	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
 
 .PHONY: console
 console: ## console/dist from console/web and the schema; commit it

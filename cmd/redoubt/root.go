@@ -19,7 +19,7 @@ func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "redoubt",
 		Short: "protect Linux disks, fail over to any second of their past, and fail back",
-		Long: `redoubt asks a redoubtd, by default the one on this host.
+		Long: `redoubt is the client of redoubtd. By default it connects to the daemon on this host.
 
 Points in time (--at) are written as: latest, latest-app (the newest
 application-consistent bookmark), latest-crash, an RFC 3339 time such as
