@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
@@ -43,7 +44,7 @@ type inbound struct {
 
 	mu      sync.Mutex
 	acked   redoubt.Position // newest position that the sink has committed
-	ackable chan struct{}    // one token: acked has moved
+	ackable bell.Bell        // acked has moved
 }
 
 // run serves the connection; the error says why it ended.
@@ -308,8 +309,5 @@ func (in *inbound) note(p redoubt.Position) {
 		in.acked = p
 	}
 	in.mu.Unlock()
-	select {
-	case in.ackable <- struct{}{}:
-	default:
-	}
+	in.ackable.Ring()
 }

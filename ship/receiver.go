@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -96,7 +97,7 @@ func (r *Receiver) Close() error {
 
 func (r *Receiver) serve(c net.Conn, peer pki.Identity) {
 	defer c.Close()
-	in := &inbound{r: r, conn: c, peer: peer, ended: make(chan struct{}), ackable: make(chan struct{}, 1)}
+	in := &inbound{r: r, conn: c, peer: peer, ended: make(chan struct{}), ackable: bell.New()}
 	in.ctx, in.end = context.WithCancelCause(r.ctx)
 	defer close(in.ended)
 	defer in.end(nil)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/meter"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -160,28 +161,25 @@ const (
 // outlook estimates how long the journal lasts while nothing of it goes.
 type outlook struct {
 	*core
-	mu    sync.Mutex
-	at    time.Time
-	bytes uint64  // journaled by clients, since the group was opened
-	rate  float64 // bytes a second
+	mu      sync.Mutex
+	written meter.Window // bytes journaled by clients
+	rate    float64      // bytes a second
 }
 
 // note takes the bytes that were journaled until now.
 func (o *outlook) note(now time.Time, bytes uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	dt := now.Sub(o.at)
-	if o.at.IsZero() || dt <= 0 || bytes < o.bytes {
-		o.at, o.bytes = now, bytes
+	o.written.Add(now, int64(bytes))
+	rate, dt := o.written.Rate()
+	if dt == 0 || rate < 0 {
 		return
 	}
-	rate := float64(bytes-o.bytes) / dt.Seconds()
 	w := dt.Seconds() / (dt.Seconds() + outlookHalf.Seconds())
 	if o.rate == 0 {
 		w = 1
 	}
 	o.rate += w * (rate - o.rate)
-	o.at, o.bytes = now, bytes
 }
 
 // lasts returns how long free bytes last at the present rate; ok is false if

@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/relay/trunk"
@@ -17,7 +18,7 @@ import (
 func newTrunk(n *node, targets func() []string, limit throttle.Schedule) *trunk.Trunk {
 	return trunk.New(trunk.Options{
 		Dial: n.dial(netmux.ProtoTrunk, pki.RoleTarget), Targets: targets, Limit: limit, Logger: n.log,
-		NewShare: func(call trunk.Call) trunk.Share { return link.NewShare(call) },
+		NewShare: func(call rpc.CallFunc) trunk.Share { return link.NewShare(call) },
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/relay/spool"
 	"github.com/redoubt-dr/redoubt/internal/relay/trunk"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -47,9 +48,9 @@ type account struct {
 
 	trimming sync.Mutex // what was known before a run began is not applied to it
 
-	work  bell // for forward: there may be more to do
-	retry bell // for forward: a refusal may be over
-	news  bell // for the host
+	work  bell.Bell // for forward: there may be more to do
+	retry bell.Bell // for forward: a refusal may be over
+	news  bell.Bell // for the host
 
 	state  state
 	recent recent // belongs to keepTidy
@@ -91,7 +92,7 @@ func (r *Relay) account(k key) (a *account, err error) {
 	if r.locked(func() { a = r.accounts[k] }); a != nil {
 		return a, nil
 	}
-	a = &account{key: k, r: r, seat: make(chan struct{}, 1), work: newBell(), retry: newBell(), news: newBell()}
+	a = &account{key: k, r: r, seat: make(chan struct{}, 1), work: bell.New(), retry: bell.New(), news: bell.New()}
 	a.spool, err = spool.Open(spool.Options{FS: r.o.FS, Dir: filepath.Join(r.o.Dir, k.folder()), FileSize: r.fileSize(), Lost: a.damaged})
 	if err != nil {
 		return nil, err
@@ -128,11 +129,11 @@ func (a *account) change(fn func(*state)) {
 	a.r.locked(func() {
 		before := a.state.committed
 		if fn(&a.state); a.state.committed > before && a.r.freed != nil {
-			a.r.untidy.ring()
+			a.r.untidy.Ring()
 		}
 	})
-	a.work.ring()
-	a.news.ring()
+	a.work.Ring()
+	a.news.Ring()
 }
 
 // hear takes the host's terms.
@@ -147,12 +148,12 @@ func (a *account) hear(t ship.Terms) {
 	}
 	if was.lane == nil && t.Committed > was.committed {
 		if next, _ := a.spool.Next(t.Committed); next == t.Committed+1 { // another way has filled a hole
-			a.retry.ring()
+			a.retry.Ring()
 		}
 	}
 	if t.Urgent != was.terms.Urgent || t.Standby != was.terms.Standby || t.Void != was.terms.Void {
-		a.retry.ring()
-		a.r.untidy.ring()
+		a.retry.Ring()
+		a.r.untidy.Ring()
 	}
 }
 

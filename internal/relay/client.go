@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
@@ -48,7 +49,7 @@ func (c *Client) Open(ctx context.Context, name string, a ship.Account) (ship.De
 	if err != nil {
 		return nil, err
 	}
-	d := &depot{line: newLine(context.Background(), conn, cmp.Or(c.Silence, defaultSilence)), name: name, granted: newBell(), changed: newBell()}
+	d := &depot{line: newLine(context.Background(), conn, cmp.Or(c.Silence, defaultSilence)), name: name, granted: bell.New(), changed: bell.New()}
 	context.AfterFunc(d.ctx, func() { conn.Close() })
 	if err := d.within(ctx, func() error { return c.introduce(d, a) }); err != nil {
 		return nil, err
@@ -86,8 +87,8 @@ func (c *Client) remember(dir, instance string) {
 type depot struct {
 	*line
 	name    string
-	granted bell
-	changed bell // terms have
+	granted bell.Bell
+	changed bell.Bell // terms have
 
 	mu      sync.Mutex
 	holding ship.Holding
@@ -101,7 +102,7 @@ func (d *depot) listen() error {
 		case err != nil:
 			return err
 		case typ == frameGrant:
-			d.granted.ring()
+			d.granted.Ring()
 			continue
 		case typ != frameHolding:
 			return unexpected(typ)
@@ -127,7 +128,7 @@ func (d *depot) Tell(t ship.Terms) {
 	defer d.mu.Unlock()
 	if t != d.terms {
 		d.terms = t
-		d.changed.ring()
+		d.changed.Ring()
 	}
 }
 
@@ -159,7 +160,7 @@ func (d *depot) ask(typ uint8, body []byte) error {
 	if err := d.write(typ, body); err != nil {
 		return err
 	}
-	d.granted.wait(d.ctx, nil)
+	d.granted.Wait(d.ctx, nil)
 	return context.Cause(d.ctx)
 }
 

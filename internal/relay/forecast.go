@@ -3,34 +3,28 @@ package relay
 import (
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/meter"
 	"github.com/redoubt-dr/redoubt/internal/relay/spool"
 )
 
 // trend is the backlog of all spools at each of the last beats, since there has been one.
-type trend []sample
-
-type sample struct {
-	at    time.Time
-	bytes int64
-}
+type trend struct{ meter.Window }
 
 const trendSamples = 600
 
 func (t *trend) add(at time.Time, bytes int64) {
 	if bytes == 0 {
-		*t = nil
+		*t = trend{}
 		return
 	}
-	*t = append((*t)[max(0, len(*t)-trendSamples):], sample{at, bytes})
+	t.Keep = trendSamples + 1
+	t.Add(at, bytes)
 }
 
-// growth returns bytes a second.
-func (t trend) growth() float64 {
-	if len(t) == 0 {
-		return 0
-	}
-	first, last := t[0], t[len(t)-1]
-	return float64(last.bytes-first.bytes) / max(beat, last.at.Sub(first.at)).Seconds()
+// growth returns bytes per second. It does not extrapolate from less than one beat.
+func (t *trend) growth() float64 {
+	rate, span := t.Rate()
+	return rate * min(1, span.Seconds()/beat.Seconds())
 }
 
 // lasts returns when so many bytes are used up; 0 is never.

@@ -18,7 +18,7 @@ func (a *account) forward() {
 		if s.terms.Standby || !a.holds(s.committed) {
 			failures = 0
 			a.setRefusal(nil)
-			a.work.wait(a.ctx, nil)
+			a.work.Wait(a.ctx, nil)
 			continue
 		}
 		err := a.deliver(s.committed)
@@ -30,7 +30,7 @@ func (a *account) forward() {
 			a.setRefusal(err)
 			a.warn("the secondary does not take what the relay holds", err)
 		}
-		a.retry.wait(a.ctx, time.After(pause(failures, err)))
+		a.retry.Wait(a.ctx, time.After(pause(failures, err)))
 	}
 }
 

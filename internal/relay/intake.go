@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -26,7 +27,7 @@ type intake struct {
 	a        *account
 	frames   chan frame   // for store
 	granted  atomic.Int64 // bytes that the next delta may have
-	unsynced bell
+	unsynced bell.Bell
 }
 
 type frame struct {
@@ -67,11 +68,11 @@ func (r *Relay) admit(l *line, host string) error {
 	defer func() { <-a.seat }()
 	a.change(func(s *state) { s.hangUp = l.hangUp })
 	defer a.change(func(s *state) { s.hangUp, s.full, s.terms.Standby, s.terms.Urgent = nil, false, false, false })
-	a.retry.ring()
+	a.retry.Ring()
 	if err := l.say(frameWelcome, welcome{r.instance, a.holding()}); err != nil {
 		return err
 	}
-	in := &intake{line: l, a: a, frames: make(chan frame, 1), unsynced: newBell()}
+	in := &intake{line: l, a: a, frames: make(chan frame, 1), unsynced: bell.New()}
 	var running sync.WaitGroup
 	for _, job := range []func() error{in.listen, in.store, in.sync} {
 		running.Go(func() { l.hangUp(job()) })
@@ -183,7 +184,7 @@ func (a *account) begin(w *ship.Warrant) error {
 		s.begun, s.damaged = true, false
 		a.recount()
 	})
-	a.retry.ring()
+	a.retry.Ring()
 	return nil
 }
 
@@ -227,18 +228,18 @@ func (in *intake) append(r spool.Record) error {
 	}
 	if err == nil {
 		in.a.change(func(s *state) { s.full, s.received = false, s.received+int64(len(r.Delta)) })
-		in.unsynced.ring()
+		in.unsynced.Ring()
 	}
 	return err
 }
 
 // sync makes durable, in one go, all that came during the last sync.
 func (in *intake) sync() error {
-	for in.unsynced.wait(in.ctx, nil) {
+	for in.unsynced.Wait(in.ctx, nil) {
 		if err := in.a.spool.Sync(); err != nil {
 			return err
 		}
-		in.a.news.ring()
+		in.a.news.Ring()
 	}
 	return nil
 }

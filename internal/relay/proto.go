@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -104,9 +105,9 @@ func (l *line) say(typ uint8, v any) error {
 }
 
 // keepSaying sends a value at each beat, and at a ring if it has changed, until the line ends.
-func keepSaying[T comparable](l *line, typ uint8, changed bell, value func() T) error {
+func keepSaying[T comparable](l *line, typ uint8, changed bell.Bell, value func() T) error {
 	var said T
-	for due := time.Now().Add(beat); changed.wait(l.ctx, time.After(time.Until(due))); {
+	for due := time.Now().Add(beat); changed.Wait(l.ctx, time.After(time.Until(due))); {
 		if v := value(); v != said || !time.Now().Before(due) {
 			if err := l.say(typ, v); err != nil {
 				return err

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -52,7 +53,7 @@ type Relay struct {
 	acceptor netmux.Acceptor
 	workers  sync.WaitGroup
 	causes   complaint.Causes
-	untidy   bell
+	untidy   bell.Bell
 
 	mu       sync.Mutex // also guards the state of accounts; never held to wait for a spool
 	accounts map[key]*account
@@ -67,7 +68,7 @@ type Relay struct {
 // Open reads the spools and begins to deliver them.
 func Open(o Options) (*Relay, error) {
 	o.Logger, o.Silence = cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), cmp.Or(o.Silence, defaultSilence)
-	r := &Relay{o: o, untidy: newBell(), accounts: map[key]*account{}, hosts: map[string]*usage{}}
+	r := &Relay{o: o, untidy: bell.New(), accounts: map[key]*account{}, hosts: map[string]*usage{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	if err := r.load(); err != nil {
 		return nil, &redoubt.Error{Op: "open relay", Object: o.Dir, Err: errors.Join(err, r.Close())}
@@ -124,26 +125,4 @@ func (r *Relay) locked(fn func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	fn()
-}
-
-// bell wakes one goroutine, now or when it next waits.
-type bell chan struct{}
-
-func newBell() bell { return make(bell, 1) }
-
-func (b bell) ring() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
-}
-
-// wait returns at a ring or a tick, or false at the end of ctx.
-func (b bell) wait(ctx context.Context, tick <-chan time.Time) bool {
-	select {
-	case <-b:
-	case <-tick:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -259,7 +259,7 @@ func TestRoomIsForecastWhileDeltasPileUp(t *testing.T) {
 	b := newBed(t)
 	g := b.group("h1", "db")
 	g.deposit(1)
-	b.until("a first sample", func() (is bool) { b.relay.locked(func() { is = len(b.relay.trend) > 0 }); return is })
+	b.until("a first sample", func() (is bool) { b.relay.locked(func() { is = b.relay.trend.Keep > 0 }); return is })
 	g.deposit(10)
 	b.until("a forecast", func() bool { return b.relay.Status().FullIn > 0 })
 	if s := b.relay.Status(); s.FullIn != lasts(float64(room*7/8-s.Used), s.Growth) {

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -93,7 +94,7 @@ func (a *account) recount() {
 func (a *account) reserve(ctx context.Context, size int64) error {
 	for {
 		var fits, granted bool
-		var freed bell
+		var freed bell.Bell
 		spare := a.r.spare()
 		a.r.locked(func() {
 			fits = a.fits(size, spare)
@@ -110,7 +111,7 @@ func (a *account) reserve(ctx context.Context, size int64) error {
 		if a.setFull(!fits); granted {
 			return nil
 		}
-		if !freed.wait(ctx, nil) {
+		if !freed.Wait(ctx, nil) {
 			return context.Cause(ctx)
 		}
 	}
@@ -141,7 +142,7 @@ func (a *account) setFull(full bool) {
 		return
 	}
 	if a.change(func(s *state) { s.full = full }); full {
-		a.r.untidy.ring()
+		a.r.untidy.Ring()
 		a.warn("the relay is full; writes wait in the host's journal", &redoubt.Error{Op: "deposit in", Object: a.r.o.Dir,
 			Err: fmt.Errorf("no room: %w", redoubt.ErrUnavailable), Hint: "restore the link, raise relay.room, or free the file system"})
 	}

@@ -27,6 +27,9 @@ func HandleJSON[Q, A any](s *Server, method string, h func(ctx context.Context, 
 	})
 }
 
+// CallFunc calls a method of HandleJSON at the secondary site, as Any.Call does.
+type CallFunc = func(ctx context.Context, method string, question, answer any) error
+
 // Any calls whichever of several nodes answers. It may be used concurrently.
 type Any struct {
 	Pool     *Pool

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
 )
 
@@ -20,13 +21,10 @@ const (
 	siteTimeout = 3 * time.Second
 )
 
-// Call asks any node of the secondary site, as rpc.Any does.
-type Call func(ctx context.Context, method string, question, answer any) error
-
 // siteCopy is the Registry's side of the copy that the secondary site keeps of its groups.
 // None of it needs the Registry's lock.
 type siteCopy struct {
-	call    Call          // nil: there is no site
+	call    rpc.CallFunc  // nil: there is no site
 	changed chan struct{} // holds a value if specs has changed since it was sent
 	turn    chan struct{} // holds a value while specs is sent
 	specs   atomic.Pointer[map[string]groupspec.Spec]
@@ -58,7 +56,7 @@ func (s *siteCopy) publish(records []record) {
 }
 
 // UseSite gives the Registry a way to the secondary site. Call it before any command.
-func (r *Registry) UseSite(call Call) { r.site.call = call }
+func (r *Registry) UseSite(call rpc.CallFunc) { r.site.call = call }
 
 // RunSync keeps the site's copy of the groups up to date until ctx is done.
 func (r *Registry) RunSync(ctx context.Context) {

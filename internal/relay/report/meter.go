@@ -1,43 +1,45 @@
 package report
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/base/meter"
 )
 
-// Meter makes rates of counters that are read every few seconds. Its zero value is ready, and
-// safe for concurrent use.
+// Meter turns named counters, which are read every few seconds, into rates. Its zero value is
+// ready, and safe for concurrent use.
 type Meter struct {
 	mu       sync.Mutex
-	readings map[string]reading
+	counters map[string]*meter.Window
 	swept    time.Time
 }
 
-type reading struct {
-	at    time.Time
-	count uint64
-	rate  *uint64
-}
-
-// Rate returns by how much a second the counter of this name has grown lately; nil if that is
-// not known yet, or the counter has begun again.
+// Rate returns the recent growth per second of the named counter. It returns nil if that is not
+// known yet, or if the counter has restarted.
 func (m *Meter) Rate(name string, count uint64, now time.Time) *uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.readings == nil {
-		m.readings = map[string]reading{}
+	if m.counters == nil {
+		m.counters = map[string]*meter.Window{}
 	}
 	if now.Sub(m.swept) > silentAfter {
-		maps.DeleteFunc(m.readings, func(_ string, r reading) bool { return now.Sub(r.at) > silentAfter })
+		maps.DeleteFunc(m.counters, func(_ string, w *meter.Window) bool {
+			at, _ := w.Last()
+			return now.Sub(at) > silentAfter
+		})
 		m.swept = now
 	}
-	last, ok := m.readings[name]
-	switch passed := now.Sub(last.at); {
-	case !ok || count < last.count:
-		m.readings[name] = reading{now, count, nil}
-	case passed >= localInterval:
-		m.readings[name] = reading{now, count, new(uint64(float64(count-last.count) / passed.Seconds()))}
+	w := cmp.Or(m.counters[name], &meter.Window{Every: localInterval})
+	if _, last := w.Last(); int64(count) < last {
+		w = &meter.Window{Every: localInterval}
 	}
-	return m.readings[name].rate
+	m.counters[name] = w
+	w.Add(now, int64(count))
+	if rate, span := w.Rate(); span > 0 {
+		return new(uint64(rate))
+	}
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -26,14 +27,11 @@ const (
 	uuidPrefix = 6    // enough to tell a group from an earlier one of its name
 )
 
-// Call asks a method of rpc.HandleJSON.
-type Call func(ctx context.Context, method string, question, answer any) error
-
 // Ways returns what a host knows by itself of the ways of its groups, by group.
 type Ways func() map[string]*adminv1.Way
 
 // Exchange tells a relay the ways of this host, and posts its answers, until ctx is done.
-func (b *Board) Exchange(ctx context.Context, name string, relay Call, ways Ways) {
+func (b *Board) Exchange(ctx context.Context, name string, relay rpc.CallFunc, ways Ways) {
 	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, localInterval) {
 		var answer envelope
 		if relay(ctx, method, pack(&adminv1.RelayReport{Ways: ways()}), &answer) != nil {
@@ -45,7 +43,7 @@ func (b *Board) Exchange(ctx context.Context, name string, relay Call, ways Ways
 }
 
 // OfRelay tells the site what describe returns, until ctx is done.
-func OfRelay(ctx context.Context, site Call, describe func() *adminv1.Relay) {
+func OfRelay(ctx context.Context, site rpc.CallFunc, describe func() *adminv1.Relay) {
 	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, relayInterval) {
 		_ = site(ctx, method, brief(describe()), &envelope{})
 	}
@@ -64,7 +62,7 @@ func brief(r *adminv1.Relay) envelope {
 
 // OfHost tells the site which relays this host uses and which fail it, until ctx is done.
 // Figures go by way of the relay.
-func OfHost(ctx context.Context, site Call, ways Ways) {
+func OfHost(ctx context.Context, site rpc.CallFunc, ways Ways) {
 	var told *adminv1.RelayReport
 	var at time.Time
 	for uptime.Sleep(ctx, localInterval) == nil {

@@ -125,7 +125,7 @@ func (x *exit) deliver(warrant []byte) error {
 		x.accepted, x.host, in.trusted = true, w.Source, true
 		x.news.committed, x.news.shared = to.Committed(), in.g.o.SharesLink(x.host)
 	})
-	in.reportNow()
+	in.hurry.Ring()
 	for {
 		var batch []flatDelta
 		err := x.arrived.await(x.ctx, &in.mu, func() bool {
@@ -166,7 +166,7 @@ func (x *exit) handOn(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) er
 		x.held, x.in.held, x.news.freed = x.held-w, x.in.held-w, x.news.freed+w
 		// Below this no lane waits for the window.
 		if x.in.unreported += w; x.in.held+x.in.unreported >= window/32 {
-			x.in.reportNow()
+			x.in.hurry.Ring()
 		}
 	})
 	return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
@@ -28,8 +29,8 @@ type inbound struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	workers sync.WaitGroup
-	wmu     sync.Mutex    // one frame at a time
-	hurry   chan struct{} // holds one when the relay may be waiting for a report
+	wmu     sync.Mutex // one frame at a time
+	hurry   bell.Bell  // rings when the relay may be waiting for a report
 	ring    *ring
 
 	mu         sync.Mutex // also guards the exits
@@ -41,7 +42,7 @@ type inbound struct {
 }
 
 func newInbound(g *Gateway, conn net.Conn, peer pki.Identity) *inbound {
-	in := &inbound{g: g, conn: conn, peer: peer, hurry: make(chan struct{}, 1), exits: map[uint64]*exit{}}
+	in := &inbound{g: g, conn: conn, peer: peer, hurry: bell.New(), exits: map[uint64]*exit{}}
 	in.ctx, in.cancel = context.WithCancelCause(g.ctx)
 	return in
 }
@@ -204,13 +205,6 @@ func (in *inbound) news() (body []byte) {
 		}
 	}
 	return body
-}
-
-func (in *inbound) reportNow() {
-	select {
-	case in.hurry <- struct{}{}:
-	default:
-	}
 }
 
 func (in *inbound) locked(fn func()) {

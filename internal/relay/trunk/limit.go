@@ -51,26 +51,16 @@ func (l *Lane) share() (s Share) {
 // pieceSize returns what passes the link and the limits in a twentieth of a second, within bounds.
 func (l *Lane) pieceSize() int {
 	var n int64
-	l.s.t.locked(func() { n = min(max(l.s.flow.rate/20, usualPiece), maxPiece) })
+	l.s.t.locked(func() {
+		rate, _ := l.s.flow.Rate()
+		n = min(max(int64(rate)/20, usualPiece), maxPiece)
+	})
 	for _, rate := range []int64{l.ownRate(), l.sharedRate(), l.s.t.limit()} {
 		if rate > 0 {
 			n = min(n, max(rate/20, 2*blockSize))
 		}
 	}
 	return int(n)
-}
-
-// flow is how many bytes a second the link has lately been seen to take.
-type flow struct {
-	rate, bytes int64
-	since       time.Time
-}
-
-func (f *flow) add(now time.Time, n int) {
-	if d := now.Sub(f.since); d >= time.Second {
-		*f = flow{rate: int64(float64(f.bytes) / d.Seconds()), since: now}
-	}
-	f.bytes += int64(n)
 }
 
 func (l *Lane) heldBy() string {

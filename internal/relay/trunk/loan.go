@@ -19,9 +19,6 @@ type Share interface {
 	String() string
 }
 
-// Call puts a Share's question to the secondary site.
-type Call = func(ctx context.Context, method string, question, answer any) error
-
 const claimTimeout = 3 * time.Second
 
 // loan is the share that the relay borrows for a host, through the trunk.

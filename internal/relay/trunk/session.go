@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/meter"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
@@ -24,11 +25,11 @@ type session struct {
 	opened  uint64  // lanes so far
 	control []frame // go before all pieces
 	queue   queue
-	work    signal // control or queue has grown
-	held    int    // of the window
-	freed   signal // held has fallen
-	flow    flow
-	paid    time.Time // when the relay's limit allows the next piece
+	work    signal       // control or queue has grown
+	held    int          // of the window
+	freed   signal       // held has fallen
+	flow    meter.Window // bytes that the link has taken
+	paid    time.Time    // when the relay's limit allows the next piece
 }
 
 // host is what the lanes of one host have in common.
@@ -40,7 +41,7 @@ type host struct {
 }
 
 func newSession(ctx context.Context, t *Trunk, c connection) *session {
-	s := &session{t: t, conn: c, lanes: map[uint64]*Lane{}, hosts: map[string]*host{}}
+	s := &session{t: t, conn: c, flow: meter.Window{Every: time.Second}, lanes: map[uint64]*Lane{}, hosts: map[string]*host{}}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	if c, ok := c.Conn.(interface{ LimitUnsent(int) }); ok {
 		c.LimitUnsent(usualPiece / 2)
@@ -144,8 +145,8 @@ func (s *session) account(p *piece, shared, n int) {
 	}
 	s.t.mu.Lock()
 	defer s.t.mu.Unlock()
+	s.flow.Add(time.Now(), s.t.status.Sent)
 	s.t.status.Sent += int64(n)
-	s.flow.add(time.Now(), n)
 	if p == nil {
 		return
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -27,7 +28,7 @@ type Options struct {
 	Targets func() []string   // nodes of the secondary site
 	Limit   throttle.Schedule // for all lanes together
 	// NewShare, if set, makes a host's share of its site's link, which asks by call.
-	NewShare func(call Call) Share
+	NewShare func(call rpc.CallFunc) Share
 	Silence  time.Duration // a gateway that says nothing for so long is gone; default 6 s
 	Logger   *slog.Logger
 	Now      func() time.Time // for Limit and Status

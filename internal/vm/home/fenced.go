@@ -76,7 +76,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 	})
 	if err == nil {
 		k.published = ""
-		k.due.ring()
+		k.due.Ring()
 	}
 	return err
 }

@@ -39,7 +39,7 @@ func (k *Reconciler) Leave(job uint64) (gone bool, err error) {
 	defer p.mu.Unlock()
 	if p.job != job || now.Sub(p.heard) >= silence {
 		p.job, p.began, p.gone, p.refusal = job, now, false, nil
-		k.due.ring()
+		k.due.Ring()
 	}
 	p.heard = now
 	if limit := k.host.Config.Libvirt.ShutdownTimeout(); !p.gone && p.refusal == nil && now.Sub(p.began) > limit {
@@ -56,7 +56,7 @@ func (k *Reconciler) Stay() {
 	defer p.mu.Unlock()
 	if !p.heard.IsZero() {
 		p.job, p.heard = 0, time.Time{}
-		k.due.ring()
+		k.due.Ring()
 	}
 }
 
@@ -123,7 +123,7 @@ func (k *Reconciler) restart(ctx context.Context, d *libvirt.Domain) error {
 			return err
 		}
 		k.log.Info("the machine was started: production is here", "machine", d.Name)
-		k.due.ring()
+		k.due.Ring()
 	}
 	return k.records.change(func(r *record) { r.Start, r.Stopping = false, 0 })
 }

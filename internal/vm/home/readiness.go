@@ -42,7 +42,7 @@ func (k *Reconciler) noteReadiness(ctx context.Context, d *libvirt.Domain, probl
 		addLine(&r.Risks, "%v", problem)
 	}
 	if before := k.readiness.Swap(&r); before == nil || !reflect.DeepEqual(*before, r) {
-		k.news.ring()
+		k.news.Ring()
 	}
 }
 

@@ -20,7 +20,9 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -36,7 +38,7 @@ const (
 // Host is what the reconcilers of a host share.
 type Host struct {
 	Config *config.Config
-	Call   func(ctx context.Context, method string, question, answer any) error // the secondary site
+	Call   rpc.CallFunc // the secondary site
 	Logger *slog.Logger
 	Now    func() time.Time
 
@@ -53,7 +55,7 @@ type Reconciler struct {
 	libvirt *libvirt.Conn
 	log     *slog.Logger
 
-	due, news bell // a round; a report to the secondary
+	due, news bell.Bell // a round; a report to the secondary
 	status    atomic.Pointer[adminv1.Machine]
 	readiness atomic.Pointer[Readiness]
 	records   records
@@ -71,20 +73,10 @@ type Reconciler struct {
 	asked     time.Time  // when the guest was last asked to shut down
 }
 
-// bell wakes one goroutine, now or when it next waits.
-type bell chan struct{}
-
-func (b bell) ring() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
-}
-
 // Tenant is source.Config.Tenant.
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
 	k := &Reconciler{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
-		log: h.Logger.With("group", string(id)), due: make(bell, 1), news: make(bell, 1), records: records{group: g}}
+		log: h.Logger.With("group", string(id)), due: bell.New(), news: bell.New(), records: records{group: g}}
 	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
 	return k
 }
@@ -98,7 +90,7 @@ func (k *Reconciler) isMachine() bool {
 func (k *Reconciler) Changed() {
 	if k.isMachine() {
 		_ = k.admit() // at once, for libvirt's autostart; the round reports a failure
-		k.due.ring()
+		k.due.Ring()
 	}
 }
 
@@ -304,6 +296,6 @@ func (k *Reconciler) release(ctx context.Context) error {
 			return err
 		}
 	}
-	k.due.ring()
+	k.due.Ring()
 	return k.records.change(func(r *record) { *r = record{} })
 }

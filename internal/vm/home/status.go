@@ -34,7 +34,7 @@ func (k *Reconciler) show(m *adminv1.Machine) {
 	if proto.Equal(before, m) {
 		return
 	}
-	k.news.ring()
+	k.news.Ring()
 	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != states.VMMoving {
 		k.log.Warn("the machine has a problem", "problem", p, "hint", m.GetHint())
 	}

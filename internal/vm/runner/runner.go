@@ -35,7 +35,7 @@ type Options struct {
 	TPMDir    string
 	Admit     func(socket string) error // lets QEMU connect
 	Dial      func(ctx context.Context, node string) (net.Conn, error)
-	Site      func(ctx context.Context, method string, question, answer any) error
+	Site      rpc.CallFunc
 	Advertise string
 	Boot      string // changes when this host starts
 	Optional  bool   // without libvirt the site does not hear of it
