@@ -53,7 +53,7 @@ func TestPhysicalDisksInGuest(t *testing.T) {
 	b.guest("mkdir /srv/lv /srv/shop && mount /dev/vg0/shop /srv/lv")
 	b.guest("(n=0; until [ -e /run/enough ]; do echo $((n+=1)) >>/srv/lv/count; sync /srv/lv/count || exit; sleep 0.5; done; echo $n >/root/counted) >/dev/null 2>&1 &")
 
-	const lvm, device = "A file system on LVM", "A block device at every boot"
+	const lvm, device = "Protect a mounted LVM volume", "Attach a disk at every boot"
 	for _, line := range b.inUseBlock(lvm, 0) {
 		b.guest(line)
 	}
@@ -96,10 +96,11 @@ func TestMirrorOfRawQEMU(t *testing.T) {
 	b := newBed(t)
 	b.must(site.MakeRaw(b.dir+"/old.raw", 16<<20, b.seed))
 	tool(b, "qemu-img", "convert", "-O", "qcow2", b.dir+"/old.raw", b.dir+"/old.qcow2")
+	const mirror = "Protect a running QEMU without libvirt"
 	want, err := os.ReadFile(b.dir + "/old.raw")
 	b.must(err)
 	here := strings.NewReplacer("/srv", b.dir, "/run/redoubt", filepath.Dir(b.site.Source.AdminSocket()), "redoubt ", binDir+"/redoubt --socket "+b.site.Source.AdminSocket()+" ")
-	tool(b, "sh", "-ec", here.Replace(strings.Join(b.inUseBlock("QEMU", 0), "\n")))
+	tool(b, "sh", "-ec", here.Replace(strings.Join(b.inUseBlock(mirror, 0), "\n")))
 
 	b.until(func() bool { // a bookmark within the first copy is no point
 		return b.site.Call(b.ctx, b.site.Targets[0], nil, "failover", "test", "vm") == nil
@@ -124,8 +125,8 @@ func TestMirrorOfRawQEMU(t *testing.T) {
 			}
 		}
 	}
-	send("BLOCK_JOB_READY", b.inUseBlock("QEMU", 1)...)
-	send("BLOCK_JOB_COMPLETED", b.inUseBlock("QEMU", 2)...)
+	send("BLOCK_JOB_READY", b.inUseBlock(mirror, 1)...)
+	send("BLOCK_JOB_COMPLETED", b.inUseBlock(mirror, 2)...)
 	send("vm.sock", `{"execute": "query-block"}`)
 
 	b.must(b.site.Call(b.ctx, b.site.Source, nil, "bookmark", "vm", "moved"))

@@ -10,7 +10,7 @@ import (
 )
 
 // What a kill -9 of redoubtd does to clients that connect again: nothing but a
-// pause. The commands are those of docs/guides/upgrade.md.
+// pause. The commands are those of docs/guides/attach.md.
 func TestReconnectAfterKill(t *testing.T) {
 	for _, c := range []struct {
 		name, pkg string
