@@ -33,20 +33,20 @@ func (a *app) meantUnplanned(ctx context.Context, instead string, groups ...stri
 			return nil // the failover itself says what is wrong
 		}
 		if writer, source := strings.CutPrefix(g.GetWriter(), "source/"); source && g.GetLink().GetConnected() {
-			there = append(there, fmt.Sprintf("%s of group %s", writer, name))
+			there = append(there, fmt.Sprintf("host %s of group %s", writer, name))
 		}
 	}
 	if len(there) == 0 {
 		return nil
 	}
-	what := strings.Join(there, ", ") + " answers: an unplanned failover takes the disks from its applications and may lose their last writes"
+	what := "still connected: " + strings.Join(there, ", ") + ". An unplanned failover makes the host's disks read-only and may lose the latest writes"
 	if !a.interactive() {
-		a.warn([]string{what + "; without loss: " + instead})
+		a.warn([]string{what + "; to fail over without loss, run " + instead})
 		return nil
 	}
-	fmt.Fprintf(a.err, "%s.\nWithout loss: %s\nType unplanned to go on all the same: ", what, instead)
+	fmt.Fprintf(a.err, "%s.\nTo fail over without loss, run: %s\nType unplanned to continue anyway: ", what, instead)
 	if readAnswer(ctx) == "unplanned" {
 		return nil
 	}
-	return &redoubt.Error{Op: "unplanned failover", Object: strings.Join(groups, ", "), Err: fmt.Errorf("the source answers, and the failover was not confirmed: %w", redoubt.ErrState), Hint: "nothing was changed; without loss: " + instead}
+	return &redoubt.Error{Op: "fail over", Object: strings.Join(groups, ", "), Err: fmt.Errorf("the protected host is still connected, and the unplanned failover was not confirmed: %w", redoubt.ErrState), Hint: "nothing was changed; to fail over without loss, run " + instead}
 }

@@ -45,7 +45,7 @@ func (a *app) runE(fn func(c *cobra.Command, args []string) error) func(*cobra.C
 // nothingEmpty refuses empty arguments and flags: they come from a variable that
 // is not set, and would mean the latest point, or everything.
 func nothingEmpty(c *cobra.Command, args []string) (err error) {
-	const hint = "is a variable not set? leave it out for the default"
+	const hint = "check for an unset shell variable; to use the default, omit the argument or flag"
 	for i, s := range args {
 		if s == "" {
 			return usage(c, hint, "argument %d is empty", i+1)
@@ -123,6 +123,15 @@ func (a *app) show(m proto.Message, text func(w io.Writer)) error {
 	return nil
 }
 
+// askAndShow makes one call and prints its answer: as JSON, or by the function text.
+func askAndShow[Req any, Resp proto.Message](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), req Req, text func(io.Writer, Resp)) error {
+	r, err := ask(ctx, a, call, req)
+	if err != nil {
+		return err
+	}
+	return a.show(r, func(w io.Writer) { text(w, r) })
+}
+
 // findGroup returns the status of one group.
 func (a *app) findGroup(ctx context.Context, group string) (*adminv1.GetStatusResponse, *adminv1.Group, error) {
 	st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
@@ -134,7 +143,7 @@ func (a *app) findGroup(ctx context.Context, group string) (*adminv1.GetStatusRe
 			return st, g, nil
 		}
 	}
-	return nil, nil, &redoubt.Error{Op: "find group", Object: group, Err: redoubt.ErrNotFound, Hint: "redoubt group list names the groups of the node"}
+	return nil, nil, &redoubt.Error{Op: "find group", Object: group, Err: redoubt.ErrNotFound, Hint: "run redoubt group list to see the available groups"}
 }
 
 // args checks the number of arguments against names such as "GROUP" and

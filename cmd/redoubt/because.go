@@ -38,7 +38,7 @@ func because(ctx context.Context, c *admin.Client, err error) error {
 	if h := redoubt.Hint(err); h != "" {
 		why = append(why, h)
 	}
-	out := redoubt.Error{Op: "ask", Object: st.GetNode().GetName(), Err: err}
+	out := redoubt.Error{Op: "get an answer from", Object: st.GetNode().GetName(), Err: err}
 	if e, ok := err.(*redoubt.Error); ok { // the outermost hint is the one that is shown
 		out = *e
 	}

@@ -18,24 +18,23 @@ func bookmarkCommand(a *app) *cobra.Command {
 	var groups []string
 	var hold time.Duration
 	c := &cobra.Command{
-		Use: "bookmark GROUP NAME", Short: "name the present moment as a recovery point",
+		Use: "bookmark GROUP NAME", Short: "create a named recovery point at the present moment",
 		Args: func(c *cobra.Command, given []string) error {
 			if len(groups) > 0 {
 				return args("NAME")(c, given)
 			}
 			return args("GROUP", "NAME")(c, given)
 		},
-		Long: `Names the present moment as a recovery point: at the host whose disks are protected.
+		Long: `Creates a bookmark, a recovery point with a name. Run it where the group's disks are currently written,
+normally on the protected host.
 
-With --app the hooks of the group's configuration bring file systems and applications to rest
-first, and let them go on right after: the point is application-consistent, and latest-app finds
-it. If a hook fails there is no bookmark, unless --or-crash says that a crash-consistent one will
-do. Applications are thawed whatever happens.
+With --app, the group's freeze hooks pause file systems and applications while the bookmark is taken, so that
+it is application-consistent and --at latest-app finds it. If a hook fails, no bookmark is created unless
+--or-crash is given. Applications are always thawed afterwards.
 
-With --groups A,B,C it names one instant of several groups, also of several hosts, and is asked of
-a master target: writes of all of them are held back for a moment (--hold at most) while each gets
-its bookmark. A write that was begun after another one was acknowledged is in no group's point
-without the other in its own. It is all of them or none.`,
+With --groups A,B,C, run it on a secondary node and give only NAME. Writes to all these groups, which may be
+on different hosts, are paused briefly, so the bookmarks are consistent with each other. Either every group
+gets the bookmark or none does.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			kind := adminv1.BookmarkKind_BOOKMARK_KIND_CRASH
 			switch {
@@ -44,21 +43,21 @@ without the other in its own. It is all of them or none.`,
 			case app:
 				kind = adminv1.BookmarkKind_BOOKMARK_KIND_APP
 			case orCrash:
-				return usage(c, "it says what to do if --app fails", "--or-crash without --app")
+				return usage(c, "add --app; --or-crash is the fallback for when a freeze hook fails", "--or-crash requires --app")
 			}
 			if len(groups) > 0 {
 				if orCrash {
-					return usage(c, "a set is all of one kind", "--or-crash with --groups")
+					return usage(c, "omit --or-crash; the bookmarks of several groups must all have the same consistency", "--or-crash cannot be used with --groups")
 				}
 				return a.bookmarkSet(c.Context(), groups, args[0], app, hold)
 			}
 			return a.bookmark(c.Context(), args[0], args[1], kind)
 		}),
 	}
-	c.Flags().BoolVar(&app, "app", false, "application-consistent: with the group's freeze hooks")
-	c.Flags().StringSliceVar(&groups, "groups", nil, "one instant of these groups, in place of GROUP")
-	c.Flags().DurationVar(&hold, "hold", 2*time.Second, "with --groups: writes are held back for so long at most, up to 10s")
-	c.Flags().BoolVar(&orCrash, "or-crash", false, "with --app: if a hook fails, take a crash-consistent bookmark and say so")
+	c.Flags().BoolVar(&app, "app", false, "run the group's freeze hooks to make the bookmark application-consistent")
+	c.Flags().StringSliceVar(&groups, "groups", nil, "bookmark these comma-separated groups at the same instant, instead of GROUP")
+	c.Flags().DurationVar(&hold, "hold", 2*time.Second, "with --groups, fail if writes would be paused for longer than this (at most 10s)")
+	c.Flags().BoolVar(&orCrash, "or-crash", false, "with --app, create a crash-consistent bookmark if a freeze hook fails")
 	return c
 }
 
@@ -66,11 +65,8 @@ func (a *app) bookmark(ctx context.Context, group, name string, kind adminv1.Boo
 	if err := redoubt.ValidName("bookmark", name); err != nil {
 		return err
 	}
-	r, err := ask(ctx, a, (*admin.Client).AddBookmark, &adminv1.AddBookmarkRequest{Group: group, Name: name, Kind: kind})
-	if err != nil {
-		return err
-	}
-	return a.show(r, func(w io.Writer) { printBookmark(w, name, r) })
+	return askAndShow(ctx, a, (*admin.Client).AddBookmark, &adminv1.AddBookmarkRequest{Group: group, Name: name, Kind: kind},
+		func(w io.Writer, r *adminv1.AddBookmarkResponse) { printBookmark(w, name, r) })
 }
 
 func printBookmark(w io.Writer, name string, r *adminv1.AddBookmarkResponse) {
@@ -79,11 +75,11 @@ func printBookmark(w io.Writer, name string, r *adminv1.AddBookmarkResponse) {
 		fmt.Fprintf(w, "not application-consistent: %s\n", r.WhyNot)
 	}
 	if r.Frozen != nil {
-		fmt.Fprintf(w, "frozen for %s\n\n", millis(uint64(r.Frozen.AsDuration().Milliseconds())))
+		fmt.Fprintf(w, "applications were frozen for %s\n\n", millis(uint64(r.Frozen.AsDuration().Milliseconds())))
 		printSteps(w, r.Steps)
 	}
 	if r.NotThawed != "" {
-		fmt.Fprintf(w, "NOT THAWED: %s\n", r.NotThawed)
+		fmt.Fprintf(w, "applications were NOT THAWED: %s\n", r.NotThawed)
 	}
 }
 
@@ -113,7 +109,7 @@ func (a *app) listBookmarks(ctx context.Context, group string, limit uint32) err
 
 func printBookmarks(w io.Writer, r *adminv1.ListBookmarksResponse) {
 	if len(r.Bookmarks) == 0 {
-		fmt.Fprintln(w, "no bookmark is kept")
+		fmt.Fprintln(w, "the group has no bookmarks")
 		return
 	}
 	t := newTable(w, "BOOKMARK", "POINT", "TIME", "CONSISTENCY", "SET")
@@ -124,11 +120,11 @@ func printBookmarks(w io.Writer, r *adminv1.ListBookmarksResponse) {
 	names := namesakes(r.Bookmarks)
 	for _, b := range r.Bookmarks {
 		if n := names[b.Name]; n > 1 {
-			fmt.Fprintf(w, "bookmark:%s is the newest of %d\n", b.Name, n)
+			fmt.Fprintf(w, "bookmark:%s selects the newest of %d bookmarks with this name\n", b.Name, n)
 		}
 		delete(names, b.Name)
 	}
 	if r.Truncated {
-		fmt.Fprintln(w, "… and more: --limit")
+		fmt.Fprintln(w, "… and more; raise --limit to list them")
 	}
 }

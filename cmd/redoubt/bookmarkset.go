@@ -18,15 +18,12 @@ func (a *app) bookmarkSet(ctx context.Context, groups []string, name string, atR
 	if err := redoubt.ValidName("bookmark", name); err != nil {
 		return err
 	}
-	r, err := ask(ctx, a, (*admin.Client).AddBookmarkSet, &adminv1.AddBookmarkSetRequest{Groups: groups, Name: name, App: atRest, Hold: durationpb.New(hold)})
-	if err != nil {
-		return err
-	}
-	return a.show(r, func(w io.Writer) { printBookmarkSet(w, name, r) })
+	return askAndShow(ctx, a, (*admin.Client).AddBookmarkSet, &adminv1.AddBookmarkSetRequest{Groups: groups, Name: name, App: atRest, Hold: durationpb.New(hold)},
+		func(w io.Writer, r *adminv1.AddBookmarkSetResponse) { printBookmarkSet(w, name, r) })
 }
 
 func printBookmarkSet(w io.Writer, name string, r *adminv1.AddBookmarkSetResponse) {
-	fmt.Fprintf(w, "%s is one instant of %d groups, %s, %s-consistent; the barrier took %s\n\n", name, len(r.Members), stamp(r.Time), consistency(r.AppConsistent), r.Barrier.AsDuration().Round(10*time.Microsecond))
+	fmt.Fprintf(w, "created bookmark %s in %d groups at %s, %s-consistent; writes were paused for %s\n\n", name, len(r.Members), stamp(r.Time), consistency(r.AppConsistent), r.Barrier.AsDuration().Round(10*time.Microsecond))
 	t := newTable(w, "GROUP", "POINT", "WRITES HELD", "FROZEN", "NOT THAWED")
 	for _, m := range r.Members {
 		frozen := ""

@@ -11,17 +11,16 @@ import (
 )
 
 func branchCommand(a *app) *cobra.Command {
-	return parent("branch", "what failovers left behind: the old primary's last writes, and abandoned stretches of the history",
+	return parent("branch", "manage saved writes that a failover left out of a group's history",
 		branchListCommand(a), branchDropCommand(a))
 }
 
 func branchListCommand(a *app) *cobra.Command {
-	return groupCall(a, "list GROUP", "branches of a group",
-		`A branch of the source holds the writes that only the old primary had. It is opened with
-redoubt failover test GROUP --branch ID, and written into a file with
-redoubt export --to FILE GROUP/DISK --branch ID. So is a branch of a master target, which holds
-the writes of its former production that were never stored. A branch in the history is opened like any
-point, with --at ID.`,
+	return groupCall(a, "list GROUP", "list the branches of a group",
+		`A branch holds saved writes that are not part of the group's current history. Run this at either site. A
+branch kept by a host or node holds writes that a failover left behind there: open it with "redoubt failover
+test GROUP --branch ID", or save a disk with "redoubt export --to FILE GROUP/DISK --branch ID". A branch kept
+by "history" is opened like any recovery point, with --at ID.`,
 		(*admin.Client).ListBranches,
 		func(g string) *adminv1.ListBranchesRequest { return &adminv1.ListBranchesRequest{Group: g} },
 		func(w io.Writer, r *adminv1.ListBranchesResponse) {
@@ -31,23 +30,21 @@ point, with --at ID.`,
 			}
 			t.flush()
 			if r.SourceError != "" {
-				fmt.Fprintln(w, "the branches at the source are not listed:", r.SourceError)
+				fmt.Fprintln(w, "cannot list the branches on the protected host:", r.SourceError)
 			}
 		})
 }
 
 func branchDropCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "drop GROUP ID", Short: "delete a branch that the source or a master target keeps, for good", Args: args("GROUP", "ID"),
-		Long: "A branch in the history ages and goes by the group's retention policy.",
+		Use: "drop GROUP ID", Short: "permanently delete a branch that a host or node keeps", Args: args("GROUP", "ID"),
+		Long: `Deletes the branch and releases the recovery point that it builds on. A branch kept by "history" is deleted by
+the group's retention policy instead.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).DropBranch, &adminv1.DropBranchRequest{Group: args[0], Id: args[1]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "dropped %s: %d writes, %s\n", r.GetDropped().GetId(), r.GetDropped().GetRecords(), iec(r.GetDropped().GetBytes()))
-			})
+			return askAndShow(c.Context(), a, (*admin.Client).DropBranch, &adminv1.DropBranchRequest{Group: args[0], Id: args[1]},
+				func(w io.Writer, r *adminv1.DropBranchResponse) {
+					fmt.Fprintf(w, "dropped %s: %d writes, %s\n", r.GetDropped().GetId(), r.GetDropped().GetRecords(), iec(r.GetDropped().GetBytes()))
+				})
 		}),
 	}
 }

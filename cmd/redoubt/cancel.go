@@ -12,20 +12,20 @@ import (
 
 func cancelCommand(a *app) *cobra.Command {
 	var force bool
-	c := groupCall(a, "cancel GROUP", "give the group back to its source, before the commit",
-		`The disks at the secondary are closed and what was written to them is discarded; the source goes on where it stopped.
+	c := groupCall(a, "cancel GROUP", "cancel an uncommitted failover and return the group to its host",
+		`Closes the production disks at the secondary site and discards everything written to them. The protected host
+continues from where it stopped. It also cancels a planned failover that is in progress.
 
---force is for a source whose writers were stopped by a planned failover and that cannot
-reach the secondary: it lets them write although the secondary may have taken over. If it
-has, this host is fenced at its next contact, and what was written since is a tail that
-the loss receipt lists.`,
+Use --force on a host whose writes were stopped by a planned failover and that cannot reach the secondary
+site. The host accepts writes again. If the secondary site has taken over in the meantime, the host is fenced
+at its next contact, and the loss receipt lists these new writes as lost.`,
 		(*admin.Client).CancelFailover,
 		func(g string) *adminv1.CancelFailoverRequest {
 			return &adminv1.CancelFailoverRequest{Group: g, Force: force}
 		},
 		func(w io.Writer, r *adminv1.CancelFailoverResponse) {
-			fmt.Fprintf(w, "cancelled: %s, %s goes on as epoch %d\n", r.State, r.Writer, r.Epoch)
+			fmt.Fprintf(w, "failover cancelled: the group is %s, and %s continues writing in epoch %d\n", r.State, r.Writer, r.Epoch)
 		})
-	c.Flags().BoolVar(&force, "force", false, "at the source: write again without the secondary's confirmation")
+	c.Flags().BoolVar(&force, "force", false, "on the protected host, accept writes again without confirmation from the secondary site")
 	return c
 }

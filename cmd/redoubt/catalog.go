@@ -10,11 +10,11 @@ import (
 
 func catalogCommand(a *app) *cobra.Command {
 	dump := &cobra.Command{
-		Use: "dump DIR", Short: "print a JSON document for the node, its Raft meta database, and each record of the snapshots and entry of the Raft log", Args: args("DIR"),
+		Use: "dump DIR", Short: "print the node's identity, Raft state, snapshots and Raft log as JSON documents", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return cluster.Dump(args[0], raw(a.out)) }),
 	}
 	verify := &cobra.Command{
-		Use: "verify DIR", Short: "read snapshots, Raft log, its meta database and node.json and check all of them", Args: args("DIR"),
+		Use: "verify DIR", Short: "check the catalog's snapshots, Raft log and state files, stopping at the first damage", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			r, err := cluster.Verify(args[0])
 			if err != nil {
@@ -26,12 +26,12 @@ func catalogCommand(a *app) *cobra.Command {
 					cluster.Report
 				}{args[0], r})
 			}
-			fmt.Fprintf(a.out, "node %s in term %d: %d snapshots, %d log entries from %d to %d\n", r.Node, r.Term, r.Snapshots, r.Entries, r.FirstIndex, r.LastIndex)
+			fmt.Fprintf(a.out, "node %s in Raft term %d: %d snapshots, %d log entries from %d to %d\n", r.Node, r.Term, r.Snapshots, r.Entries, r.FirstIndex, r.LastIndex)
 			if r.TornBytes > 0 {
-				fmt.Fprintf(a.out, "note: %s of a batch that was never ended are behind the last entry\n", iec(uint64(r.TornBytes)))
+				fmt.Fprintf(a.out, "note: the Raft log ends with %s of an incomplete write, which was never acknowledged\n", iec(uint64(r.TornBytes)))
 			}
 			return nil
 		}),
 	}
-	return parent("catalog", "read a master target's copy of the catalog offline", dump, verify)
+	return parent("catalog", "inspect a node's copy of the catalog offline (DIR is DATA_DIR/cluster)", dump, verify)
 }

@@ -18,20 +18,20 @@ import (
 )
 
 func checkCommand(a *app) *cobra.Command {
-	return parent("check", "prove that recovery points can be used", checkRunCommand(a), checkListCommand(a), checkReceiptCommand(a), checkVerifyCommand(a))
+	return parent("check", "test that recovery points are usable, and keep signed receipts of the results", checkRunCommand(a), checkListCommand(a), checkReceiptCommand(a), checkVerifyCommand(a))
 }
 
 func checkRunCommand(a *app) *cobra.Command {
 	r := &adminv1.RunCheckRequest{}
 	var screenshot pngFile
 	c := &cobra.Command{
-		Use: "run GROUP", Short: "open a point, verify it with a script, and sign the result", Args: args("GROUP"),
-		Long: `Opens a point as a test failover on a master target, measures the time to the first byte of
-every disk, runs one of the node's check scripts, computes a hash of the disks, closes
-everything, and attaches a signed receipt to the point. Exit code 7 if the script found the
-disks bad or they could not be read, 1 if it could not look. With --boot the group's machine is
-started on an isolated network in place of a script, and has to prove that it has booted.
-The receipt hash is computed differently from the root that verify prints; do not compare them.`,
+		Use: "run GROUP", Short: "test a recovery point with a script or by booting its VM, and sign the result", Args: args("GROUP"),
+		Long: `Opens a recovery point as a test failover on a secondary node, measures the time until every disk can be read
+(RTO), runs one of the node's check scripts, hashes the disks, and stores a signed receipt. With --boot, the
+group's VM is booted on an isolated network instead of running a script.
+
+The exit code is 7 if the script found the disks bad or timed out, or if they could not be read, and 1 if the
+script could not examine them. The receipt hash is not comparable with the root hash of "redoubt verify".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if _, err := admin.ParsePoint(r.Point); err != nil {
 				return err
@@ -50,18 +50,18 @@ The receipt hash is computed differently from the root that verify prints; do no
 			}
 			if out.Check.GetNotRun() {
 				return &redoubt.Error{Op: "check group", Object: args[0], Err: fmt.Errorf("%s: %w", out.Problem, redoubt.ErrScript),
-					Hint: "its output says what it lacks on node " + out.Check.GetNode() + "; nothing is said about the point"}
+					Hint: "see the script's output for what is missing on node " + out.Check.GetNode() + "; the recovery point itself was not tested"}
 			}
 			return &redoubt.Error{Op: "check group", Object: args[0], Err: fmt.Errorf("%s: %w", out.Problem, redoubt.ErrCorrupt),
-				Hint: "open the point with redoubt failover test and look for yourself, or check an earlier one"}
+				Hint: "run redoubt failover test to inspect the recovery point, or check an earlier point with --at"}
 		}),
 	}
-	c.Flags().StringVar(&r.Point, "at", "latest", "the point: latest, latest-app, an RFC 3339 time, unix:NANOS, lsn:N, EPOCH:LSN, bookmark:NAME")
-	c.Flags().StringVar(&r.Script, "script", "", "name of a script in the node's folder of checks")
-	c.Flags().StringVar(&r.Node, "node", "", "the master target to check on; default: the one that is asked")
-	c.Flags().BoolVar(&r.NoHash, "no-hash", false, "do not read all of the disks for the receipt hash")
-	c.Flags().BoolVar(&r.Boot, "boot", false, "start the machine, and wait for the proof of its boot")
-	c.Flags().Var(&screenshot, "screenshot", "with --boot: write the machine's screen into this PNG file")
+	atFlag(c.Flags(), &r.Point)
+	c.Flags().StringVar(&r.Script, "script", "", "name of the script to run, from the node's directory of check scripts")
+	c.Flags().StringVar(&r.Node, "node", "", "node that runs the check (default: the node that receives the command)")
+	c.Flags().BoolVar(&r.NoHash, "no-hash", false, "omit the hash from the receipt, to avoid reading the whole disks")
+	c.Flags().BoolVar(&r.Boot, "boot", false, "start the group's VM and check that it boots, instead of running a script")
+	c.Flags().Var(&screenshot, "screenshot", "with --boot, save a screenshot of the VM to this PNG file")
 	c.MarkFlagsOneRequired("script", "boot")
 	c.MarkFlagsMutuallyExclusive("script", "boot")
 	c.MarkFlagsMutuallyExclusive("script", "screenshot")
@@ -93,7 +93,7 @@ func verdict(c *adminv1.Check) string {
 }
 
 func checkListCommand(a *app) *cobra.Command {
-	return groupCall(a, "list GROUP", "the recovery checks of a group", "Lists the newest 32 recovery checks.", (*admin.Client).ListChecks,
+	return groupCall(a, "list GROUP", "list the newest 32 recovery checks of a group", "", (*admin.Client).ListChecks,
 		func(g string) *adminv1.ListChecksRequest { return &adminv1.ListChecksRequest{Group: g} },
 		func(w io.Writer, r *adminv1.ListChecksResponse) {
 			t := newTable(w, "CHECK", "POINT", "TIME", "SCRIPT", "VERDICT", "RTO", "NODE")
@@ -107,8 +107,8 @@ func checkListCommand(a *app) *cobra.Command {
 func checkReceiptCommand(a *app) *cobra.Command {
 	var screenshot pngFile
 	c := &cobra.Command{
-		Use: "receipt GROUP [CHECK]", Short: "print the signed receipt of a check", Args: args("GROUP", "[CHECK]"),
-		Long: "Prints the signed receipt of a check, by default of the newest, as it is kept: redirect it into a file for verify-receipt.",
+		Use: "receipt GROUP [CHECK]", Short: "print the signed receipt of a recovery check", Args: args("GROUP", "[CHECK]"),
+		Long: `Prints the receipt of CHECK, or of the newest check. Save it to a file for "redoubt check verify-receipt".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ListChecks, &adminv1.ListChecksRequest{Group: args[0]})
 			if err != nil {
@@ -117,21 +117,22 @@ func checkReceiptCommand(a *app) *cobra.Command {
 			want := optional(args, 1)
 			i := slices.IndexFunc(r.Checks, func(k *adminv1.Check) bool { return want == "" || k.Id == want })
 			if i < 0 {
-				return &redoubt.Error{Op: "find check", Object: want, Err: redoubt.ErrNotFound, Hint: "`redoubt check list` names those that there are"}
+				return &redoubt.Error{Op: "find check", Object: want, Err: redoubt.ErrNotFound, Hint: "run redoubt check list GROUP to see the recorded checks"}
 			}
 			_, err = a.content().Write(r.Checks[i].Receipt)
 			return cmp.Or(err, screenshot.fetch(c.Context(), a, &adminv1.GetScreenshotRequest{Group: args[0], Check: r.Checks[i].Id}))
 		}),
 	}
-	c.Flags().Var(&screenshot, "screenshot", "write the screenshot of a check of the boot into this PNG file")
+	c.Flags().Var(&screenshot, "screenshot", "save the screenshot of a --boot check to this PNG file")
 	return c
 }
 
 func checkVerifyCommand(a *app) *cobra.Command {
 	var ca, screenshot string
 	c := &cobra.Command{
-		Use: "verify-receipt FILE", Short: "verify a receipt offline", Args: args("FILE"),
-		Long: "Verifies that a master target of the authority has signed the receipt, and prints what it says. It needs the authority's certificate and no connection.",
+		Use: "verify-receipt FILE", Short: "verify the signature of a recovery check receipt offline", Args: args("FILE"),
+		Long: `Verifies that a node certified by the CA signed the receipt, and prints the receipt's contents. Only the CA
+certificate is needed. The exit code is 6 if the receipt is not genuine.`,
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			b, err := os.ReadFile(args[0])
 			if err != nil {
@@ -158,7 +159,7 @@ func checkVerifyCommand(a *app) *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().StringVar(&screenshot, "screenshot", "", "a PNG file that must be the one whose hash the receipt has")
-	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/identity/ca.crt", "the authority's certificate")
+	c.Flags().StringVar(&screenshot, "screenshot", "", "also verify that this PNG file matches the screenshot hash in the receipt")
+	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/identity/ca.crt", "file with the CA certificate")
 	return c
 }

@@ -19,7 +19,7 @@ func printBoot(w io.Writer, b *check.Boot) {
 		ready = fmt.Sprintf("%.1fs", b.ReadySeconds)
 	}
 	fmt.Fprintln(w)
-	fields(w, "runner", b.Runner, "proof of boot", b.Proof, "ready after", ready, "screenshot hash", b.ScreenshotSHA256)
+	fields(w, "runner", b.Runner, "boot detected by", b.Proof, "ready after", ready, "screenshot hash", b.ScreenshotSHA256)
 }
 
 // verifyScreenshot refuses a file, if one is named, that is not the screenshot of the receipt.
@@ -29,8 +29,8 @@ func verifyScreenshot(path string, r *check.Receipt) error {
 	}
 	png, err := os.ReadFile(path)
 	if err == nil && (r.Boot == nil || r.Boot.ScreenshotSHA256 != fmt.Sprintf("%x", sha256.Sum256(png))) {
-		return &redoubt.Error{Op: "verify screenshot", Object: path, Err: fmt.Errorf("it is not the one of check %s: %w", r.ID, redoubt.ErrDenied),
-			Hint: "redoubt check receipt --screenshot FILE writes both"}
+		return &redoubt.Error{Op: "verify screenshot", Object: path, Err: fmt.Errorf("the file does not match the screenshot of check %s: %w", r.ID, redoubt.ErrDenied),
+			Hint: "run redoubt check receipt GROUP --screenshot FILE to get a receipt together with its screenshot"}
 	}
 	return err
 }

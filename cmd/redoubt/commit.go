@@ -12,7 +12,7 @@ import (
 
 func commitCommand(a *app) *cobra.Command {
 	var group string
-	return groupCall(a, "commit GROUP", "make the failed-over point final", "After it no other point can be chosen, and reverse replication may start.",
+	return groupCall(a, "commit GROUP", "make the recovery point chosen for a failover final", "After the commit, the failover cannot be changed or cancelled, and reverse replication can start.",
 		(*admin.Client).CommitFailover,
 		func(g string) *adminv1.CommitFailoverRequest {
 			group = g
@@ -20,6 +20,6 @@ func commitCommand(a *app) *cobra.Command {
 		},
 		func(w io.Writer, r *adminv1.CommitFailoverResponse) {
 			fmt.Fprintf(w, "committed %s as epoch %d\n", position(r.Position), r.Epoch)
-			fmt.Fprintf(w, "\nnext: redoubt reverse %s --wait, when the old primary is back; after a planned failover it begins by itself\n", group)
+			fmt.Fprintf(w, "\nnext: redoubt reverse %s --wait, once the protected host is back (after a planned failover, reverse replication starts automatically)\n", group)
 		})
 }

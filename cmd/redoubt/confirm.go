@@ -40,7 +40,7 @@ func addConfirmations(a *app, root *cobra.Command) {
 		if err != nil || len(rest) > 0 {
 			panic("no command " + name)
 		}
-		yes := c.Flags().Bool("yes", false, "do not ask before deleting; without a terminal there is no question")
+		yes := c.Flags().Bool("yes", false, "do not ask for confirmation (the command asks only on a terminal)")
 		run := c.RunE
 		c.RunE = a.runE(func(c *cobra.Command, args []string) error {
 			if !*yes && a.interactive() {
@@ -58,7 +58,7 @@ func (a *app) confirm(c *cobra.Command, args []string, loss lossFunc) error {
 	lines, err := loss(a, c, args)
 	a.asked = false // nothing has started at the node
 	if err != nil {
-		lines = append(lines, "Cannot find out all that this would delete: "+err.Error())
+		lines = append(lines, "Cannot determine everything that this command would delete: "+err.Error())
 	}
 	if len(lines) == 0 {
 		return nil
@@ -70,7 +70,7 @@ func (a *app) confirm(c *cobra.Command, args []string, loss lossFunc) error {
 	if readAnswer(c.Context()) == "yes" {
 		return nil
 	}
-	return &redoubt.Error{Op: c.CommandPath(), Err: fmt.Errorf("not confirmed: %w", redoubt.ErrState), Hint: "nothing was changed; --yes skips the question"}
+	return &redoubt.Error{Op: "run", Object: c.CommandPath(), Err: fmt.Errorf("the deletion was not confirmed: %w", redoubt.ErrState), Hint: "nothing was changed; use --yes to skip the confirmation"}
 }
 
 // readAnswer reads a line from the terminal. After Ctrl-C it returns "".

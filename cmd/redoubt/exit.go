@@ -66,12 +66,12 @@ func (a *app) finish(ctx context.Context, err error) int {
 	case ctx.Err() != nil && !errors.Is(err, redoubt.ErrCorrupt):
 		code = exitInterrupted
 		if hint == "" && a.asked {
-			hint = "if the node had begun anything, it goes on: redoubt status, redoubt job list"
+			hint = "any operation that redoubtd had already started continues; check with redoubt status or redoubt job list"
 		}
 	case !a.started && code == exitFailed: // cobra's own: an unknown flag, a bad value
 		code = exitUsage
 		err = usageError(err.Error())
-		hint = "redoubt COMMAND --help shows flags and arguments"
+		hint = "run redoubt COMMAND --help to see the flags and arguments"
 	}
 	if a.json {
 		doc := struct {

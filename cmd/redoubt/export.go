@@ -13,21 +13,19 @@ import (
 
 func exportCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
-		Use: "list [GROUP]", Short: "points that are open as disks on the node", Args: args("[GROUP]"),
+		Use: "list [GROUP]", Short: "list the recovery points that are open as disks on this node", Args: args("[GROUP]"),
+		Long: "HELD is the data that the export stores on the node. LOCAL is the progress of --hydrate.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0)})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printExports(w, r.Exports) })
+			return askAndShow(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0)},
+				func(w io.Writer, r *adminv1.ListExportsResponse) { printExports(w, r.Exports) })
 		}),
 	}
 	var x exportTo
-	c := parent("export", "points that are open as disks, and points written into files", list)
+	c := parent("export", "write a recovery point to an image file, or list open recovery points", list)
 	c.Use = "export --to FILE GROUP/DISK"
-	c.Long = `With --to, writes a disk as it was at a point into an image file of this host. All
-data is verified against the checksums that were made where it was written, and again where it
-arrives. FILE appears when it is complete and durable.`
+	c.Long = `Writes a disk at a recovery point into a local image file. All data is verified against the checksums
+computed when it was first written. FILE appears only when it is complete and durable. --timeout limits how
+long the node may send nothing, not the duration of the export.`
 	x.flags(c)
 	c.RunE = a.runE(func(c *cobra.Command, given []string) error {
 		if x.to == "" {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/imagefile"
 )
 
 // exported is what an export to a file prints.
@@ -28,6 +28,12 @@ type exported struct {
 	NoLeader  bool    `json:"no_leader,omitempty"` // as in ListPointsResponse
 }
 
+func newExported(file, group, disk string, image imagefile.Result, start time.Time) exported {
+	h := image.Header
+	return exported{File: file, Group: group, Disk: disk, Point: position(h.Position), Time: stamp(h.Time), Size: h.Size,
+		DataBytes: image.DataBytes, SHA256: image.SHA256, Seconds: time.Since(start).Seconds(), NoLeader: h.NoLeader}
+}
+
 // exportTo is the command's flags.
 type exportTo struct {
 	to, at, branch, format, hash string
@@ -36,21 +42,21 @@ type exportTo struct {
 
 func (x *exportTo) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&x.to, "to", "", "write the point of GROUP/DISK into this file of this host")
-	f.StringVar(&x.at, "at", "latest", "the point: latest, latest-app, an RFC 3339 time, unix:NANOS, lsn:N, EPOCH:LSN, bookmark:NAME")
+	f.StringVar(&x.to, "to", "", "local image file to write")
+	atFlag(f, &x.at)
 	branchFlag(c, &x.branch)
-	f.StringVar(&x.format, "format", "sparse", "sparse: zeros are holes; raw: the file's whole space is reserved")
-	f.StringVar(&x.hash, "hash", "sha256", "hash of the whole image: sha256 or none (faster, for a huge sparse disk much)")
-	f.BoolVar(&x.force, "force", false, "replace FILE if it exists")
+	f.StringVar(&x.format, "format", "sparse", "image format: sparse leaves holes for zeros, raw allocates the full size")
+	f.StringVar(&x.hash, "hash", "sha256", "checksum of the image to print: sha256, or none (much faster for a large sparse disk)")
+	f.BoolVar(&x.force, "force", false, "replace the image file if it exists")
 }
 
 func (x *exportTo) run(ctx context.Context, a *app, name string) error {
 	group, disk, ok := strings.Cut(name, "/")
 	if !ok || group == "" || disk == "" {
-		return &redoubt.Error{Op: "export", Object: name, Err: redoubt.ErrInvalid, Hint: "redoubt export --to FILE GROUP/DISK"}
+		return &redoubt.Error{Op: "export", Object: name, Err: fmt.Errorf("the disk must be given as GROUP/DISK: %w", redoubt.ErrInvalid), Hint: "usage: redoubt export --to FILE GROUP/DISK"}
 	}
 	if x.format != "raw" && x.format != "sparse" || x.hash != "sha256" && x.hash != "none" {
-		return &redoubt.Error{Op: "export", Object: name, Err: redoubt.ErrInvalid, Hint: "--format raw|sparse, --hash sha256|none"}
+		return &redoubt.Error{Op: "export", Object: name, Err: fmt.Errorf("unknown value for --format or --hash: %w", redoubt.ErrInvalid), Hint: "--format takes raw or sparse, and --hash takes sha256 or none"}
 	}
 	p, err := admin.ParsePoint(x.at)
 	if err != nil {
@@ -65,25 +71,18 @@ func (x *exportTo) run(ctx context.Context, a *app, name string) error {
 	}
 	defer c.Close()
 	start := time.Now()
-	im, err := createImage(x.to, x.format == "sparse", x.hash == "sha256", x.force)
+	image, err := imagefile.Write(x.to, imagefile.Options{Sparse: x.format == "sparse", Hash: x.hash == "sha256", Replace: x.force}, func(im *imagefile.File) error {
+		ctx, w := a.waitFor(ctx, "the data of "+group+"/"+disk, group)
+		defer w.end()
+		im.Progress = w.reportBytes
+		return c.ReadDisk(ctx, &adminv1.ReadPointRequest{Group: group, Disk: disk, Point: p, Branch: x.branch}, a.timeout, im)
+	})
 	if err != nil {
 		return err
 	}
-	ctx, w := a.waitFor(ctx, "the data of "+group+"/"+disk, group)
-	im.seen = w.reportBytes
-	err = c.ReadDisk(ctx, &adminv1.ReadPointRequest{Group: group, Disk: disk, Point: p, Branch: x.branch}, a.timeout, im)
-	w.end()
-	if err != nil {
-		return errors.Join(err, im.abandon())
-	}
-	sum, err := im.finish()
-	if err != nil {
-		return errors.Join(err, im.abandon())
-	}
-	out := exported{File: x.to, Group: group, Disk: disk, Point: position(im.head.Position), Time: stamp(im.head.Time), Size: im.head.Size,
-		DataBytes: im.data, SHA256: sum, Seconds: time.Since(start).Seconds(), NoLeader: im.head.NoLeader}
+	out := newExported(x.to, group, disk, image, start)
 	a.noteNoLeader(out.NoLeader)
-	a.warn(im.head.Warnings)
+	a.warn(image.Header.Warnings)
 	if a.json {
 		return a.printJSON(out)
 	}
@@ -112,5 +111,5 @@ func (w *wait) reportBytes(at, data, size uint64) {
 }
 
 func copyProgress(at, data, size uint64, took time.Duration) string {
-	return fmt.Sprintf("%s of %s, %s of data, %s/s", iec(at), iec(size), iec(data), iec(uint64(float64(data)/took.Seconds())))
+	return fmt.Sprintf("copied %s of %s (%s without holes), %s/s", iec(at), iec(size), iec(data), iec(uint64(float64(data)/took.Seconds())))
 }

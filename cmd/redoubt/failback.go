@@ -13,17 +13,20 @@ import (
 
 func failbackCommand(a *app) *cobra.Command {
 	var noMachine, unproven, dryRun bool
-	c := groupCall(a, "failback GROUP", "move production back to the old primary, without loss",
-		"First proves by hashes, while clients write, that the old primary equals production and the stored history. Then it\n"+
-			"stops writes at the secondary, ships the rest, and makes the old primary the writer. It needs a running reverse replication,\n"+
-			"and waits for the one that begins by itself after a planned failover. Stop what uses the disks, or unmount them, first: what it has\n"+
-			"not written out is lost otherwise, and it is disconnected for good. A machine is shut down here, and started at home.",
+	c := groupCall(a, "failback GROUP", "move production back to the protected host without losing writes",
+		`Run it on a secondary node while reverse replication is running. It first verifies by checksums, while clients
+keep writing, that the host's disks match the production disks and the stored history. Then it stops writes at
+the secondary site, replicates the rest, and makes the host's disks writable. After a planned failover it
+waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
+
+Stop the applications or unmount the disks first: clients are disconnected permanently, and lose data that
+they have not flushed. A VM is shut down at the secondary site and started on the host.`,
 		(*admin.Client).Failback,
 		func(g string) *adminv1.FailbackRequest {
 			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven}
 		},
 		func(w io.Writer, r *adminv1.FailbackResponse) {
-			fmt.Fprintf(w, "%s writes again after %s, as epoch %d; write downtime %s\n", r.Writer, position(r.Position), r.Epoch, millis(r.PausedMs))
+			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; write downtime %s\n", r.Writer, position(r.Position), r.Epoch, millis(r.PausedMs))
 		})
 	failBack := c.RunE
 	c.RunE = a.runE(func(c *cobra.Command, args []string) error {
@@ -33,7 +36,7 @@ func failbackCommand(a *app) *cobra.Command {
 		return failBack(c, args)
 	})
 	dryRunChecksFlag(c, &dryRun)
-	c.Flags().BoolVar(&noMachine, "no-machine", false, "of a machine: take its disks without a shutdown, and do not start it at home")
-	c.Flags().BoolVar(&unproven, "unproven", false, "do not wait for the proof; the old primary may then hold other data than production did")
+	c.Flags().BoolVar(&noMachine, "no-machine", false, "move only the disks: do not shut the VM down first, and do not start it on the host")
+	c.Flags().BoolVar(&unproven, "unproven", false, "skip the verification; the host's disks may then differ from the production disks")
 	return c
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt/admin"
@@ -13,8 +14,12 @@ import (
 )
 
 func failoverCommand(a *app) *cobra.Command {
-	return parent("failover", "open points of the past: for a test, or as the new production",
+	return parent("failover", "open a recovery point for a test, or move production to the secondary site",
 		failoverTestCommand(a), cleanupCommand(a), plannedCommand(a), unplannedCommand(a), changeCommand(a), commitCommand(a), cancelCommand(a), receiptCommand(a))
+}
+
+func atFlag(f *pflag.FlagSet, at *string) {
+	f.StringVar(at, "at", "latest", "recovery point to use: latest, latest-app, an RFC 3339 time, unix:NANOS, lsn:N, EPOCH:LSN or bookmark:NAME")
 }
 
 // pointCommand returns a command about a group and a point in its past.
@@ -31,7 +36,7 @@ func pointCommand(a *app, use, short, long string, run func(ctx context.Context,
 			return run(c.Context(), args[0], p)
 		}),
 	}
-	c.Flags().StringVar(&at, "at", "latest", "the point: latest, latest-app, an RFC 3339 time, unix:NANOS, lsn:N, EPOCH:LSN, bookmark:NAME")
+	atFlag(c.Flags(), &at)
 	return c
 }
 
@@ -41,11 +46,7 @@ func groupCall[Req any, Resp proto.Message](a *app, use, short, long string,
 	return &cobra.Command{
 		Use: use, Short: short, Long: long, Args: args("GROUP"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, call, req(args[0]))
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { text(w, r) })
+			return askAndShow(c.Context(), a, call, req(args[0]), text)
 		}),
 	}
 }
@@ -59,8 +60,8 @@ func printPromotion(w io.Writer, p *adminv1.Promotion, x *adminv1.Export, tookMs
 	fields(w,
 		"promoted", join(position(p.GetPosition()), stamp(p.GetPointTime())),
 		"epoch", number(p.GetEpoch()),
-		"source was known to be at", known,
-		"nothing is known since", stamp(p.GetUnknownSince()),
+		"host's last known write", known,
+		"last contact with the host", stamp(p.GetUnknownSince()),
 		"took", millis(tookMs),
 	)
 	fmt.Fprintln(w)

@@ -16,8 +16,9 @@ func failoverTestCommand(a *app) *cobra.Command {
 	var node, branch string
 	var hydrate bool
 	l := &launch{app: a}
-	c := pointCommand(a, "test GROUP", "open a point writable alongside production",
-		"Opens a point as disks that can be written. Production, replication and retention do not notice; cleanup throws the writes away.",
+	c := pointCommand(a, "test GROUP", "open a disposable, writable copy of a recovery point",
+		`Opens a recovery point as writable disks on a secondary node, and starts the group's VM, if it has one, on an
+isolated network. Production and replication continue. "redoubt failover cleanup" discards the copy.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if branch != "" {
 				at = nil
@@ -33,13 +34,13 @@ func failoverTestCommand(a *app) *cobra.Command {
 			return l.end(a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "opened %s (%s) in %s\n\n", position(r.Export.GetPosition()), stamp(r.Export.GetTime()), millis(r.TookMs))
 				printExport(w, r.Export)
-				fmt.Fprintf(w, "\nredoubt failover cleanup %s %s   closes it\n", group, r.Export.GetId())
+				fmt.Fprintf(w, "\nto end the test, run: redoubt failover cleanup %s %s\n", group, r.Export.GetId())
 			}))
 		})
 	hydrateFlag(c, &hydrate)
 	l.flags(c)
 	branchFlag(c, &branch)
-	c.Flags().StringVar(&node, "node", "", "the master target to open it on; default: the one that is asked")
+	c.Flags().StringVar(&node, "node", "", "node that serves the disks (default: the node that receives the command)")
 	return c
 }
 
@@ -47,31 +48,28 @@ func failoverTestCommand(a *app) *cobra.Command {
 func (a *app) warnOfMachine(ctx context.Context, group string) {
 	_, g, _ := a.findGroup(ctx, group) // the disks are open all the same
 	if m := g.GetMachine(); m.GetCritical() && m.Host == g.Source {
-		a.warn([]string{"the point may lack data, as " + m.Host + " last reported: " + m.Problem})
+		a.warn([]string{"the recovery point may lack some of the VM's data; host " + m.Host + " last reported: " + m.Problem})
 	}
 }
 
 // branchFlag names a branch instead of a point.
 func branchFlag(c *cobra.Command, id *string) {
-	c.Flags().StringVar(id, "branch", "", "the disks as a former writer had them: the ID of a branch that the source or a master target keeps (redoubt branch list)")
+	c.Flags().StringVar(id, "branch", "", "use the branch with this ID instead of a recovery point (see redoubt branch list)")
 	c.MarkFlagsMutuallyExclusive("branch", "at")
 }
 
 func cleanupCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "cleanup GROUP [ID]", Short: "close a test failover, or all of the group's, and discard what was written to it", Args: args("GROUP", "[ID]"),
+		Use: "cleanup GROUP [ID]", Short: "close one or all test failovers of a group and discard their writes", Args: args("GROUP", "[ID]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).CleanupTest, &adminv1.CleanupTestRequest{Group: args[0], Id: optional(args, 1)})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
-				if len(r.Ids) == 0 {
-					fmt.Fprintln(w, "no test failover is open")
-					return
-				}
-				fmt.Fprintf(w, "closed %s, %s freed\n", strings.Join(r.Ids, ", "), iec(r.FreedBytes))
-			})
+			return askAndShow(c.Context(), a, (*admin.Client).CleanupTest, &adminv1.CleanupTestRequest{Group: args[0], Id: optional(args, 1)},
+				func(w io.Writer, r *adminv1.CleanupTestResponse) {
+					if len(r.Ids) == 0 {
+						fmt.Fprintln(w, "no test failover is open")
+						return
+					}
+					fmt.Fprintf(w, "closed %s, %s freed\n", strings.Join(r.Ids, ", "), iec(r.FreedBytes))
+				})
 		}),
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -14,31 +13,33 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/imagefile"
 )
 
 func filesCommand(a *app) *cobra.Command {
 	var at, to string
 	var force bool
 	ls := &cobra.Command{
-		Use: "ls GROUP [PATH]", Short: "list a directory of a point; without PATH, its volumes", Args: args("GROUP", "[PATH]"),
+		Use: "ls GROUP [PATH]", Short: "list a directory in a recovery point, or its volumes if PATH is omitted", Args: args("GROUP", "[PATH]"),
 		Example: "  redoubt files ls shop\n  redoubt files ls shop /system:1/etc --at bookmark:before-upgrade",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return a.listFiles(c.Context(), &adminv1.ListFilesRequest{Group: args[0], Point: at, Path: []byte(optional(args, 1))})
 		}),
 	}
 	get := &cobra.Command{
-		Use: "get GROUP PATH", Short: "copy a file of a point to this host", Args: args("GROUP", "PATH"),
+		Use: "get GROUP PATH", Short: "copy a file from a recovery point to a local file with mode 0600", Args: args("GROUP", "PATH"),
 		Example: "  redoubt files get shop /data/orders.db --at 2026-03-01T12:00:00Z",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return a.getFile(c.Context(), &adminv1.ReadFileRequest{Group: args[0], Point: at, Path: []byte(args[1])}, cmp.Or(to, path.Base(args[1])), force)
 		}),
 	}
-	get.Flags().StringVar(&to, "to", "", "the file to write (default: its name, in the current folder)")
-	get.Flags().BoolVar(&force, "force", false, "replace that file if it exists")
-	c := parent("files", "single files of a point, without a mount", ls, get)
-	c.Long = `A path begins with a volume: a disk, as in /data/orders.db, or a partition of one, as in
-/system:1/etc/fstab. ext2, ext3 and ext4 are read; for others, mount a test failover.`
-	c.PersistentFlags().StringVar(&at, "at", "latest", "the point: latest, latest-app, an RFC 3339 time, unix:NANOS, lsn:N, EPOCH:LSN, bookmark:NAME")
+	get.Flags().StringVar(&to, "to", "", "local file to write (default: the same name in the current directory)")
+	get.Flags().BoolVar(&force, "force", false, "replace the local file if it exists")
+	c := parent("files", "list and restore single files from a recovery point without mounting it", ls, get)
+	c.Long = `PATH starts with a volume: a disk, as in /data/orders.db, or a GPT or MBR partition, as in /system:1/etc/fstab.
+ext2, ext3 and ext4 are supported; for other file systems, LVM or encryption, mount a test failover.
+Symbolic links are not followed. These commands ask a secondary node and require the operator role.`
+	atFlag(c.PersistentFlags(), &at)
 	return c
 }
 
@@ -97,23 +98,18 @@ func (a *app) getFile(ctx context.Context, r *adminv1.ReadFileRequest, to string
 		return err
 	}
 	defer c.Close()
-	im, err := createImage(to, true, false, force)
+	image, err := imagefile.Write(to, imagefile.Options{Sparse: true, Replace: force}, func(im *imagefile.File) error {
+		ctx, w := a.waitFor(ctx, "the data of "+string(r.Path), r.Group)
+		defer w.end()
+		r.Point, im.Progress = found.Point, w.reportBytes
+		return c.CopyFile(ctx, r, a.timeout, im)
+	})
 	if err != nil {
 		return err
 	}
-	ctx, w := a.waitFor(ctx, "the data of "+string(r.Path), r.Group)
-	r.Point, im.seen = found.Point, w.reportBytes
-	err = c.CopyFile(ctx, r, a.timeout, im)
-	w.end()
-	if err == nil {
-		_, err = im.finish()
-	}
-	if err != nil {
-		return errors.Join(err, im.abandon())
-	}
 	if a.json {
-		return a.printJSON(map[string]any{"file": to, "point": found.Point, "time": stamp(found.Time), "size": im.head.Size})
+		return a.printJSON(map[string]any{"file": to, "point": found.Point, "time": stamp(found.Time), "size": image.Header.Size})
 	}
-	fields(a.out, "file", to, "point", join(found.Point, stamp(found.Time)), "size", iec(im.head.Size))
+	fields(a.out, "file", to, "point", join(found.Point, stamp(found.Time)), "size", iec(image.Header.Size))
 	return nil
 }

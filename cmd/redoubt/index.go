@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -13,23 +14,16 @@ import (
 
 func indexCommand(a *app) *cobra.Command {
 	dump := &cobra.Command{
-		Use: "dump DIR", Short: "print a line per run", Args: args("DIR"),
+		Use: "dump DIR", Short: "print one line for each sorted run of index entries", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
-			if !a.json {
-				return index.Dump(vfs.OS, args[0], a.out)
-			}
-			var b lines
-			if err := index.Dump(vfs.OS, args[0], &b); err != nil {
-				return err
-			}
-			return a.printJSON(dumped{args[0], b.all()})
+			return a.printDump(args[0], func(w io.Writer) error { return index.Dump(vfs.OS, args[0], w) })
 		}),
 	}
 	verify := &cobra.Command{
-		Use: "verify DIR", Short: "read all runs and check every checksum and their order", Args: args("DIR"),
+		Use: "verify DIR", Short: "check the checksums and the order of all index entries", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return verifyIndex(a, args[0]) }),
 	}
-	return parent("index", "read a master target's index offline", dump, verify)
+	return parent("index", "inspect a node's block index offline (DIR is DATA_DIR/target/index)", dump, verify)
 }
 
 type indexReport struct {
@@ -47,14 +41,14 @@ func verifyIndex(a *app, dir string) error {
 		return err
 	}
 	if r.Files == 0 {
-		return &redoubt.Error{Op: "read index", Object: dir, Err: redoubt.ErrNotFound, Hint: "there are no *.runs files; a node's are in DATA_DIR/target/index"}
+		return &redoubt.Error{Op: "read index", Object: dir, Err: redoubt.ErrNotFound, Hint: "the directory has no *.runs files; a node keeps its index in DATA_DIR/target/index"}
 	}
 	out := indexReport{dir, r.Files, r.Runs, r.Entries, r.Bytes, append([]string{}, r.Damage...)}
-	bad := damage(nil, "verify index", dir, len(out.Damage), "a node builds its index again from the shards: redoubt node scrub NODE --now")
+	bad := damage(nil, "verify index", dir, len(out.Damage), "run redoubt node scrub NODE --now to rebuild the damaged index from the shards")
 	if a.json {
 		return errors.Join(a.printJSON(out), bad)
 	}
-	fmt.Fprintf(a.out, "%d entries in %d runs in %d files, %s\n", r.Entries, r.Runs, r.Files, iec(r.Bytes))
+	fmt.Fprintf(a.out, "%d index entries in %d sorted runs and %d files, %s\n", r.Entries, r.Runs, r.Files, iec(r.Bytes))
 	for _, d := range out.Damage {
 		fmt.Fprintln(a.out, "damage:", d)
 	}

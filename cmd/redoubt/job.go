@@ -13,76 +13,62 @@ import (
 )
 
 func jobCommand(a *app) *cobra.Command {
-	return parent("job", "what was and is done to groups: failovers, what belongs to them, and runs of recovery plans", jobListCommand(a), jobShowCommand(a), jobCancelCommand(a))
+	return parent("job", "list, show and cancel failovers, failbacks, other jobs and runs of recovery plans", jobListCommand(a), jobShowCommand(a), jobCancelCommand(a))
 }
 
 func jobListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [GROUP]", Short: "the jobs of a group, or all jobs and runs of plans, the newest last", Args: args("[GROUP]"),
-		Long: "The last 32 jobs of a group are kept.",
+		Use: "list [GROUP]", Short: "list the jobs of a group, or all jobs and plan runs, newest last", Args: args("[GROUP]"),
+		Long: "The last 32 jobs of each group are kept.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListJobs, &adminv1.ListJobsRequest{Group: optional(args, 0)})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
-				if len(args) == 0 {
-					printOperations(w, r.Operations)
-					return
-				}
-				t := newTable(w, "JOB", "KIND", "STATE", "STEP", "BEGAN", "TOOK", "BY", "NODE", "ERROR")
-				for _, j := range r.Jobs {
-					t.row(number(j.Id), j.Kind, j.State, j.Step, stamp(j.Began), tookFrom(j.Began, j.Ended), j.By, j.Node, j.Error)
-				}
-				t.flush()
-			})
+			return askAndShow(c.Context(), a, (*admin.Client).ListJobs, &adminv1.ListJobsRequest{Group: optional(args, 0)},
+				func(w io.Writer, r *adminv1.ListJobsResponse) {
+					if len(args) == 0 {
+						printOperations(w, r.Operations)
+						return
+					}
+					t := newTable(w, "JOB", "KIND", "STATE", "STEP", "BEGAN", "TOOK", "BY", "NODE", "ERROR")
+					for _, j := range r.Jobs {
+						t.row(number(j.Id), j.Kind, j.State, j.Step, stamp(j.Began), tookFrom(j.Began, j.Ended), j.By, j.Node, j.Error)
+					}
+					t.flush()
+				})
 		}),
 	}
 }
 
 func jobShowCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "show " + operationArg, Short: "one job with its steps, default: the newest; or a run of a plan", Args: args("GROUP", "[JOB]"),
+		Use: "show " + operationArg, Short: "show the steps of a job (default: the group's newest) or of a plan run", Args: args("GROUP", "[JOB]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			group, id, run, err := a.findOperation(c, args)
 			if err != nil {
 				return err
 			}
 			if run != "" {
-				r, err := ask(c.Context(), a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: run})
-				if err != nil {
-					return err
-				}
-				return a.showRun(r.Run)
+				return showRun(c.Context(), a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: run})
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: group, Id: id})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printJob(w, r.Job) })
+			return askAndShow(c.Context(), a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: group, Id: id},
+				func(w io.Writer, r *adminv1.GetJobResponse) { printJob(w, r.Job) })
 		}),
 	}
 }
 
 func jobCancelCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "cancel " + operationArg, Short: "end a job, default: the one under way; or a run of a plan", Args: args("GROUP", "[JOB]"),
-		Long: `Before a planned failover or a failback has promoted the other side, nothing is left of it:
-the writer goes on where it was. What other jobs have done stands. A run of a plan ends as with
-redoubt plan cancel.`,
+		Use: "cancel " + operationArg, Short: "cancel a job (default: the group's running job) or a plan run", Args: args("GROUP", "[JOB]"),
+		Long: `A planned failover or failback that has not yet switched sites is undone, and writes resume at the same site.
+Other jobs keep their completed steps. A plan run is cancelled as by "redoubt plan cancel", without waiting.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			group, id, run, err := a.findOperation(c, args)
 			if err != nil {
 				return err
 			}
 			if run != "" {
-				return a.cancelRun(c.Context(), run)
+				return showRun(c.Context(), a, (*admin.Client).CancelPlanRun, &adminv1.CancelPlanRunRequest{Id: run})
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).CancelJob, &adminv1.CancelJobRequest{Group: group, Id: id})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printJob(w, r.Job) })
+			return askAndShow(c.Context(), a, (*admin.Client).CancelJob, &adminv1.CancelJobRequest{Group: group, Id: id},
+				func(w io.Writer, r *adminv1.CancelJobResponse) { printJob(w, r.Job) })
 		}),
 	}
 }
@@ -93,7 +79,7 @@ func jobID(c *cobra.Command, s string) (uint64, error) {
 	}
 	id, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || id == 0 {
-		return 0, usage(c, "jobs count from 1: redoubt job list GROUP", "bad job %q", s)
+		return 0, usage(c, "job numbers start at 1; run redoubt job list GROUP to see them", "invalid job number %q", s)
 	}
 	return id, nil
 }
@@ -112,7 +98,7 @@ func printJob(w io.Writer, j *adminv1.Job) {
 		fmt.Fprintf(w, "  %s  %-8s  %s\n", s.At.AsTime().Format("15:04:05.000"), s.Step, s.Note)
 	}
 	if j.Step != "" {
-		fmt.Fprintf(w, "  under way     %s\n", strings.TrimSpace(j.Step+" "+progress(j)))
+		fmt.Fprintf(w, "  in progress   %s\n", strings.TrimSpace(j.Step+" "+progress(j)))
 	}
 }
 

@@ -12,33 +12,34 @@ import (
 )
 
 func journalCommand(a *app) *cobra.Command {
-	return parent("journal", "read a source's journal offline", journalDump(a), journalVerify(a))
+	return parent("journal", "inspect a host's journal offline (DIR is DATA_DIR/groups/GROUP/journal)", journalDump(a), journalVerify(a))
 }
 
 func journalDump(a *app) *cobra.Command {
 	var from, to uint64
 	c := &cobra.Command{
-		Use: "dump DIR", Short: "print a line per record (--json: a document per line)", Args: args("DIR"),
+		Use: "dump DIR", Short: "print one line for each journal record (with --json, one JSON document per line)", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			err := journal.Dump(args[0], a.out, journal.DumpOptions{FS: vfs.OS, JSON: a.json, From: redoubt.LSN(from), To: redoubt.LSN(to)})
 			return whereJournals(err)
 		}),
 	}
-	c.Flags().Uint64Var(&from, "from", 0, "first LSN")
-	c.Flags().Uint64Var(&to, "to", 0, "last LSN; 0: the end")
+	c.Flags().Uint64Var(&from, "from", 0, "LSN (log sequence number) of the first record to print")
+	c.Flags().Uint64Var(&to, "to", 0, "LSN of the last record to print (default: the end of the journal)")
 	return c
 }
 
 func journalVerify(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "verify DIR", Short: "read all records and check every checksum", Args: args("DIR"),
+		Use: "verify DIR", Short: "check the checksums of all journal records", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			r, err := journal.Verify(args[0])
 			if err != nil && len(r.Problems) == 0 {
 				return whereJournals(err)
 			}
+			bad := damage(err, "verify journal", args[0], len(r.Problems), "keep a copy of the journal directory before you try anything else")
 			if a.json {
-				return errors.Join(a.printJSON(r), damage(err, "verify journal", args[0], len(r.Problems), "keep a copy of the folder before anything else is tried"))
+				return errors.Join(a.printJSON(r), bad)
 			}
 			fmt.Fprintf(a.out, "%d records in %d segments, LSN %d to %d, %s\n", r.Records, r.Segments, r.First, r.Last, iec(uint64(r.Bytes)))
 			for _, n := range r.Notes {
@@ -47,7 +48,7 @@ func journalVerify(a *app) *cobra.Command {
 			for _, p := range r.Problems {
 				fmt.Fprintln(a.out, "damage:", p)
 			}
-			return damage(err, "verify journal", args[0], len(r.Problems), "keep a copy of the folder before anything else is tried")
+			return bad
 		}),
 	}
 }
@@ -56,7 +57,7 @@ func journalVerify(a *app) *cobra.Command {
 func whereJournals(err error) error {
 	var e *redoubt.Error
 	if errors.Is(err, redoubt.ErrNotFound) && errors.As(err, &e) && e.Hint == "" {
-		e.Hint = "a group's journal is DATA_DIR/groups/GROUP/journal, or its journal.dir"
+		e.Hint = "a group's journal is in DATA_DIR/groups/GROUP/journal, unless journal.dir is set"
 	}
 	return err
 }
@@ -66,5 +67,5 @@ func damage(err error, op, dir string, n int, hint string) error {
 	if n == 0 {
 		return err
 	}
-	return &redoubt.Error{Op: op, Object: dir, Err: fmt.Errorf("%d places: %w", n, redoubt.ErrCorrupt), Hint: hint}
+	return &redoubt.Error{Op: op, Object: dir, Err: fmt.Errorf("found damage in %d places: %w", n, redoubt.ErrCorrupt), Hint: hint}
 }

@@ -1,17 +1,22 @@
 package main
 
 import (
-	"bytes"
+	"io"
 	"strings"
 )
 
-// lines collects output line by line.
-type lines struct{ bytes.Buffer }
-
-func (l *lines) all() []string {
-	s := strings.TrimSuffix(l.String(), "\n")
-	if s == "" {
-		return []string{}
+// printDump prints the text that dump writes about dir. With --json it is a list of lines.
+func (a *app) printDump(dir string, dump func(io.Writer) error) error {
+	if !a.json {
+		return dump(a.out)
 	}
-	return strings.Split(s, "\n")
+	var b strings.Builder
+	if err := dump(&b); err != nil {
+		return err
+	}
+	lines := []string{}
+	if s := strings.TrimSuffix(b.String(), "\n"); s != "" {
+		lines = strings.Split(s, "\n")
+	}
+	return a.printJSON(map[string]any{"dir": dir, "lines": lines})
 }

@@ -22,7 +22,7 @@ import (
 
 // unreadableBranches is a consequence of deleting a group's points: a branch holds only the writes
 // after one of them.
-const unreadableBranches = "branches saved at the source become unreadable, because they build on these points"
+const unreadableBranches = "branches saved on the protected host become unreadable, because they build on the deleted recovery points"
 
 // maxGroupsCounted limits for how many groups a question counts the points.
 const maxGroupsCounted = 20
@@ -81,7 +81,7 @@ func unprotectLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 		}
 	}
 	if branches.SourceError != "" {
-		lines = append(lines, "  the source may have more branches: "+branches.SourceError)
+		lines = append(lines, "  the protected host may have more branches, but they cannot be listed: "+branches.SourceError)
 	}
 	return lines, nil
 }
@@ -130,7 +130,7 @@ func (a *app) shorteningLoss(ctx context.Context, changes []*adminv1.PolicyChang
 	changes = slices.DeleteFunc(changes, func(c *adminv1.PolicyChange) bool { return !c.Shortens })
 	for i, change := range changes {
 		if i == maxGroupsCounted {
-			return append(lines, fmt.Sprintf("It does so for %d more groups; --dry-run lists them.", len(changes)-i)), nil
+			return append(lines, fmt.Sprintf("This also shortens the retention of %d more groups; --dry-run lists them.", len(changes)-i)), nil
 		}
 		lines = append(lines, fmt.Sprintf("This shortens the retention of %s from %s to %s.", change.Group, change.From, change.To))
 		plan, err := ask(ctx, a, (*admin.Client).PlanRetention, &adminv1.PlanRetentionRequest{Group: change.Group, Policy: change.To})
@@ -141,7 +141,7 @@ func (a *app) shorteningLoss(ctx context.Context, changes []*adminv1.PolicyChang
 		for _, drop := range plan.Drop {
 			points.add(drop.Points, drop.Oldest)
 		}
-		lines = append(lines, "  deleted at once: "+points.asPoints())
+		lines = append(lines, "  deleted immediately: "+points.asPoints())
 	}
 	return lines, nil
 }
@@ -164,7 +164,7 @@ func policyPutLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 		return nil, nil
 	}
 	if info, err := os.Stat(args[0]); args[0] == "-" || err == nil && !info.Mode().IsRegular() {
-		return nil, errors.New("the policy can be read only once")
+		return nil, errors.New("a policy from standard input or a pipe cannot be previewed")
 	}
 	text, err := readPolicy(args[0])
 	if err != nil {

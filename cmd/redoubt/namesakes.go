@@ -38,6 +38,6 @@ func (a *app) warnOfNamesakes(ctx context.Context, group, name string) {
 		return
 	}
 	if n := namesakes(r.Bookmarks)[name]; n > 1 {
-		a.warn([]string{fmt.Sprintf("%d bookmarks are named %s: the newest is meant; redoubt points %s --bookmarks shows the POINT of each, for --at", n, name, group)})
+		a.warn([]string{fmt.Sprintf("%d bookmarks are named %s, and the newest is used; to choose another, run redoubt points %s --bookmarks and pass its POINT to --at", n, name, group)})
 	}
 }

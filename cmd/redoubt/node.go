@@ -15,7 +15,8 @@ import (
 
 func nodeCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
-		Use: "list", Short: "master targets of the cluster", Args: args(),
+		Use: "list", Short: "list the nodes with their state, storage use and the groups that they own", Args: args(),
+		Long: "An asterisk marks the node that answered. DOMAIN is the failure domain, such as a rack.",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			st, err := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 			if err != nil {
@@ -25,13 +26,13 @@ func nodeCommand(a *app) *cobra.Command {
 			return a.show(only, func(w io.Writer) { printNodes(w, only) })
 		}),
 	}
-	return parent("node", "master targets: the nodes of the secondary site", list,
+	return parent("node", "manage the nodes of the secondary site", list,
 		nodeAddCommand(a), nodeDrainCommand(a), nodeReplaceCommand(a), nodeRemoveCommand(a), nodeAloneCommand(a), scrubCommand(a))
 }
 
 func printNodes(w io.Writer, st *adminv1.GetStatusResponse) {
 	if n := st.GetNode(); len(st.Cluster) == 0 && slices.Contains(n.GetRoles(), "target") {
-		fmt.Fprintf(w, "in no cluster yet. With target.bootstrap: start redoubtd on the other founders. With target.join, at a member: redoubt node add %s\n", n.GetName())
+		fmt.Fprintf(w, "this node is not in a cluster yet. If it uses target.bootstrap, start redoubtd on the other nodes listed there. If it uses target.join, run this on an existing node: redoubt node add %s\n", n.GetName())
 		return
 	}
 	t := newTable(w, "NODE", "STATE", "DOMAIN", "ADDRESS", "ALIVE", "ROLE", "CONTACT", "RAFT INDEX", "SHARDS", "STORED", "FREE", "OWNS")
@@ -64,14 +65,14 @@ func printNodes(w io.Writer, st *adminv1.GetStatusResponse) {
 	led := slices.ContainsFunc(st.Cluster, func(n *adminv1.ClusterNode) bool { return n.Leader })
 	for _, n := range st.Cluster {
 		if !led && !n.Alive && n.State != states.NodeRemoved && n.Address != "" {
-			fmt.Fprintf(w, "no leader; %s is looked for at %s\n", n.Id, n.Address)
+			fmt.Fprintf(w, "the cluster has no leader; trying to reach node %s at %s\n", n.Id, n.Address)
 		}
 		if n.Failed != "" {
-			owns := "owns no groups"
+			owns := "it owns no groups"
 			if len(n.Groups) > 0 {
-				owns = strings.Join(n.Groups, ", ") + " goes to another node as soon as one can own it"
+				owns = strings.Join(n.Groups, ", ") + " will move to another node as soon as one is available"
 			}
-			fmt.Fprintf(w, "%s: FAILED, it takes no shards, %s: %s\n", n.Id, owns, n.Failed)
+			fmt.Fprintf(w, "%s: FAILED, the node accepts no new shards; %s: %s\n", n.Id, owns, n.Failed)
 			fmt.Fprintf(w, "%s: hint: %s\n", n.Id, n.FailedHint)
 		}
 	}

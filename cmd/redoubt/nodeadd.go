@@ -14,13 +14,13 @@ import (
 func nodeAddCommand(a *app) *cobra.Command {
 	var noWait bool
 	c := &cobra.Command{
-		Use: "add NAME", Short: "let a new node join", Args: args("NAME"),
-		Long: `Lets a node of this name join a site whose certificates are issued by hand. Give it a
-certificate and a configuration with target.join, and start it: before or after
-this command. It gets shards and groups when it has caught up.
+		Use: "add NAME", Short: "allow a new node with a manually issued certificate to join", Args: args("NAME"),
+		Long: `Allows a node of this name to join a site whose certificates are issued manually. Give the node a certificate
+and a configuration with target.join, and start it before or after this command. The node receives shards and
+groups once it has caught up with the catalog.
 
-On a site made by "redoubt site init", run "redoubt token create --role target" on a
-node and "redoubt join TOKEN" on the new one instead.`,
+On a site created with "redoubt site init", run "redoubt token create --role target" on an existing node and
+"redoubt join TOKEN" on the new one instead.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).AddNode, &adminv1.AddNodeRequest{Name: args[0]})
 			if err != nil {
@@ -32,9 +32,9 @@ node and "redoubt join TOKEN" on the new one instead.`,
 					case states.NodeActive:
 						return true, ""
 					case states.NodeInvited:
-						return false, "waiting for it to come: start redoubtd there, with target.join"
+						return false, "the node has not connected yet; set target.join in its configuration and start redoubtd"
 					}
-					return false, "catching up"
+					return false, "the node is catching up with the catalog"
 				})
 				if err != nil {
 					return err
@@ -48,5 +48,5 @@ node and "redoubt join TOKEN" on the new one instead.`,
 }
 
 func noWaitFlag(c *cobra.Command, v *bool) {
-	c.Flags().BoolVar(v, "no-wait", false, "return when it is agreed, not when it is done")
+	c.Flags().BoolVar(v, "no-wait", false, "return once the request is accepted, without waiting for it to finish")
 }

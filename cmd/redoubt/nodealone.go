@@ -15,16 +15,15 @@ import (
 func nodeAloneCommand(a *app) *cobra.Command {
 	var sure bool
 	c := &cobra.Command{
-		Use: "alone DIR", Short: "make the last node of a lost site the cluster, offline",
-		Long: `For a site that has lost most of its nodes for ever. Stop redoubtd on the node that is left, and
-name its data_dir here: the node becomes the only member of its cluster, and leads when redoubtd is
-started again. The others count as removed. They must never be started again: two of them could go
-on as a cluster of their own, and take writes that this one does not know.
-Without --others-are-lost it says what would be the case, and changes nothing.`,
+		Use: "alone DIR", Short: "turn the last surviving node into a one-node cluster, offline",
+		Long: `Use this when the secondary site has permanently lost its quorum. Stop redoubtd on the surviving node and pass
+its data_dir as DIR. When redoubtd starts again, this node is the only member of the cluster. Never start the
+other nodes again: two of them could form a second cluster and accept writes from the hosts. Without
+--others-are-lost, the command only reports how much data would be readable, and exits with 4.`,
 		Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return goAlone(a, args[0], sure) }),
 	}
-	c.Flags().BoolVar(&sure, "others-are-lost", false, "the other nodes are lost, and will never be started again")
+	c.Flags().BoolVar(&sure, "others-are-lost", false, "confirm that the other nodes are lost and will never be started again")
 	return c
 }
 
@@ -55,14 +54,14 @@ func goAlone(a *app, dir string, sure bool) error {
 	if a.json {
 		err = a.printJSON(out)
 	} else {
-		fields(a.out, "node", out.Node, "lost", strings.Join(out.Lost, ", "), "data", fmt.Sprintf("%d of %d segments can be read without them", out.Readable, out.Segments))
+		fields(a.out, "node", out.Node, "lost", strings.Join(out.Lost, ", "), "data", fmt.Sprintf("%d of %d segments can be read without the lost nodes", out.Readable, out.Segments))
 	}
 	if err == nil && !sure {
-		return &redoubt.Error{Op: "go on alone with node", Object: out.Node, Err: fmt.Errorf("nothing was changed: %w", redoubt.ErrState),
-			Hint: "--others-are-lost does it, if the others will never be started again"}
+		return &redoubt.Error{Op: "form a one-node cluster from", Object: out.Node, Err: fmt.Errorf("the loss of the other nodes is not confirmed, so nothing was changed: %w", redoubt.ErrState),
+			Hint: "if the other nodes will never be started again, repeat the command with --others-are-lost"}
 	}
 	if !a.json && err == nil {
-		fmt.Fprintf(a.out, "start redoubtd on %s; then add nodes: redoubt node add NAME\n", out.Node)
+		fmt.Fprintf(a.out, "start redoubtd on %s, then add new nodes; see docs/emergency/quorum-lost.md\n", out.Node)
 	}
 	return err
 }

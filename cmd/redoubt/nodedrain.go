@@ -13,10 +13,9 @@ import (
 func nodeDrainCommand(a *app) *cobra.Command {
 	var noWait, cancel bool
 	c := &cobra.Command{
-		Use: "drain NAME", Short: "move a node's shards and groups to the others", Args: args("NAME"),
-		Long: `The node gets no new shards and owns no group any more; what it has moves to the
-other nodes. Every point stays readable, and as safe as it was. Afterwards it
-can be removed.`,
+		Use: "drain NAME", Short: "move a node's shards and groups to the other nodes", Args: args("NAME"),
+		Long: `Prepares a node for removal. All recovery points stay readable and keep their redundancy meanwhile. The drain
+is refused if too few active nodes would remain for the shards of a segment. Ctrl-C does not cancel it.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).DrainNode, &adminv1.DrainNodeRequest{Name: args[0], Cancel: cancel})
 			if err != nil {
@@ -30,16 +29,16 @@ can be removed.`,
 			return a.show(r, func(w io.Writer) {
 				switch {
 				case cancel:
-					fmt.Fprintf(w, "%s stays\n", args[0])
+					fmt.Fprintf(w, "the drain of %s is cancelled\n", args[0])
 				case noWait:
-					fmt.Fprintf(w, "%s drains; redoubt node list shows how far it is\n", args[0])
+					fmt.Fprintf(w, "%s is draining; run redoubt node list to see the progress\n", args[0])
 				default:
-					fmt.Fprintf(w, "%s is drained; redoubt node remove %s takes it out\n", args[0], args[0])
+					fmt.Fprintf(w, "%s is drained; to remove it from the cluster, run redoubt node remove %s\n", args[0], args[0])
 				}
 			})
 		}),
 	}
-	c.Flags().BoolVar(&cancel, "cancel", false, "let the node stay; what has moved stays where it is")
+	c.Flags().BoolVar(&cancel, "cancel", false, "cancel the drain; shards that have already moved are not moved back")
 	noWaitFlag(c, &noWait)
 	return c
 }

@@ -13,10 +13,9 @@ import (
 func nodeRemoveCommand(a *app) *cobra.Command {
 	var noWait, force bool
 	c := &cobra.Command{
-		Use: "remove NAME", Short: "take a drained or dead node out of the cluster for good", Args: args("NAME"),
-		Long: `Takes out a drained node, or one that was invited and has not come. With --force
-a dead one, too: what it had is computed from the other nodes and spread over
-them. Its name is never used again.`,
+		Use: "remove NAME", Short: "permanently remove a drained or dead node from the cluster", Args: args("NAME"),
+		Long: `Removes a drained node, or one that was added but never joined. With --force it also removes a dead node,
+whose shards are rebuilt on the other nodes. The name of a removed node can never be used again.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).RemoveNode, &adminv1.RemoveNodeRequest{Name: args[0], Force: force})
 			if err != nil {
@@ -30,7 +29,7 @@ them. Its name is never used again.`,
 			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "%s is removed\n", args[0]) })
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "give up a dead node with what it holds, if the others can rebuild that")
+	c.Flags().BoolVar(&force, "force", false, "remove a dead node that still holds shards, if the other nodes can rebuild them")
 	noWaitFlag(c, &noWait)
 	return c
 }

@@ -13,13 +13,12 @@ import (
 func nodeReplaceCommand(a *app) *cobra.Command {
 	var noWait bool
 	c := &cobra.Command{
-		Use: "replace OLD NEW", Short: "move everything of a live or dead node to another, and remove it", Args: args("OLD", "NEW"),
-		Long: `Every shard of OLD gets NEW as its home: copied from OLD if it lives, computed
-from the other nodes if not. NEW is an active node, as a rule one that was just
-added. In the end OLD is removed.`,
+		Use: "replace OLD NEW", Short: "move all shards of a running or dead node to another node, then remove it", Args: args("OLD", "NEW"),
+		Long: `Moves every shard of OLD to NEW, then removes OLD. Shards are copied if OLD is running, and otherwise rebuilt
+from the other nodes. NEW must be an active node, usually a new one. Ctrl-C does not cancel the replacement.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if args[0] == args[1] {
-				return usage(c, "the node that leaves, and another that takes over, such as one that was just added: redoubt node add NAME", "%s cannot be replaced by itself", args[0])
+				return usage(c, "give the node to remove as OLD, and a different active node as NEW", "%s cannot be replaced by itself", args[0])
 			}
 			r, err := ask(c.Context(), a, (*admin.Client).ReplaceNode, &adminv1.ReplaceNodeRequest{Old: args[0], With: args[1]})
 			if err != nil {
@@ -32,7 +31,7 @@ added. In the end OLD is removed.`,
 			}
 			return a.show(r, func(w io.Writer) {
 				if noWait {
-					fmt.Fprintf(w, "%s takes over from %s; redoubt node list shows how far it is\n", args[1], args[0])
+					fmt.Fprintf(w, "%s is taking over from %s; run redoubt node list to see the progress\n", args[1], args[0])
 				} else {
 					fmt.Fprintf(w, "%s took over from %s, which is removed\n", args[1], args[0])
 				}

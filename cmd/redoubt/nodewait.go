@@ -27,7 +27,7 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 			return n, nil
 		}
 		if n.GetNeededSegments() > 0 {
-			progress = fmt.Sprintf("it does not answer, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
+			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
 		}
 		w.report("%s", progress)
 	}
@@ -48,7 +48,7 @@ func drained(n *adminv1.ClusterNode) (bool, string) {
 	if n == nil || n.State != states.NodeDraining || len(n.Holds) == 0 {
 		return true, ""
 	}
-	return false, fmt.Sprintf("it has %s; %d shards under way", strings.Join(n.Holds, ", "), n.ShardsGoing)
+	return false, fmt.Sprintf("the node still has %s; %d shards are being moved", strings.Join(n.Holds, ", "), n.ShardsGoing)
 }
 
 // gone accepts a node of which nothing is left.
@@ -57,9 +57,9 @@ func gone(n *adminv1.ClusterNode) (bool, string) {
 	case n == nil:
 		return true, ""
 	case n.Shards > 0:
-		return false, fmt.Sprintf("%d shards have their home there still, %d under way", n.Shards, n.ShardsGoing)
+		return false, fmt.Sprintf("%d shards are still assigned to the node; %d are being moved", n.Shards, n.ShardsGoing)
 	case len(n.Holds) > 0:
-		return false, "it has " + strings.Join(n.Holds, ", ")
+		return false, "the node still has " + strings.Join(n.Holds, ", ")
 	}
-	return false, "leaving the cluster"
+	return false, "the node is leaving the cluster"
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,12 +31,12 @@ func (a *app) findOperation(c *cobra.Command, args []string) (group string, job 
 		return args[0], job, "", err
 	}
 	if job, err = jobID(c, num); err != nil || job == 0 {
-		return "", 0, "", cmp.Or(err, usage(c, "redoubt job list names them", "%s is neither GROUP/JOB nor PLAN/RUN", args[0]))
+		return "", 0, "", cmp.Or(err, usage(c, "run redoubt job list to see the jobs and plan runs", "%s is neither GROUP/JOB nor PLAN/RUN", args[0]))
 	}
 	_, noJob := ask(c.Context(), a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: name, Id: job})
 	_, noRun := ask(c.Context(), a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: args[0]})
 	fail := func(cause error, hint string) error {
-		return &redoubt.Error{Op: "find operation", Object: args[0], Err: cause, Hint: hint}
+		return &redoubt.Error{Op: "find job or plan run", Object: args[0], Err: cause, Hint: hint}
 	}
 	switch missing := redoubt.ErrNotFound; {
 	case noJob != nil && !errors.Is(noJob, missing):
@@ -43,10 +44,10 @@ func (a *app) findOperation(c *cobra.Command, args []string) (group string, job 
 	case noRun != nil && !errors.Is(noRun, missing):
 		return "", 0, "", noRun
 	case noJob != nil && noRun != nil:
-		return "", 0, "", fail(missing, "redoubt job list names the jobs and runs that are kept")
+		return "", 0, "", fail(missing, "run redoubt job list to see the recorded jobs and plan runs")
 	case noJob == nil && noRun == nil:
-		return "", 0, "", fail(fmt.Errorf("a group and a plan have this name: %w", redoubt.ErrInvalid),
-			fmt.Sprintf("the job: redoubt job %s %s %d; the run: redoubt plan status|cancel %s", c.Name(), name, job, args[0]))
+		return "", 0, "", fail(fmt.Errorf("the name matches both a group's job and a plan run: %w", redoubt.ErrInvalid),
+			fmt.Sprintf("for the job, run redoubt job %s %s %d; for the plan run, use redoubt plan status|cancel %s", c.Name(), name, job, args[0]))
 	case noRun == nil:
 		return "", 0, args[0], nil
 	}
@@ -72,10 +73,8 @@ func operationName(o *adminv1.Operation) string {
 // stepsIn names the steps that are in one of the wanted states.
 func stepsIn(o *adminv1.Operation, wanted ...string) (out []string) {
 	for _, s := range o.Steps {
-		for _, st := range wanted {
-			if s.State == st {
-				out = append(out, s.Step)
-			}
+		if slices.Contains(wanted, s.State) {
+			out = append(out, s.Step)
 		}
 	}
 	return out
@@ -94,10 +93,10 @@ func runLines(list []*adminv1.Operation) (out []string) {
 		}
 		out = append(out, line)
 		for _, s := range stepsIn(o, states.StepWaiting) {
-			out = append(out, fmt.Sprintf("plan %s: waits for an answer: redoubt plan confirm %s %s", o.Id, o.Id, s))
+			out = append(out, fmt.Sprintf("plan %s: waiting for confirmation; run redoubt plan confirm %s %s", o.Id, o.Id, s))
 		}
 		if o.State == states.RunStopped {
-			out = append(out, fmt.Sprintf("plan %s: %s; redoubt plan resume|cancel %s", o.Id, o.Error, o.Id))
+			out = append(out, fmt.Sprintf("plan %s: %s; run redoubt plan resume|cancel %s", o.Id, o.Error, o.Id))
 		}
 	}
 	return out
@@ -110,16 +109,14 @@ func tookFrom(began, ended *timestamppb.Timestamp) string {
 	return ended.AsTime().Sub(began.AsTime()).Round(time.Millisecond).String()
 }
 
-// showRun prints a run of a plan as plan status does.
-func (a *app) showRun(r *adminv1.PlanRun) error {
-	return a.show(r, func(w io.Writer) { printRun(w, r) })
-}
+// runResponse is the answer of a call about a run of a plan.
+type runResponse interface{ GetRun() *adminv1.PlanRun }
 
-// cancelRun ends a run as plan cancel does, and does not wait for a cleanup.
-func (a *app) cancelRun(ctx context.Context, id string) error {
-	r, err := ask(ctx, a, (*admin.Client).CancelPlanRun, &adminv1.CancelPlanRunRequest{Id: id})
+// showRun makes a call about a run, and prints the run.
+func showRun[Req any, Resp runResponse](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), req Req) error {
+	r, err := ask(ctx, a, call, req)
 	if err != nil {
 		return err
 	}
-	return a.showRun(r.Run)
+	return a.show(r.GetRun(), func(w io.Writer) { printRun(w, r.GetRun()) })
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func planCommand(a *app) *cobra.Command {
-	return parent("plan", "recovery plans: many groups in order, with scripts and confirmations",
+	return parent("plan", "manage and run recovery plans, which fail over several groups in order",
 		planPutCommand(a), planValidateCommand(a), planListCommand(a), planShowCommand(a), planDeleteCommand(a), planDryRunCommand(a),
 		planTestCommand(a), planRunCommand(a), planStatusCommand(a), planConfirmCommand(a), planResumeCommand(a), planCommitCommand(a), planCancelCommand(a), planCleanupCommand(a))
 }
@@ -31,12 +31,12 @@ func readPlan(path string) ([]byte, error) {
 		if errors.Is(err, os.ErrNotExist) {
 			cause = redoubt.ErrNotFound
 		}
-		return nil, &redoubt.Error{Op: "read plan", Object: path, Err: cause, Hint: "an example is packaging/plans/vm.yaml"}
+		return nil, &redoubt.Error{Op: "read plan", Object: path, Err: cause, Hint: "see docs/guides/recovery-plans.md for how to write a plan file"}
 	}
 	defer func() { _ = f.Close() }()
 	b, err := io.ReadAll(io.LimitReader(f, catalog.MaxPlanText+1))
 	if err == nil && len(b) > catalog.MaxPlanText {
-		err = fmt.Errorf("larger than %s: %w", iec(catalog.MaxPlanText), redoubt.ErrInvalid)
+		err = fmt.Errorf("the plan file is larger than %s: %w", iec(catalog.MaxPlanText), redoubt.ErrInvalid)
 	}
 	if err != nil {
 		return nil, &redoubt.Error{Op: "read plan", Object: path, Err: err}
@@ -48,36 +48,33 @@ func planPutCommand(a *app) *cobra.Command {
 	var force bool
 	var replaces uint64
 	c := &cobra.Command{
-		Use: "put FILE", Short: "store a plan, or a new version of it", Args: args("FILE"),
-		Long: "Runs that are under way go on with the version that they began with.",
+		Use: "put FILE", Short: "store a recovery plan, or a new version of one", Args: args("FILE"),
+		Long: "Runs that are in progress continue with the version that they started with.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			b, err := readPlan(args[0])
 			if err != nil {
 				return err
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).PutPlan, &adminv1.PutPlanRequest{Text: b, Force: force, Replaces: replaces})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "plan %s, version %d\n", r.Plan.Name, r.Plan.Version)
-				for _, f := range r.Warnings {
-					fmt.Fprintf(w, "warning: %s\n", faultOf(f))
-				}
-			})
+			return askAndShow(c.Context(), a, (*admin.Client).PutPlan, &adminv1.PutPlanRequest{Text: b, Force: force, Replaces: replaces},
+				func(w io.Writer, r *adminv1.PutPlanResponse) {
+					fmt.Fprintf(w, "plan %s, version %d\n", r.Plan.Name, r.Plan.Version)
+					for _, f := range r.Warnings {
+						fmt.Fprintf(w, "warning: %s\n", faultOf(f))
+					}
+				})
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "also if groups, nodes or scripts that it names are not there")
-	c.Flags().Uint64Var(&replaces, "replaces", 0, "refuse if the stored version is another one")
+	c.Flags().BoolVar(&force, "force", false, "store the plan even if it names groups, nodes or scripts that do not exist")
+	c.Flags().Uint64Var(&replaces, "replaces", 0, "store the plan only if its current version has this number")
 	return c
 }
 
 func planValidateCommand(a *app) *cobra.Command {
 	var offline bool
 	c := &cobra.Command{
-		Use: "validate FILE", Short: "say everything that is wrong with a plan", Args: args("FILE"),
-		Long: `Reads the plan, and asks the secondary site whether the groups, nodes and scripts that it names
-are there. The exit code is 2 if anything is wrong.`,
+		Use: "validate FILE", Short: "report all errors in a recovery plan file", Args: args("FILE"),
+		Long: `Checks the file, and asks the secondary site whether the groups, nodes and scripts that it names exist. Errors
+are reported with line and column, and make the exit code 2.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			b, err := readPlan(args[0])
 			if err != nil {
@@ -88,7 +85,7 @@ are there. The exit code is 2 if anything is wrong.`,
 				p, _ := plan.Read(b)
 				_, perr := plan.Parse(b, nil)
 				r.Name = p.Name
-				r.Unknown = []string{"groups, nodes and scripts: no node was asked"}
+				r.Unknown = []string{"whether the groups, nodes and scripts exist, because of --offline"}
 				r.Faults = faultsOf(perr)
 			} else if r, err = ask(c.Context(), a, (*admin.Client).ValidatePlan, &adminv1.ValidatePlanRequest{Text: b}); err != nil {
 				return err
@@ -96,10 +93,10 @@ are there. The exit code is 2 if anything is wrong.`,
 			if err := a.show(r, func(w io.Writer) { printValidation(w, args[0], r) }); err != nil || len(r.Faults) == 0 {
 				return err
 			}
-			return &redoubt.Error{Op: "validate plan", Object: args[0], Err: fmt.Errorf("%d faults: %w", len(r.Faults), redoubt.ErrInvalid), Hint: "every key is explained in docs/guides/recovery-plans.md"}
+			return &redoubt.Error{Op: "validate plan", Object: args[0], Err: fmt.Errorf("the plan has %d errors: %w", len(r.Faults), redoubt.ErrInvalid), Hint: "every key is explained in docs/guides/recovery-plans.md"}
 		}),
 	}
-	c.Flags().BoolVar(&offline, "offline", false, "ask no node: check the file only")
+	c.Flags().BoolVar(&offline, "offline", false, "check only the file, without contacting the secondary site")
 	return c
 }
 
@@ -131,62 +128,53 @@ func faultsOf(err error) (out []*adminv1.PlanFault) {
 
 func planListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "the plans, and their last runs", Args: args(),
+		Use: "list", Short: "list the recovery plans and their latest runs", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListPlans, &adminv1.ListPlansRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
-				t := newTable(w, "PLAN", "VERSION", "GROUPS", "LAST RUN", "KIND", "STATE", "STARTED")
-				for _, p := range r.Plans {
-					row := []string{p.Name, number(p.Version), strings.Join(p.Groups, " "), "", "", "", ""}
-					if len(p.Runs) > 0 {
-						last := p.Runs[0]
-						copy(row[3:], []string{last.Id, last.Kind, runState(last), stamp(last.Started)})
+			return askAndShow(c.Context(), a, (*admin.Client).ListPlans, &adminv1.ListPlansRequest{},
+				func(w io.Writer, r *adminv1.ListPlansResponse) {
+					t := newTable(w, "PLAN", "VERSION", "GROUPS", "LAST RUN", "KIND", "STATE", "STARTED")
+					for _, p := range r.Plans {
+						row := []string{p.Name, number(p.Version), strings.Join(p.Groups, " "), "", "", "", ""}
+						if len(p.Runs) > 0 {
+							last := p.Runs[0]
+							copy(row[3:], []string{last.Id, last.Kind, runState(last), stamp(last.Started)})
+						}
+						t.row(row...)
 					}
-					t.row(row...)
-				}
-				t.flush()
-			})
+					t.flush()
+				})
 		}),
 	}
 }
 
 func planShowCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "show NAME", Short: "a plan's text and its runs", Args: args("NAME"),
+		Use: "show NAME", Short: "print a recovery plan and list its runs", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).GetPlan, &adminv1.GetPlanRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
-				p := r.Plan
-				fmt.Fprintf(w, "# version %d, put by %s, %s\n%s", p.Version, p.By, stamp(p.At), p.Text)
-				if len(p.Runs) == 0 {
-					return
-				}
-				fmt.Fprintln(w)
-				t := newTable(w, "RUN", "VERSION", "KIND", "DIRECTION", "STATE", "DONE", "FAILED", "STARTED", "BY")
-				for _, x := range p.Runs {
-					t.row(x.Id, number(x.Version), x.Kind, x.Direction, runState(x), fmt.Sprintf("%d/%d", x.Done, x.Total), number(uint64(x.Failed)), stamp(x.Started), x.By)
-				}
-				t.flush()
-			})
+			return askAndShow(c.Context(), a, (*admin.Client).GetPlan, &adminv1.GetPlanRequest{Name: args[0]},
+				func(w io.Writer, r *adminv1.GetPlanResponse) {
+					p := r.Plan
+					fmt.Fprintf(w, "# version %d, stored by %s, %s\n%s", p.Version, p.By, stamp(p.At), p.Text)
+					if len(p.Runs) == 0 {
+						return
+					}
+					fmt.Fprintln(w)
+					t := newTable(w, "RUN", "VERSION", "KIND", "DIRECTION", "STATE", "DONE", "FAILED", "STARTED", "BY")
+					for _, x := range p.Runs {
+						t.row(x.Id, number(x.Version), x.Kind, x.Direction, runState(x), fmt.Sprintf("%d/%d", x.Done, x.Total), number(uint64(x.Failed)), stamp(x.Started), x.By)
+					}
+					t.flush()
+				})
 		}),
 	}
 }
 
 func planDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "forget a plan and its runs", Args: args("NAME"),
+		Use: "delete NAME", Short: "delete a recovery plan and the records of its runs, unless a run is still open", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).DeletePlan, &adminv1.DeletePlanRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "plan %s is deleted\n", args[0]) })
+			return askAndShow(c.Context(), a, (*admin.Client).DeletePlan, &adminv1.DeletePlanRequest{Name: args[0]},
+				func(w io.Writer, r *adminv1.DeletePlanResponse) { fmt.Fprintf(w, "plan %s is deleted\n", args[0]) })
 		}),
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 func planCommitCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "commit RUN", Short: "commit the failovers of all groups that a run has moved", Args: args("RUN"),
-		Long: `Does what redoubt failover commit does, for each group that this run failed over and that is not
-committed or cancelled yet. Afterwards no other point can be chosen. If one group fails, the others
-are still committed; run the command again for the rest.`,
+		Use: "commit RUN", Short: "commit the failovers of all groups in a plan run", Args: args("RUN"),
+		Long: `Runs "redoubt failover commit" for each group that this run failed over and that is not yet committed or
+cancelled. Afterwards no other recovery point can be chosen. If the commit of one group fails, the others are
+still committed; run the command again to retry.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: args[0]})
 			if err != nil {
@@ -40,7 +40,7 @@ are still committed; run the command again for the rest.`,
 				if len(lines) > 0 {
 					fmt.Fprintf(w, "\nnext: redoubt plan run %s --kind planned --direction failback, when the primary site is back\n", r.Run.Plan)
 				} else if failures == nil {
-					fmt.Fprintf(w, "no group of run %s waits for a commit\n", r.Run.Id)
+					fmt.Fprintf(w, "run %s has no failovers left to commit\n", r.Run.Id)
 				}
 			}))
 		}),

@@ -20,26 +20,22 @@ import (
 func planDryRunCommand(a *app) *cobra.Command {
 	var kind, direction, point string
 	c := &cobra.Command{
-		Use: "dry-run NAME", Short: "what a run would do, and how long that takes", Args: args("NAME"),
-		Long: `Changes nothing. The times are those that the steps took in former runs, the median and the longest;
-steps on the same line number run at the same time. What was never measured is named, with what is assumed.
-For each group it shows the recovery point, what would be lost, and the checks that warn or would fail now.`,
+		Use: "dry-run NAME", Short: "show what running a recovery plan would do and how long it would take", Args: args("NAME"),
+		Long: `Changes nothing. EXPECTED and LONGEST are the median and the maximum duration of each step in earlier runs;
+assumptions about unmeasured steps are listed. Steps with the same number run in parallel. For each group it
+shows the recovery point, the writes that would be lost, and the checks that would warn or fail now.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).PredictPlan, &adminv1.PredictPlanRequest{Name: args[0], Kind: kind, Direction: direction, Point: point})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printPrediction(w, r) })
+			return askAndShow(c.Context(), a, (*admin.Client).PredictPlan, &adminv1.PredictPlanRequest{Name: args[0], Kind: kind, Direction: direction, Point: point}, printPrediction)
 		}),
 	}
-	c.Flags().StringVar(&kind, "kind", "unplanned", "test, planned or unplanned")
-	c.Flags().StringVar(&point, "point", "", "of a test or an unplanned run: latest, a time, or bookmark:NAME")
+	c.Flags().StringVar(&kind, "kind", "unplanned", "kind of run to preview: test, planned or unplanned")
+	c.Flags().StringVar(&point, "point", "", "recovery point of a test or unplanned run: latest (default), an RFC 3339 time, or bookmark:NAME")
 	directionFlag(c, &direction)
 	return c
 }
 
 func directionFlag(c *cobra.Command, d *string) {
-	c.Flags().StringVar(d, "direction", "failover", "failover, or failback to the old primary")
+	c.Flags().StringVar(d, "direction", "failover", "direction of the run: failover (to the secondary site) or failback (to the primary site)")
 }
 
 func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
@@ -48,7 +44,7 @@ func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
 	for _, s := range r.Steps {
 		expected, worst := planTime(s.Expected), planTime(s.Worst)
 		if s.Type == "confirm" {
-			expected = "(people)"
+			expected = "(manual)"
 		}
 		t.row(fmt.Sprint(s.Batch+1), s.Key, s.Node, s.What, expected, worst, fmt.Sprintf("%d times", s.Measured))
 		if s.Assumes != "" {
@@ -56,16 +52,16 @@ func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
 		}
 	}
 	t.flush()
-	fmt.Fprintf(w, "\nRTO of %s (version %d), %s %s: %s expected, %s at the longest\n", r.Plan, r.Version, r.Kind, r.Direction, planTime(r.Expected), planTime(r.Worst))
+	fmt.Fprintf(w, "\nRTO of %s (version %d), %s %s: %s expected, %s at worst\n", r.Plan, r.Version, r.Kind, r.Direction, planTime(r.Expected), planTime(r.Worst))
 	if len(unsure) > 0 {
-		fmt.Fprintln(w, "assumed:")
+		fmt.Fprintln(w, "assumptions:")
 	}
 	for _, u := range unsure {
 		fmt.Fprintf(w, "  %s\n", u)
 	}
 	printPlanPoints(w, r.Groups)
 	if lines := planFindings(r.Groups); len(lines) > 0 {
-		fmt.Fprintf(w, "\nif it began now:\n  %s\n", strings.Join(lines, "\n  "))
+		fmt.Fprintf(w, "\nproblems if the run started now:\n  %s\n", strings.Join(lines, "\n  "))
 	}
 }
 

@@ -29,22 +29,19 @@ func plannedCommand(a *app) *cobra.Command {
 	var hydrate, noWait, dryRun bool
 	l := &launch{app: a}
 	c := &cobra.Command{
-		Use: "planned GROUP", Short: "move production to the secondary without losing a write", Args: args("GROUP"),
-		Long: `Ships until little is left, stops the writers at the source, ships the rest, compares
-what was shipped last, and opens the source's last write as the new production. If anything
-fails before that, the source goes on as if nothing had happened.
+		Use: "planned GROUP", Short: "move production to the secondary site without losing writes", Args: args("GROUP"),
+		Long: `Run it on a secondary node. It waits until replication has nearly caught up, stops writes on the protected
+host, replicates and verifies the rest, and opens the production disks at the secondary site. If a step fails
+before the disks are opened, the host resumes writing.
 
-Stop what uses the disks, or unmount them, first; or name the mount points in the group's
-hooks.mounts. What applications and file systems have not written out is lost otherwise,
-and clients that were connected stay disconnected, also after the failback.
+First stop the applications or unmount the disks, or list the mount points in the group's hooks.mounts.
+Otherwise unflushed data is lost, and connected clients stay disconnected, even after the failback.
 
-A machine is shut down at home, and started at the secondary. If no runner can start it,
-the failover is refused, unless --no-machine is given. --dry-run lists all such checks.
-
-It is a job and goes on when this command ends: redoubt job show, redoubt failover cancel.`,
+A VM is shut down on its host and started at the secondary site. If no runner can start it, the failover is
+refused unless --no-machine is given. Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if stop < 0 {
-				return usage(c, "such as --stop-limit 2m", "bad --stop-limit %s", stop)
+				return usage(c, "give a positive duration, such as --stop-limit 2m", "invalid --stop-limit %s", stop)
 			}
 			if dryRun {
 				return a.checkFailover(c.Context(), &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobPlanned.String(), Node: node, NoMachine: l.noMachine})
@@ -66,9 +63,9 @@ It is a job and goes on when this command ends: redoubt job show, redoubt failov
 	hydrateFlag(c, &hydrate)
 	dryRunChecksFlag(c, &dryRun)
 	l.flags(c)
-	c.Flags().StringVar(&node, "node", "", "the master target to open it on, and no other; default: the one that is asked, or the group's owner if that one dies")
-	c.Flags().DurationVar(&stop, "stop-limit", time.Minute, "how long the writers at the source may be stopped before it is called off")
-	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the job has begun")
+	c.Flags().StringVar(&node, "node", "", "node that must serve the disks (default: the node that receives the command, or the group's owner if that node fails)")
+	c.Flags().DurationVar(&stop, "stop-limit", time.Minute, "cancel the failover if writes on the host are stopped for longer than this")
+	c.Flags().BoolVar(&noWait, "no-wait", false, "return as soon as the failover job has started")
 	c.MarkFlagsMutuallyExclusive("no-wait", "screenshot")
 	return c
 }
@@ -85,7 +82,7 @@ func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, mac
 		fmt.Fprintln(w)
 		printExport(w, x)
 	default:
-		fmt.Fprintf(w, "\nnode %s serves the disks: redoubt export list %s there\n", j.Node, j.Group)
+		fmt.Fprintf(w, "\nnode %s serves the disks; to see them, run redoubt export list %s on that node\n", j.Node, j.Group)
 		printPlacement(w, machine)
 	}
 	fmt.Fprintf(w, "\nnext: redoubt failover commit|change|cancel %s\n", j.Group)
@@ -160,7 +157,7 @@ func failedJob(j *adminv1.Job) error {
 	if j.State == states.JobCancelled {
 		out.is = redoubt.ErrState
 	}
-	return &redoubt.Error{Op: j.Kind + " of", Object: j.Group, Err: out, Hint: j.Hint}
+	return &redoubt.Error{Op: "complete the " + j.Kind + " of", Object: j.Group, Err: out, Hint: j.Hint}
 }
 
 // jobFailure is what a job's record says; it names its cause already.

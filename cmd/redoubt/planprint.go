@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/states"
@@ -17,7 +16,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 		"point", r.Point,
 		"state", fmt.Sprintf("%s, %d of %d steps", runState(r), r.Done, r.Total),
 		"failed", number(uint64(r.Failed)),
-		"carried out by", fmt.Sprintf("%s, term %d", r.Node, r.Term),
+		"run by node", fmt.Sprintf("%s, term %d", r.Node, r.Term),
 		"started", join(stamp(r.Started), "by "+r.By),
 		"ended", stamp(r.Ended),
 	)
@@ -27,7 +26,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 		if undoing(s) && s.State == states.StepPending {
 			continue
 		}
-		t.row(s.Key, s.Type, s.State, s.Node, stepTook(s), number(s.Attempt), s.By)
+		t.row(s.Key, s.Type, s.State, s.Node, tookFrom(s.Started, s.Ended), number(s.Attempt), s.By)
 	}
 	t.flush()
 	for _, s := range r.Steps {
@@ -37,7 +36,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 		fmt.Fprintf(w, "\nnext: redoubt plan %s %s\n", strings.Join(r.Next, "|"), r.Id)
 	}
 	if len(r.Uncommitted) > 0 {
-		fmt.Fprintf(w, "\nnot committed: %s\nredoubt plan commit %s commits them all\n", strings.Join(r.Uncommitted, ", "), r.Id)
+		fmt.Fprintf(w, "\nnot committed: %s\nto commit all of these groups, run redoubt plan commit %s\n", strings.Join(r.Uncommitted, ", "), r.Id)
 	}
 }
 
@@ -51,18 +50,11 @@ func runState(r *adminv1.PlanRun) string {
 
 func undoing(s *adminv1.PlanStep) bool { return s.Type == "cleanup" || s.Type == "close" }
 
-func stepTook(s *adminv1.PlanStep) string {
-	if s.Started == nil || s.Ended == nil {
-		return ""
-	}
-	return s.Ended.AsTime().Sub(s.Started.AsTime()).Round(time.Millisecond).String()
-}
-
 // printStep prints what there is to read about a step: its question, its
 // error, its warnings, the end of its output.
 func printStep(w io.Writer, s *adminv1.PlanStep) {
 	if s.State == states.StepWaiting {
-		fmt.Fprintf(w, "\n%s waits: %s\n", s.Key, s.Question)
+		fmt.Fprintf(w, "\n%s is waiting for confirmation: %s\n", s.Key, s.Question)
 	}
 	if s.Error != "" {
 		fmt.Fprintf(w, "\n%s: %s\n", s.Key, s.Error)
@@ -81,7 +73,7 @@ func printStep(w io.Writer, s *adminv1.PlanStep) {
 	}
 	fmt.Fprintf(w, "\n%s", s.Key)
 	if s.OutputBytes > uint64(len(s.Output)) {
-		fmt.Fprintf(w, ", the end of %s (sha256 %s)", iec(s.OutputBytes), s.OutputSha256)
+		fmt.Fprintf(w, ", last part of %s of output (sha256 %s)", iec(s.OutputBytes), s.OutputSha256)
 	}
 	fmt.Fprintf(w, ":\n  %s\n", strings.ReplaceAll(strings.TrimRight(s.Output, "\n"), "\n", "\n  "))
 }

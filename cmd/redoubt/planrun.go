@@ -19,14 +19,14 @@ func planTestCommand(a *app) *cobra.Command {
 	var at string
 	var noWait bool
 	c := &cobra.Command{
-		Use: "test NAME", Short: "carry a plan out alongside production", Args: args("NAME"),
-		Long: `Opens all groups as test failovers at one instant, and runs the scripts. Production, replication
-and retention do not notice. Afterwards: redoubt plan cleanup RUN.`,
+		Use: "test NAME", Short: "test a recovery plan without affecting production", Args: args("NAME"),
+		Long: `Opens all groups of the plan as test failovers at the same point in time, and runs the plan's scripts.
+Production and replication continue. End the test with "redoubt plan cleanup RUN".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return a.startPlan(c.Context(), &adminv1.StartPlanRequest{Name: args[0], Kind: "test", Point: at}, noWait)
+			return advanceRun(c.Context(), a, (*admin.Client).StartPlan, &adminv1.StartPlanRequest{Name: args[0], Kind: "test", Point: at}, noWait)
 		}),
 	}
-	c.Flags().StringVar(&at, "time", "", "the instant, RFC 3339; default: the latest of which the secondary has the writes of all groups. Also latest, or bookmark:NAME")
+	c.Flags().StringVar(&at, "time", "", "point in time to test: an RFC 3339 time, latest, or bookmark:NAME (default: the latest time up to which all groups are replicated)")
 	noWaitFlag(c, &noWait)
 	return c
 }
@@ -36,12 +36,13 @@ func planRunCommand(a *app) *cobra.Command {
 	relays := &relayWait{app: a}
 	var noWait bool
 	c := &cobra.Command{
-		Use: "run NAME", Short: "carry a plan out", Args: args("NAME"),
-		Long: `A planned run loses nothing and stops at an error: then resume or cancel it. An unplanned one is for
-a lost primary: it goes on after an error, and says at the end what failed.`,
+		Use: "run NAME", Short: "run a recovery plan to fail over or fail back its groups", Args: args("NAME"),
+		Long: `A planned run loses no writes and stops at the first error; you can then resume or cancel it. An unplanned run
+is for a lost primary site: it continues after errors and lists them at the end. The exit code is 1 if the run
+stopped or a step failed. Ctrl-C does not cancel the run.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if r.Kind != "planned" && r.Kind != "unplanned" {
-				return usage(c, "a test is: redoubt plan test "+args[0], "--kind planned or --kind unplanned must be given")
+				return usage(c, "to test the plan instead, run redoubt plan test "+args[0], "--kind planned or --kind unplanned must be given")
 			}
 			r.Name = args[0]
 			a.warnBeforeRun(c.Context(), r)
@@ -59,29 +60,25 @@ a lost primary: it goes on after an error, and says at the end what failed.`,
 				}
 				a.warn(left)
 			}
-			return a.startPlan(c.Context(), r, noWait)
+			return advanceRun(c.Context(), a, (*admin.Client).StartPlan, r, noWait)
 		}),
 	}
-	c.Flags().StringVar(&r.Kind, "kind", "", "planned or unplanned")
-	c.Flags().StringVar(&r.Point, "point", "", "of an unplanned run: latest (default), a time, or bookmark:NAME")
+	c.Flags().StringVar(&r.Kind, "kind", "", "kind of run: planned or unplanned (required)")
+	c.Flags().StringVar(&r.Point, "point", "", "recovery point of an unplanned run: latest (default), an RFC 3339 time, or bookmark:NAME")
 	directionFlag(c, &r.Direction)
 	relays.flag(c)
 	noWaitFlag(c, &noWait)
 	return c
 }
 
-func (a *app) startPlan(ctx context.Context, req *adminv1.StartPlanRequest, noWait bool) error {
-	r, err := ask(ctx, a, (*admin.Client).StartPlan, req)
+// advanceRun makes a call about a run, follows the run unless noWait is set, and prints it. A run
+// that has stopped or failed is an error.
+func advanceRun[Req any, Resp runResponse](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), req Req, noWait bool) error {
+	answer, err := ask(ctx, a, call, req)
 	if err != nil {
 		return err
 	}
-	return a.afterwards(ctx, r.Run, noWait)
-}
-
-// afterwards follows the run to where nothing happens by itself, unless noWait, and
-// prints it. A run that did not go well is an error.
-func (a *app) afterwards(ctx context.Context, r *adminv1.PlanRun, noWait bool) error {
-	var err error
+	r := answer.GetRun()
 	if !noWait {
 		if r, err = a.followRun(ctx, r); err != nil {
 			return err
@@ -92,8 +89,8 @@ func (a *app) afterwards(ctx context.Context, r *adminv1.PlanRun, noWait bool) e
 	}
 	switch r.State {
 	case states.RunStopped, states.RunFailed:
-		return &redoubt.Error{Op: "carry out", Object: r.Id, Err: fmt.Errorf("it is %s, %d steps failed", r.State, r.Failed),
-			Hint: "repair what failed, then redoubt plan resume " + r.Id + "; or cancel it"}
+		return &redoubt.Error{Op: "complete run", Object: r.Id, Err: fmt.Errorf("the run is in state %s, and %d steps failed", r.State, r.Failed),
+			Hint: "fix the cause and run redoubt plan resume " + r.Id + ", or end the run with redoubt plan cancel " + r.Id}
 	}
 	return nil
 }
@@ -149,36 +146,29 @@ func (a *app) sayProgress(r *adminv1.PlanRun, said map[string]string) {
 func planStatusCommand(a *app) *cobra.Command {
 	var follow bool
 	c := &cobra.Command{
-		Use: "status RUN", Short: "a run and its steps", Args: args("RUN"),
+		Use: "status RUN", Short: "show a plan run and its steps (RUN is PLAN/NUMBER)", Args: args("RUN"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).GetPlanRun, &adminv1.GetPlanRunRequest{Id: args[0]})
-			if err != nil {
-				return err
-			}
+			req := &adminv1.GetPlanRunRequest{Id: args[0]}
 			if follow {
-				return a.afterwards(c.Context(), r.Run, false)
+				return advanceRun(c.Context(), a, (*admin.Client).GetPlanRun, req, false)
 			}
-			return a.show(r.Run, func(w io.Writer) { printRun(w, r.Run) })
+			return showRun(c.Context(), a, (*admin.Client).GetPlanRun, req)
 		}),
 	}
-	c.Flags().BoolVar(&follow, "follow", false, "wait until it is over, stops or waits for cleanup")
+	c.Flags().BoolVar(&follow, "follow", false, "print the steps as they run, until the run ends, stops or is waiting for cleanup")
 	return c
 }
 
 func planConfirmCommand(a *app) *cobra.Command {
 	var refuse bool
 	c := &cobra.Command{
-		Use: "confirm RUN STEP", Short: "answer a step that waits", Args: args("RUN", "STEP"),
-		Long: "The run goes on. Who confirmed is recorded. STEP is named as plan status does.",
+		Use: "confirm RUN STEP", Short: "confirm or refuse a step that is waiting for an operator", Args: args("RUN", "STEP"),
+		Long: `Continues the run and records who confirmed the step. "redoubt plan status RUN" shows the names of the steps.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ConfirmPlanStep, &adminv1.ConfirmPlanStepRequest{Id: args[0], Step: args[1], Refuse: refuse})
-			if err != nil {
-				return err
-			}
-			return a.show(r.Run, func(w io.Writer) { printRun(w, r.Run) })
+			return showRun(c.Context(), a, (*admin.Client).ConfirmPlanStep, &adminv1.ConfirmPlanStepRequest{Id: args[0], Step: args[1], Refuse: refuse})
 		}),
 	}
-	c.Flags().BoolVar(&refuse, "refuse", false, "no: the step fails")
+	c.Flags().BoolVar(&refuse, "refuse", false, "refuse the confirmation, which makes the step fail")
 	return c
 }
 
@@ -186,17 +176,13 @@ func planResumeCommand(a *app) *cobra.Command {
 	var skip string
 	var noWait bool
 	c := &cobra.Command{
-		Use: "resume RUN", Short: "go on after an error", Args: args("RUN"),
-		Long: "Steps that failed are carried out again, those that are done are not.",
+		Use: "resume RUN", Short: "continue a plan run after an error", Args: args("RUN"),
+		Long: "Failed steps are retried. Completed steps are not repeated.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ResumePlanRun, &adminv1.ResumePlanRunRequest{Id: args[0], Skip: skip})
-			if err != nil {
-				return err
-			}
-			return a.afterwards(c.Context(), r.Run, noWait)
+			return advanceRun(c.Context(), a, (*admin.Client).ResumePlanRun, &adminv1.ResumePlanRunRequest{Id: args[0], Skip: skip}, noWait)
 		}),
 	}
-	c.Flags().StringVar(&skip, "skip", "", "a failed step that is passed over")
+	c.Flags().StringVar(&skip, "skip", "", "skip this failed step instead of retrying it")
 	noWaitFlag(c, &noWait)
 	return c
 }
@@ -204,18 +190,14 @@ func planResumeCommand(a *app) *cobra.Command {
 func planCancelCommand(a *app) *cobra.Command {
 	var undo, noWait bool
 	c := &cobra.Command{
-		Use: "cancel RUN", Short: "end a run", Args: args("RUN"),
-		Long: `What is under way is given up. A test run is cleaned up. Of another one everything stays as it is,
-unless --undo: then the cleanup scripts run, and groups that it failed over and that are not committed go back.`,
+		Use: "cancel RUN", Short: "cancel a plan run", Args: args("RUN"),
+		Long: `Aborts the steps in progress. A test run is cleaned up. Other runs leave everything as it is, unless --undo is
+given: then the cleanup scripts run, and the run's uncommitted failovers are cancelled.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).CancelPlanRun, &adminv1.CancelPlanRunRequest{Id: args[0], Undo: undo})
-			if err != nil {
-				return err
-			}
-			return a.afterwards(c.Context(), r.Run, noWait)
+			return advanceRun(c.Context(), a, (*admin.Client).CancelPlanRun, &adminv1.CancelPlanRunRequest{Id: args[0], Undo: undo}, noWait)
 		}),
 	}
-	c.Flags().BoolVar(&undo, "undo", false, "take back what it did")
+	c.Flags().BoolVar(&undo, "undo", false, "also run the cleanup scripts and cancel the run's uncommitted failovers")
 	noWaitFlag(c, &noWait)
 	return c
 }
@@ -223,14 +205,11 @@ unless --undo: then the cleanup scripts run, and groups that it failed over and 
 func planCleanupCommand(a *app) *cobra.Command {
 	var noWait bool
 	c := &cobra.Command{
-		Use: "cleanup RUN", Short: "end the test failovers of a test run", Args: args("RUN"),
-		Long: "Runs the cleanup scripts, and discards what was written. It is tried until every node has answered.",
+		Use: "cleanup RUN", Short: "close the test failovers of a test run", Args: args("RUN"),
+		Long: `Runs the plan's cleanup scripts and discards the test's writes. Unreachable nodes are retried until they
+answer.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).CleanupPlanRun, &adminv1.CleanupPlanRunRequest{Id: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.afterwards(c.Context(), r.Run, noWait)
+			return advanceRun(c.Context(), a, (*admin.Client).CleanupPlanRun, &adminv1.CleanupPlanRunRequest{Id: args[0]}, noWait)
 		}),
 	}
 	noWaitFlag(c, &noWait)

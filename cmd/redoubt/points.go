@@ -21,11 +21,17 @@ func pointsCommand(a *app) *cobra.Command {
 	var around string
 	var bookmarks bool
 	c := &cobra.Command{
-		Use: "points GROUP", Short: "recovery points of a group", Args: args("GROUP"),
-		Long: "Lists ranges of writes that were replicated together, the newest first. Every write of a range can be opened: --at EPOCH:LSN, or any time. Where retention has pruned old points, single points are left; GAP is the time to the point before, KEPT FOR the tier or pin that keeps it. DISKS names the disks of points that have others than the group has now. INCONSISTENT marks ranges with points from the time of a machine's external snapshot, which may hold a state that the guest never had. Below are stretches without points, such as after an overflow of the source's journal, and what each tier holds.",
+		Use: "points GROUP", Short: "list the recovery points of a group", Args: args("GROUP"),
+		Long: `Lists ranges of writes that were replicated together, newest first. Any write in a range can be opened with
+--at EPOCH:LSN or --at TIME. After pruning, single recovery points remain.
+
+GAP is the time since the previous point, and KEPT FOR is the retention tier or pin that keeps the point.
+DISKS appears if a point has different disks than the group has now. INCONSISTENT marks points written while a
+VM had an external snapshot; they may hold a state that the guest never had. Further tables list the periods
+without recovery points, and the contents of each retention tier.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if limit == 0 {
-				return usage(c, "leave it out for the default of 20", "--limit 0 lists nothing")
+				return usage(c, "omit --limit to list 20 recovery points", "--limit must be at least 1")
 			}
 			if bookmarks {
 				return a.listBookmarks(c.Context(), args[0], limit)
@@ -34,7 +40,7 @@ func pointsCommand(a *app) *cobra.Command {
 			if around != "" {
 				t, err := time.Parse(time.RFC3339Nano, around)
 				if err != nil {
-					return &redoubt.Error{Op: "parse time", Object: around, Err: redoubt.ErrInvalid, Hint: "an RFC 3339 time such as 2026-11-22T22:15:03Z"}
+					return &redoubt.Error{Op: "parse time", Object: around, Err: redoubt.ErrInvalid, Hint: "use an RFC 3339 time such as 2026-11-22T22:15:03Z"}
 				}
 				req.Around = timestamppb.New(t)
 			}
@@ -46,16 +52,16 @@ func pointsCommand(a *app) *cobra.Command {
 			return a.show(r, func(w io.Writer) { printPoints(w, r) })
 		}),
 	}
-	c.Flags().Uint32VarP(&limit, "limit", "n", 20, "how many")
-	c.Flags().BoolVar(&bookmarks, "bookmarks", false, "list the bookmarks, each of them")
-	c.Flags().StringVar(&around, "around", "", "nearest to this time instead of the newest")
+	c.Flags().Uint32VarP(&limit, "limit", "n", 20, "maximum number of recovery points or bookmarks to list")
+	c.Flags().BoolVar(&bookmarks, "bookmarks", false, "list the group's bookmarks instead")
+	c.Flags().StringVar(&around, "around", "", "list the points nearest to this RFC 3339 time instead of the newest")
 	return c
 }
 
 // noteNoLeader says that an answer is one node's alone.
 func (a *app) noteNoLeader(yes bool) {
 	if yes {
-		fmt.Fprintln(a.err, "note: there is no leader: this is the node's own copy of the catalog, which may lack the newest points")
+		fmt.Fprintln(a.err, "note: the cluster has no leader, so this answer comes from the node's own copy of the catalog and may lack the newest recovery points")
 	}
 }
 
@@ -64,7 +70,7 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 		fmt.Fprintln(w, "no recovery point yet")
 		return
 	}
-	fmt.Fprintf(w, "any write from %s (%s) to %s (%s)\n\n", position(r.Earliest.GetPosition()), stamp(r.Earliest.GetTime()), position(r.Latest.Position), stamp(r.Latest.Time))
+	fmt.Fprintf(w, "recovery points range from %s (%s) to %s (%s)\n\n", position(r.Earliest.GetPosition()), stamp(r.Earliest.GetTime()), position(r.Latest.Position), stamp(r.Latest.Time))
 	columns := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED"}
 	others := slices.ContainsFunc(r.Points, func(p *adminv1.Point) bool { return len(p.Disks) > 0 })
 	if others {
@@ -95,7 +101,7 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	fmt.Fprintln(w)
 	printTiers(w, r.Tiers)
 	if r.Truncated {
-		fmt.Fprintln(w, "… and more: --limit, --around")
+		fmt.Fprintln(w, "… and more; use --limit or --around to list them")
 	}
 }
 
@@ -117,7 +123,7 @@ func pointDisks(p *adminv1.Point) string {
 	var names []string
 	for _, d := range p.Disks {
 		if d.Earlier {
-			names = append(names, d.Name+" (an earlier one)")
+			names = append(names, d.Name+" (an earlier disk of this name)")
 		} else {
 			names = append(names, d.Name)
 		}

@@ -33,8 +33,8 @@ func (a *app) checkFailover(ctx context.Context, request *adminv1.CheckFailoverR
 			failed = append(failed, c.Name)
 		}
 	}
-	return &redoubt.Error{Op: strings.ReplaceAll(request.Kind, "-", " ") + " of", Object: request.Group,
-		Err: redoubt.NewRemoteError("it would be refused; failed checks: "+strings.Join(failed, ", "), redoubt.ErrState), Hint: "nothing was changed; the list says what to do about each"}
+	return &redoubt.Error{Op: "check the " + strings.ReplaceAll(request.Kind, "-", " ") + " of", Object: request.Group,
+		Err: redoubt.NewRemoteError("the operation would be refused; failed checks: "+strings.Join(failed, ", "), redoubt.ErrState), Hint: "nothing was changed; the output above suggests a fix for each failed check"}
 }
 
 func printFailoverChecks(w io.Writer, r *adminv1.CheckFailoverResponse) {

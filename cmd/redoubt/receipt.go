@@ -13,17 +13,15 @@ import (
 func receiptCommand(a *app) *cobra.Command {
 	var maxWrites uint32
 	c := &cobra.Command{
-		Use: "receipt GROUP", Short: "which writes the last unplanned failover has lost", Args: args("GROUP"),
-		Long: "Until the old source has returned the receipt is a bound; then it lists every write that was lost.",
+		Use: "receipt GROUP", Short: "list the writes that the last unplanned failover lost", Args: args("GROUP"),
+		Long: `Until the old host is reachable again, the receipt is incomplete and shows only the losses known to the
+secondary site. Afterwards it lists every lost write with its LSN, time, disk, offset and length.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: args[0], MaxWrites: maxWrites})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printReceipt(w, r.GetReceipt()) })
+			return askAndShow(c.Context(), a, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: args[0], MaxWrites: maxWrites},
+				func(w io.Writer, r *adminv1.GetLossReceiptResponse) { printReceipt(w, r.GetReceipt()) })
 		}),
 	}
-	c.Flags().Uint32Var(&maxWrites, "max", 1000, "how many lost writes to list, at most 100000")
+	c.Flags().Uint32Var(&maxWrites, "max", 1000, "maximum number of lost writes to list (at most 100000)")
 	return c
 }
 
@@ -31,37 +29,37 @@ func lost(r *adminv1.LossReceipt) string {
 	all := r.GetRecords() + r.GetGivenUp()
 	switch {
 	case !r.GetComplete():
-		return fmt.Sprintf("%d writes that are known of", all)
+		return fmt.Sprintf("%d writes known so far", all)
 	case r.GetGivenUp() > 0:
-		return fmt.Sprintf("up to %d writes; the last %d have %s", all, r.GetRecords(), iec(r.GetBytes()))
+		return fmt.Sprintf("up to %d writes; the last %d of them total %s", all, r.GetRecords(), iec(r.GetBytes()))
 	}
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }
 
 func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
-	complete := "yes: the old source's journal was read"
+	complete := "yes: the old host's journal was read"
 	if !r.GetComplete() {
-		complete = "NO: a bound only, until the old source returns; for good if its journal is gone or a master target was the writer"
+		complete = "NO: more writes may be lost. The receipt is completed when the old host returns, unless its journal is lost or the failover was from another secondary node"
 	}
 	fields(w,
 		"group", r.GetGroup(),
 		"complete", complete,
-		"kept up to", join(position(r.GetFork()), stamp(r.GetForkTime())),
-		"old source was at", join(position(r.GetOldHead()), stamp(r.GetOldHeadTime())),
-		"nothing is known since", stamp(r.GetUnknownSince()),
+		"last write kept", join(position(r.GetFork()), stamp(r.GetForkTime())),
+		"old host's last write", join(position(r.GetOldHead()), stamp(r.GetOldHeadTime())),
+		"last contact with the host", stamp(r.GetUnknownSince()),
 		"lost", lost(r),
 		"from", stamp(r.GetFirstTime()),
 		"to", stamp(r.GetLastTime()),
-		"kept as a branch in", r.GetBranch(),
+		"saved as a branch in", r.GetBranch(),
 	)
 	if n := r.GetKeptElsewhere(); n > 0 {
-		fmt.Fprintf(w, "%d older writes after %s are not listed: the source has trimmed them, the secondary keeps them as a branch of epoch %d\n",
+		fmt.Fprintf(w, "%d older writes after %s are not listed: they are no longer in the host's journal, but the secondary site keeps them as a branch of epoch %d\n",
 			n, position(r.GetFork()), r.GetFork().GetEpoch())
 	}
 	if n := r.GetGivenUp(); n > 0 && !r.GetComplete() {
-		fmt.Fprintf(w, "%d older records after %s are not listed: the replica's journal has trimmed them\n", n, position(r.GetFork()))
+		fmt.Fprintf(w, "%d older writes after %s are not listed: they are no longer in the host's journal\n", n, position(r.GetFork()))
 	} else if n > 0 {
-		fmt.Fprintf(w, "%d older records after %s are not listed: the source's journal was full and gave them up; what they changed is among the extents of each disk\n",
+		fmt.Fprintf(w, "%d older writes after %s are not listed: the host's journal was full and dropped them; the ranges that they changed are included in each disk's extents\n",
 			n, position(r.GetFork()))
 	}
 	names := map[uint32]string{}
@@ -85,6 +83,6 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		t.flush()
 	}
 	if r.GetTruncated() {
-		fmt.Fprintf(w, "… and %d more: --max\n", r.GetRecords()-uint64(len(r.GetWrites())))
+		fmt.Fprintf(w, "… and %d more; raise --max to list them\n", r.GetRecords()-uint64(len(r.GetWrites())))
 	}
 }

@@ -29,7 +29,7 @@ type relayWait struct {
 }
 
 func (r *relayWait) flag(c *cobra.Command) {
-	c.Flags().DurationVar(&r.limit, "wait-for-relay", 0, "first let relays deliver what they hold; fail, and change nothing, if that takes longer than this")
+	c.Flags().DurationVar(&r.limit, "wait-for-relay", 0, "before an unplanned failover, wait up to this long for relays to deliver their writes; on timeout, exit with 5 and change nothing")
 }
 
 // before waits for the relays of these groups if the flag says so, or the operator when asked.
@@ -42,7 +42,7 @@ func (r *relayWait) before(ctx context.Context, groups ...string) (left []string
 	if left = leftAtRelays(st); len(left) == 0 || !r.interactive() {
 		return left, nil
 	}
-	fmt.Fprintf(r.err, "%s.\nAfter the failover they cannot be delivered.\nType wait to wait for them, or press Enter to fail over now: ", strings.Join(left, ".\n"))
+	fmt.Fprintf(r.err, "%s.\nWrites that a relay holds cannot be delivered after the failover.\nType wait to wait for their delivery, or press Enter to fail over now: ", strings.Join(left, ".\n"))
 	answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 	if strings.TrimSpace(answer) == "" {
 		return nil, nil
@@ -71,13 +71,13 @@ func (r *relayWait) wait(ctx context.Context, groups []string) error {
 			r.warn(unknown)
 			return nil
 		}
-		why := "the relay has not reported"
+		why := "the relay has not reported its status"
 		if left := leftAtRelays(st); len(left) > 0 {
 			why = strings.Join(left, "; ")
 		}
 		if time.Since(start) >= r.limit {
-			return &redoubt.Error{Op: "wait for the relay of", Object: strings.Join(groups, ", "), Err: fmt.Errorf("after %s %s: %w", r.limit, why, redoubt.ErrUnavailable),
-				Hint: "nothing was changed: wait longer, or fail over without --wait-for-relay"}
+			return &redoubt.Error{Op: "wait for the relay of", Object: strings.Join(groups, ", "), Err: fmt.Errorf("timed out after %s: %s: %w", r.limit, why, redoubt.ErrUnavailable),
+				Hint: "nothing was changed; try again with a longer --wait-for-relay, or fail over without --wait-for-relay"}
 		}
 		w.report("%s", why)
 	}
@@ -97,7 +97,7 @@ func (r *relayWait) look(ctx context.Context, groups []string) (*adminv1.GetStat
 func withoutRelay(st *adminv1.GetStatusResponse) (out []string) {
 	for _, g := range st.GetGroups() {
 		if g.Way == nil {
-			out = append(out, fmt.Sprintf("since its start %s has heard of no relay of %s, and waits for none", st.GetNode().GetName(), g.Id))
+			out = append(out, fmt.Sprintf("node %s has had no report from a relay of group %s since it started, so the failover does not wait for one", st.GetNode().GetName(), g.Id))
 		}
 	}
 	return out

@@ -9,14 +9,13 @@ import (
 
 func repairCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "repair GROUP", Short: "rewrite the source's damaged blocks from the secondary", Args: args("GROUP"),
-		Long: `Finds the blocks of the source that differ from the newest recovery point, saves them
-as a branch, writes the secondary's content to them, and verifies the result. Clients
-stay connected, and none of their writes is overwritten.
+		Use: "repair GROUP", Short: "rewrite damaged blocks on the protected host with data from the secondary site", Args: args("GROUP"),
+		Long: `Finds the blocks on the host that differ from the newest recovery point, saves them as a branch, overwrites
+them with the secondary site's data, and verifies the result. Clients stay connected, and none of their writes
+is overwritten, but a client may still have damaged blocks in its cache.
 
-Use it when redoubt verify says that the source has changed and the change is damage. If
-the change was intended, such as a file system check of the image, use redoubt resync.
-A client that has read the damaged blocks may still have them in its cache.`,
+Use it when "redoubt verify" reports a change on the host and that change is damage. If the change was
+intended, such as a file system check of the image, use "redoubt resync" instead.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			req := &adminv1.VerifyRequest{Group: args[0], Repair: true}
 			r, err := ask(c.Context(), a, (*admin.Client).Verify, req)

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,9 +13,9 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/diskrescue"
+	"github.com/redoubt-dr/redoubt/internal/imagefile"
 	"github.com/redoubt-dr/redoubt/target/rescue"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -42,101 +40,62 @@ type rescueFrom struct {
 func rescueCommand(a *app) *cobra.Command {
 	var x rescueFrom
 	c := &cobra.Command{
-		Use: "rescue DIR...", Short: "take a disk out of the folders of master targets, offline",
-		Long: `Writes a disk as it was at a point into an image file, from the data_dir of one master
-target or of several, such as mounted disks of machines that are lost. No cluster and no
-daemon is needed, and nothing is written into the folders; no redoubtd may run in them.
-One folder is enough where each node has all data (redundancy.data: 1). Else as many are
-needed as a group has data shards. Without --group and --disk it lists what there is.`,
+		Use: "rescue DIR...", Short: "restore a disk from the data directories of secondary nodes, offline",
+		Long: `Writes a disk at a recovery point into an image file. Each DIR is the data_dir of a node, for example on a
+disk taken from a failed server. No cluster is needed, and redoubtd must not be running on these directories.
+They are only read; a temporary index is created next to the image file.
+
+Give as many directories as the group has data shards (redundancy.data). Without --group, --disk and --to, the
+command lists the available disks.`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: a.runE(func(c *cobra.Command, dirs []string) error { return x.run(c.Context(), a, dirs) }),
 	}
 	f := c.Flags()
-	f.StringVar(&x.group, "group", "", "the group")
-	f.StringVar(&x.disk, "disk", "", "the disk")
-	f.StringVar(&x.at, "at", "latest", "the point, as for export")
-	f.StringVar(&x.to, "to", "", "write the disk into this file")
-	f.BoolVar(&x.partial, "partial", false, "go on where data is missing: it reads as zeros, and is listed")
-	f.BoolVar(&x.force, "force", false, "replace FILE if it exists")
+	f.StringVar(&x.group, "group", "", "group that the disk belongs to")
+	f.StringVar(&x.disk, "disk", "", "name of the disk to restore")
+	atFlag(f, &x.at)
+	f.StringVar(&x.to, "to", "", "image file to write")
+	f.BoolVar(&x.partial, "partial", false, "fill missing data with zeros, list the missing ranges and exit with 7, instead of writing no file")
+	f.BoolVar(&x.force, "force", false, "replace the image file if it exists")
 	return c
 }
 
 func (x *rescueFrom) run(ctx context.Context, a *app, dirs []string) error {
-	log := slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelError}))
-	newest, folders, err := readFolders(dirs)
+	nodes, err := diskrescue.Read(dirs)
 	if err != nil {
 		return err
 	}
 	note := ""
-	if newest.Damage != nil {
-		note = "the catalog was not read to its end, newer points may be missing: " + newest.Damage.Error()
+	if nodes.Newest.Damage != nil {
+		note = "the catalog could not be read completely, so the newest recovery points may be missing: " + nodes.Newest.Damage.Error()
 		fmt.Fprintln(a.err, "note:", note)
 	}
 	switch {
 	case x.group == "" && x.disk == "" && x.to == "":
-		return listRescue(a, newest.Catalog, folders)
+		return listRescue(a, nodes.Newest.Catalog, nodes.Folders)
 	case x.group == "" || x.disk == "" || x.to == "":
-		return &redoubt.Error{Op: "rescue", Object: strings.Join(dirs, " "), Err: redoubt.ErrInvalid, Hint: "--group, --disk and --to belong together; without them the disks are listed"}
+		return &redoubt.Error{Op: "rescue a disk from", Object: strings.Join(dirs, " "), Err: fmt.Errorf("--group, --disk and --to must be given together: %w", redoubt.ErrInvalid), Hint: "omit all three flags to list the available disks"}
 	}
 	spec, err := timeline.ParsePoint(x.at)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	im, err := createImage(x.to, true, true, x.force)
+	out := rescued{Note: note, Missing: []redoubt.Extent{}}
+	request := diskrescue.Request{Group: redoubt.GroupID(x.group), Disk: x.disk, At: spec, TempDir: filepath.Dir(x.to),
+		Logger: slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelError})),
+		Warn:   func(why error) { a.warn([]string{why.Error() + "; " + redoubt.Hint(why)}) }}
+	if x.partial {
+		request.Missing = out.lose
+	}
+	image, err := imagefile.Write(x.to, imagefile.Options{Sparse: true, Hash: true, Replace: x.force}, func(im *imagefile.File) error {
+		im.Progress = a.showBytes()
+		return nodes.Copy(ctx, request, im)
+	})
 	if err != nil {
 		return err
 	}
-	im.seen = a.showBytes()
-	scratch, err := os.MkdirTemp(filepath.Dir(x.to), "redoubt-*.index")
-	if err != nil {
-		return errors.Join(err, im.abandon())
-	}
-	defer os.RemoveAll(scratch)
-	site, err := rescue.Open(rescue.Options{Catalog: newest.Catalog, Folders: folders, Scratch: filepath.Join(scratch, "copy"), Logger: log})
-	if err != nil {
-		return errors.Join(err, im.abandon())
-	}
-	out := rescued{Note: note, Missing: []redoubt.Extent{}}
-	err = func() error {
-		at, when, err := site.Resolve(ctx, redoubt.GroupID(x.group), spec)
-		if err != nil {
-			return err
-		}
-		if why := site.Inconsistency(ctx, redoubt.GroupID(x.group), at); why != nil {
-			a.warn([]string{why.Error() + "; " + redoubt.Hint(why)})
-		}
-		point, err := site.Open(ctx, redoubt.GroupID(x.group), at)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = point.Close() }() // never fails
-		i := slices.IndexFunc(point.Disks(), func(d redoubt.Disk) bool { return d.Name == x.disk })
-		if i < 0 {
-			return &redoubt.Error{Op: "rescue", Object: x.group + "/" + x.disk, Err: redoubt.ErrNotFound, Hint: "without --group and --disk the disks are listed"}
-		}
-		disk := point.Disks()[i]
-		if err := im.Begin(&adminv1.PointHeader{Position: admin.FromPosition(at), Time: admin.FromNanos(when.UnixNano()), Size: disk.Size}); err != nil {
-			return err
-		}
-		return point.Disk(ctx, disk.ID, im.Data, func(e redoubt.Extent, why error) error {
-			if !x.partial {
-				return &redoubt.Error{Op: "rescue", Object: x.group + "/" + x.disk, Err: fmt.Errorf("%s is missing: %w", e, why),
-					Hint: "name the folders of more nodes; --partial writes what there is, and lists the rest"}
-			}
-			out.lose(e)
-			return nil
-		})
-	}()
-	if err = errors.Join(err, site.Close()); err != nil {
-		return errors.Join(err, im.abandon())
-	}
-	sum, err := im.finish()
-	if err != nil {
-		return errors.Join(err, im.abandon())
-	}
-	out.exported = exported{File: x.to, Group: x.group, Disk: x.disk, Point: position(im.head.Position), Time: stamp(im.head.Time), Size: im.head.Size,
-		DataBytes: im.data, SHA256: sum, Seconds: time.Since(start).Seconds()}
+	out.exported = newExported(x.to, x.group, x.disk, image, start)
 	return out.print(a)
 }
 
@@ -154,32 +113,17 @@ func (r *rescued) lose(e redoubt.Extent) {
 func (r *rescued) print(a *app) error {
 	var bad error
 	if r.MissingBytes > 0 {
-		bad = &redoubt.Error{Op: "rescue", Object: r.Group + "/" + r.Disk, Err: fmt.Errorf("%s are missing in %s: %w", iec(r.MissingBytes), r.File, redoubt.ErrCorrupt),
-			Hint: "the folders of more nodes may have them"}
+		bad = &redoubt.Error{Op: "rescue disk", Object: r.Group + "/" + r.Disk, Err: fmt.Errorf("%s of data are missing from %s: %w", iec(r.MissingBytes), r.File, redoubt.ErrCorrupt),
+			Hint: "add the data directories of more nodes, which may hold the missing data"}
 	}
 	if a.json {
 		return errors.Join(a.printJSON(r), bad)
 	}
 	fields(a.out, "file", r.File, "point", join(r.Point, r.Time), "size", iec(r.Size), "data", iec(r.DataBytes), "sha256", r.SHA256)
 	for _, e := range r.Missing {
-		fmt.Fprintf(a.out, "missing: %d bytes at %d\n", e.Len, e.Off)
+		fmt.Fprintf(a.out, "missing: %d bytes at offset %d\n", e.Len, e.Off)
 	}
 	return bad
-}
-
-// readFolders reads the catalogs, and returns the newest.
-func readFolders(dirs []string) (newest *cluster.Copy, out []rescue.Folder, err error) {
-	for _, dir := range dirs {
-		c, err := cluster.ReadCatalog(filepath.Join(dir, "cluster"))
-		if err != nil {
-			return nil, nil, err
-		}
-		if newest == nil || c.Catalog.Index() > newest.Catalog.Index() {
-			newest = c
-		}
-		out = append(out, rescue.Folder{ID: c.ID, Dir: filepath.Join(dir, "target")})
-	}
-	return newest, out, nil
 }
 
 // rescuable is a disk that a rescue may take out.
@@ -212,6 +156,6 @@ func listRescue(a *app, c *catalog.Catalog, folders []rescue.Folder) error {
 		t.row(r.Group, r.Disk, iec(r.Size), r.Latest, r.Time)
 	}
 	t.flush()
-	fmt.Fprintf(a.out, "\nnode %s alone has enough of %d of %d segments\n", folders[0].ID, there, all)
+	fmt.Fprintf(a.out, "\nnode %s alone has enough shards to read %d of %d segments\n", folders[0].ID, there, all)
 	return nil
 }

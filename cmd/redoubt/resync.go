@@ -18,16 +18,13 @@ func resyncCommand(a *app) *cobra.Command {
 	var wait bool
 	var host string
 	c := &cobra.Command{
-		Use: "resync GROUP", Short: "compare the source's disks by hashes and ship what differs", Args: args("GROUP"),
-		Long: `For a group that is ResyncRequired, because the source's journal was lost, or
-Protected, because redoubt verify has found a difference: a new epoch begins at
-what is stored, the source compares its disks with that by hashes, while they are
-written to, and ships the blocks that differ. Recovery points from before stay; new
-ones are there when all has been compared. What the source has is taken for right.
-Asked of a master target.
+		Use: "resync GROUP", Short: "compare the disks at both sites and replicate the blocks that differ", Args: args("GROUP"),
+		Long: `Run it on a secondary node when a group is ResyncRequired, for example because its journal was lost, or when
+"redoubt verify" has found a difference. The host compares its disks with the stored data while they stay in
+use, and sends the blocks that differ. Earlier recovery points are kept; new ones appear once the comparison
+is complete. The host's data is assumed to be correct: if it is damaged, see "redoubt repair".
 
-While two hosts speak as the source, such as a machine and a copy of it, --host says
-which of them is right.`,
+If two hosts claim to be the group's source, such as a server and its clone, choose one with --host.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).Resynchronise, &adminv1.ResynchroniseRequest{Group: args[0], Host: host})
 			if err != nil {
@@ -39,12 +36,12 @@ which of them is right.`,
 				}
 			}
 			return a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is compared with %d:%d as epoch %d; redoubt status at the source shows how far it is\n", args[0], r.FromEpoch, r.FromLsn, r.Epoch)
+				fmt.Fprintf(w, "resynchronising %s against recovery point %d:%d, in new epoch %d; run redoubt status on the protected host to see the progress\n", args[0], r.FromEpoch, r.FromLsn, r.Epoch)
 			})
 		}),
 	}
-	c.Flags().StringVar(&host, "host", "", "the host whose disks are right, by its address or its start, if two speak as the source")
-	c.Flags().BoolVar(&wait, "wait", false, "wait until points are made again")
+	c.Flags().StringVar(&host, "host", "", "if two hosts claim the group, the one with the correct disks: its address or start ID, as shown by redoubt status")
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the group has new recovery points")
 	return c
 }
 
@@ -59,9 +56,9 @@ func (a *app) awaitResync(ctx context.Context, group string) error {
 		case g.State == states.Protected:
 			return nil
 		default:
-			return &redoubt.Error{Op: "wait for the resynchronisation of", Object: group, Err: redoubt.ErrState, Hint: "the group is " + g.State + "; redoubt group show " + group}
+			return &redoubt.Error{Op: "wait for the resynchronisation of", Object: group, Err: redoubt.ErrState, Hint: "the group is now in state " + g.State + "; for details, run redoubt group show " + group}
 		}
-		w.report("stored up to %s", position(g.Committed))
+		w.report("the secondary site has stored writes up to position %s", position(g.Committed))
 	}
 	return ctx.Err()
 }

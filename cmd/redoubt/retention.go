@@ -14,19 +14,15 @@ import (
 )
 
 func retentionCommand(a *app) *cobra.Command {
-	return parent("retention", "which recovery points are kept, and for how long",
+	return parent("retention", "control which recovery points are kept, and for how long",
 		retentionShowCommand(a), retentionSetCommand(a), retentionPlanCommand(a), pinCommand(a), unpinCommand(a), holdCommand(a), confirmCommand(a))
 }
 
 func retentionShowCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "show GROUP", Short: "policy, pins and what each tier holds", Args: args("GROUP"),
+		Use: "show GROUP", Short: "show a group's retention policy, pins, holds and stored recovery points", Args: args("GROUP"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printRetention(w, r) })
+			return askAndShow(c.Context(), a, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: args[0]}, printRetention)
 		}),
 	}
 }
@@ -34,13 +30,13 @@ func retentionShowCommand(a *app) *cobra.Command {
 func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	by := "the default"
 	if r.Chosen {
-		by = "chosen"
+		by = "set for this group"
 	} else if r.BySitePolicy {
 		by = "by site policy"
 	}
-	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s\nplans    %d, %d segments dropped, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
+	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s\npruning  %d passes, %d segments deleted, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {
-		fmt.Fprintf(w, "         the last one is %s, %d segments are left\n", r.Phase, r.SegmentsLeft)
+		fmt.Fprintf(w, "         the current pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
 	}
 	if r.Stopped != "" {
 		fmt.Fprintf(w, "stopped  %s\nhint     %s\n", r.Stopped, r.Hint)
@@ -71,17 +67,14 @@ func printTiers(w io.Writer, tiers []*adminv1.RetentionTier) {
 
 func retentionSetCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "set GROUP POLICY", Short: "change the policy", Args: args("GROUP", "POLICY"),
-		Long: `Changes which points are kept. POLICY is such as
-every=15m,1s=1d,1m=3d,1h=14d,1d=60d,bookmarks=60d: every write for 15 minutes, the last
-of every second for a day, and so on; bookmarks for 60 days, also if POLICY does
-not name them. Points that the new policy drops are gone for good: "redoubt retention plan --policy" shows which.`,
+		Use: "set GROUP POLICY", Short: "change a group's retention policy", Args: args("GROUP", "POLICY"),
+		Long: `The default POLICY is every=15m,1s=1d,1m=3d,1h=14d,1d=60d,bookmarks=60d. It keeps every write for 15 minutes,
+one recovery point per second for a day, one per minute for 3 days, and so on. "every" is required, and each
+interval must be a multiple of the previous one. Bookmarks are kept for 60 days unless POLICY sets another
+time. Pruned points cannot be recovered: preview the effect with "redoubt retention plan --policy".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).SetRetention, &adminv1.SetRetentionRequest{Group: args[0], Policy: args[1]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintln(w, r.Policy) })
+			return askAndShow(c.Context(), a, (*admin.Client).SetRetention, &adminv1.SetRetentionRequest{Group: args[0], Policy: args[1]},
+				func(w io.Writer, r *adminv1.SetRetentionResponse) { fmt.Fprintln(w, r.Policy) })
 		}),
 	}
 }
@@ -89,41 +82,37 @@ not name them. Points that the new policy drops are gone for good: "redoubt rete
 func pinCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
-		Use: "pin GROUP NAME [POINT]", Short: "keep a point, whatever the policy says", Args: args("GROUP", "NAME", "[POINT]"),
+		Use: "pin GROUP NAME [POINT]", Short: "keep a recovery point regardless of the retention policy", Args: args("GROUP", "NAME", "[POINT]"),
+		Long: "POINT is written as for --at. The default is the point of an existing pin called NAME, or else the latest.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			at, end, err := pinArguments(optional(args, 2), until)
 			if err != nil {
 				return err
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).PinPoint, &adminv1.PinPointRequest{Group: args[0], Name: args[1], Point: at, Until: end})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printPin(w, r.Pin) })
+			return askAndShow(c.Context(), a, (*admin.Client).PinPoint, &adminv1.PinPointRequest{Group: args[0], Name: args[1], Point: at, Until: end},
+				func(w io.Writer, r *adminv1.PinPointResponse) { printPin(w, r.Pin) })
 		}),
 	}
-	c.Flags().StringVar(&until, "until", "", "RFC 3339 time at which it ends, or the last day in UTC, such as 2027-11-22; default: with unpin")
+	c.Flags().StringVar(&until, "until", "", "when the pin expires: an RFC 3339 time, or its last day in UTC, such as 2027-11-22 (default: never)")
 	return c
 }
 
 func holdCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
-		Use: "hold GROUP NAME [POINT]", Short: "keep a point up to a date that can only be put off", Args: args("GROUP", "NAME", "[POINT]"),
-		Long: "Keeps a point up to a date. Nothing ends a hold sooner; the same command with a later date puts its end off. Needs the role keeper or operator.",
+		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date that cannot be brought forward", Args: args("GROUP", "NAME", "[POINT]"),
+		Long: `Keeps POINT (default: as for pin) until the date in --until, at most 12 years ahead. A hold cannot be removed
+early; repeat the command with a later date to extend it. Requires the keeper or operator role.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			at, end, err := pinArguments(optional(args, 2), until)
 			if err != nil {
 				return err
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).HoldPoint, &adminv1.HoldPointRequest{Group: args[0], Name: args[1], Point: at, Until: end})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printPin(w, r.Pin) })
+			return askAndShow(c.Context(), a, (*admin.Client).HoldPoint, &adminv1.HoldPointRequest{Group: args[0], Name: args[1], Point: at, Until: end},
+				func(w io.Writer, r *adminv1.HoldPointResponse) { printPin(w, r.Pin) })
 		}),
 	}
-	c.Flags().StringVar(&until, "until", "", "RFC 3339 time at which it ends, or the last day in UTC, such as 2027-11-22")
+	c.Flags().StringVar(&until, "until", "", "when the hold expires: an RFC 3339 time, or its last day in UTC, such as 2027-11-22")
 	return c
 }
 
@@ -140,7 +129,7 @@ func pinArguments(point, until string) (at *adminv1.PointSpec, end *timestamppb.
 			t, err = lastDay.AddDate(0, 0, 1), nil
 		}
 		if err != nil {
-			return nil, nil, &redoubt.Error{Op: "parse time", Object: until, Err: redoubt.ErrInvalid, Hint: "an RFC 3339 time such as 2027-11-22T22:15:03Z, or a date such as 2027-11-22"}
+			return nil, nil, &redoubt.Error{Op: "parse time", Object: until, Err: redoubt.ErrInvalid, Hint: "use an RFC 3339 time such as 2027-11-22T22:15:03Z, or a date such as 2027-11-22"}
 		}
 		end = timestamppb.New(t)
 	}
@@ -152,32 +141,29 @@ func printPin(w io.Writer, p *adminv1.Pin) {
 	if p.Until != nil {
 		end = " until " + stamp(p.Until)
 	}
-	fmt.Fprintf(w, "%s %s keeps %s, %s%s\n", p.Kind, p.Name, position(p.Position), stamp(p.Time), end)
+	fmt.Fprintf(w, "%s %s keeps recovery point %s, %s%s\n", p.Kind, p.Name, position(p.Position), stamp(p.Time), end)
 }
 
 func unpinCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "unpin GROUP NAME", Short: "end a pin", Args: args("GROUP", "NAME"),
+		Use: "unpin GROUP NAME", Short: "remove a pin, so that its recovery point can be pruned", Args: args("GROUP", "NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).UnpinPoint, &adminv1.UnpinPointRequest{Group: args[0], Name: args[1]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "%s is no longer pinned\n", args[1]) })
+			return askAndShow(c.Context(), a, (*admin.Client).UnpinPoint, &adminv1.UnpinPointRequest{Group: args[0], Name: args[1]},
+				func(w io.Writer, r *adminv1.UnpinPointResponse) { fmt.Fprintf(w, "%s is no longer pinned\n", args[1]) })
 		}),
 	}
 }
 
 func confirmCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "confirm GROUP", Short: "say that a jump of time is right, so that pruning goes on", Args: args("GROUP"),
-		Long: "After the writes' time has gone forward by more than a week at once no points are pruned until this is confirmed. Points and holds are then as old as the clocks say. Needs the role keeper, or the local socket.",
+		Use: "confirm GROUP", Short: "confirm that the clocks are correct after a time jump, so that pruning resumes", Args: args("GROUP"),
+		Long: `If the timestamps of a group's writes jump forward by more than a week, pruning stops until you confirm the
+new time. Recovery points and holds then expire by that time. Requires the keeper role or the local socket.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ConfirmClock, &adminv1.ConfirmClockRequest{Group: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "retention reckons with %s\n", stamp(r.Clock)) })
+			return askAndShow(c.Context(), a, (*admin.Client).ConfirmClock, &adminv1.ConfirmClockRequest{Group: args[0]},
+				func(w io.Writer, r *adminv1.ConfirmClockResponse) {
+					fmt.Fprintf(w, "retention now uses %s as the current time\n", stamp(r.Clock))
+				})
 		}),
 	}
 }

@@ -14,17 +14,14 @@ import (
 func retentionPlanCommand(a *app) *cobra.Command {
 	var policy string
 	c := &cobra.Command{
-		Use: "plan GROUP", Short: "what would be kept and dropped now, why, and what it costs", Args: args("GROUP"),
-		Long: "Says what the group's policy, or another one, keeps and drops at this moment, and whether the nodes have room for the history that it asks for. It changes nothing.",
+		Use: "plan GROUP", Short: "preview which recovery points a retention policy keeps and prunes", Args: args("GROUP"),
+		Long: `Shows what the group's policy, or the one in --policy, would keep and prune now, and forecasts whether the
+nodes have enough free space. It changes nothing.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).PlanRetention, &adminv1.PlanRetentionRequest{Group: args[0], Policy: policy})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printRetentionPlan(w, r) })
+			return askAndShow(c.Context(), a, (*admin.Client).PlanRetention, &adminv1.PlanRetentionRequest{Group: args[0], Policy: policy}, printRetentionPlan)
 		}),
 	}
-	c.Flags().StringVar(&policy, "policy", "", "another policy than the group's")
+	c.Flags().StringVar(&policy, "policy", "", "preview this retention policy instead of the group's current one")
 	return c
 }
 
@@ -41,7 +38,7 @@ func printRetentionPlan(w io.Writer, r *adminv1.PlanRetentionResponse) {
 		t.row(d.Reason, number(d.Points), stamp(d.Oldest), stamp(d.Newest))
 	}
 	t.flush()
-	fmt.Fprintf(w, "gives back at most %s\n\n", iec(r.FreesAtMostBytes))
+	fmt.Fprintf(w, "pruning would free at most %s\n\n", iec(r.FreesAtMostBytes))
 	printTiers(w, r.Tiers)
 	fmt.Fprintln(w)
 	printForecast(w, r)
@@ -51,13 +48,13 @@ func printForecast(w io.Writer, r *adminv1.PlanRetentionResponse) {
 	fmt.Fprintf(w, "free space   %s on the nodes\n", iec(r.FreeBytes))
 	switch {
 	case r.GrowthBytesPerDay == 0 && (len(r.Tiers) == 0 || r.Tiers[len(r.Tiers)-1].Points == 0): // none is older than the policy
-		fmt.Fprintln(w, "forecast     too little history to measure its growth")
+		fmt.Fprintln(w, "forecast     there is not enough history yet to measure its growth")
 	case r.GrowthBytesPerDay == 0:
-		fmt.Fprintln(w, "forecast     the history is as long as the policy says")
+		fmt.Fprintln(w, "forecast     the history already covers the policy's full period")
 	case r.ShortAt != nil:
-		fmt.Fprintf(w, "forecast     it grows by %s a day and needs %s more: space ends at %s, when it reaches back %s\n",
+		fmt.Fprintf(w, "forecast     the history grows by %s a day and needs %s more: free space runs out at %s, when the history covers %s\n",
 			iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes), stamp(r.ShortAt), span(time.Duration(r.ShortReachSeconds*float64(time.Second))))
 	default:
-		fmt.Fprintf(w, "forecast     it grows by %s a day and needs %s more: there is room\n", iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes))
+		fmt.Fprintf(w, "forecast     the history grows by %s a day and needs %s more: there is enough free space\n", iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes))
 	}
 }

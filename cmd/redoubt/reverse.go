@@ -17,7 +17,9 @@ import (
 func reverseCommand(a *app) *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
-		Use: "reverse GROUP", Short: "replicate back to the old primary: ship what differs, then follow", Args: args("GROUP"),
+		Use: "reverse GROUP", Short: "start replicating the production disks back to the protected host", Args: args("GROUP"),
+		Long: `Run it on a secondary node after a failover is committed. It sends the host the blocks that differ, then every
+new write, in preparation for "redoubt failback". After a planned failover this starts automatically.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			a.warnIfWaiting(c.Context(), args[0])
 			r, err := ask(c.Context(), a, (*admin.Client).ReverseReplicate, &adminv1.ReverseReplicateRequest{Group: args[0]})
@@ -34,12 +36,12 @@ func reverseCommand(a *app) *cobra.Command {
 				if wait {
 					fmt.Fprintf(w, "\nnext: redoubt failback %s\n", args[0])
 				} else {
-					fmt.Fprintf(w, "\nnext: redoubt failback %[1]s, when redoubt status %[1]s says that it is in sync\n", args[0])
+					fmt.Fprintf(w, "\nnext: redoubt failback %[1]s, once redoubt status %[1]s reports that reverse replication is in sync\n", args[0])
 				}
 			})
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "return when the old primary has everything and is proven equal")
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the host has all writes and its disks are verified")
 	return c
 }
 
@@ -63,13 +65,13 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 		differs += ", a full resynchronisation"
 	}
 	if r.Compares {
-		differs += ", and what a comparison by hashes finds"
+		differs += ", plus any differences found by comparing checksums"
 	}
 	orphan := ""
 	if r.OrphanRecords > 0 {
-		orphan = fmt.Sprintf("%d writes of the old primary, kept as a branch", r.OrphanRecords)
+		orphan = fmt.Sprintf("%d writes that only the host had, saved as a branch", r.OrphanRecords)
 	}
-	fields(w, "to", r.Peer, "histories part at", position(r.Fork), "left behind", orphan, "differs", differs)
+	fields(w, "to", r.Peer, "last common write", position(r.Fork), "left behind", orphan, "differs", differs)
 	for _, d := range r.Disks {
 		fmt.Fprintf(w, "  %s: %s in %d extents\n", d.Name, iec(d.Bytes), len(d.Extents))
 	}
@@ -79,7 +81,7 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 // have to be resumed after every hiccup just the same. --timeout bounds each
 // call, and how long the node that has production may say nothing; not the wait.
 func (a *app) waitInSync(ctx context.Context, group string) error {
-	const op = "wait for reverse replication"
+	const op = "wait for reverse replication of"
 	heard := time.Now()
 	for ctx := range a.poll(ctx, "reverse replication of "+group, group, time.Second) {
 		_, g, err := a.findGroup(ctx, group)
@@ -95,11 +97,11 @@ func (a *app) waitInSync(ctx context.Context, group string) error {
 		case r != nil:
 			heard = time.Now()
 		case g.State != states.ReverseReplicating:
-			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("it ended, the group is %s: %w", g.State, redoubt.ErrState)}
+			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("reverse replication has stopped, and the group is now %s: %w", g.State, redoubt.ErrState)}
 		case a.timeout > 0 && time.Since(heard) >= a.timeout:
-			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s, which has production, does not say how far it is: %w", g.Writer, redoubt.ErrUnavailable),
-				Hint: "redoubt status " + group + " shows what is wrong"}
+			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s, which serves the production disks, is not reporting its progress: %w", g.Writer, redoubt.ErrUnavailable),
+				Hint: "to find the cause, run redoubt status " + group}
 		}
 	}
-	return &redoubt.Error{Op: op, Object: group, Err: ctx.Err(), Hint: "it goes on; redoubt status " + group + " shows how far it is"}
+	return &redoubt.Error{Op: op, Object: group, Err: ctx.Err(), Hint: "reverse replication continues; to see its progress, run redoubt status " + group}
 }

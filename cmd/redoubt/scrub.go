@@ -15,41 +15,38 @@ import (
 func scrubCommand(a *app) *cobra.Command {
 	var now bool
 	c := &cobra.Command{
-		Use: "scrub [NODE]", Short: "how far a master target has verified and repaired what it stores", Args: args("[NODE]"),
+		Use: "scrub [NODE]", Short: "show a node's progress in checking its shards and rebuilding damaged ones", Args: args("[NODE]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).Scrub, &adminv1.ScrubRequest{Node: optional(args, 0), Now: now})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printScrub(w, r, now) })
+			return askAndShow(c.Context(), a, (*admin.Client).Scrub, &adminv1.ScrubRequest{Node: optional(args, 0), Now: now},
+				func(w io.Writer, r *adminv1.ScrubResponse) { printScrub(w, r, now) })
 		}),
 	}
-	c.Flags().BoolVar(&now, "now", false, "begin a pass at once; one that is under way begins again")
+	c.Flags().BoolVar(&now, "now", false, "start a scrub now, or restart the one in progress")
 	return c
 }
 
 func printScrub(w io.Writer, r *adminv1.ScrubResponse, asked bool) {
 	c := r.GetScrub()
 	if asked {
-		fmt.Fprintf(w, "%s begins a scrub of %s\n", r.Node, iec(c.GetTotalBytes()))
+		fmt.Fprintf(w, "%s is starting a scrub of %s\n", r.Node, iec(c.GetTotalBytes()))
 		return
 	}
-	fields(w, "node", r.Node, "scrub", scrubLine(c), "found", findings(c.GetFound()), "pass before", passBefore(c), "repair", repairLine(r.GetRepair()))
+	fields(w, "node", r.Node, "scrub", scrubLine(c), "found", findings(c.GetFound()), "previous pass found", passBefore(c), "repair", repairLine(r.GetRepair()))
 }
 
 // scrubLine says what the scrub does now.
 func scrubLine(c *adminv1.Scrub) string {
 	if c.GetRate() == 0 {
-		return "switched off (target.scrub.rate)"
+		return "disabled by target.scrub.rate"
 	}
-	pace := fmt.Sprintf("at most %s/s, a pass takes %s, one every %s", iec(c.Rate), seconds(c.GetPassSeconds()), seconds(c.IntervalSeconds))
+	pace := fmt.Sprintf("limited to %s/s, a full pass takes %s and starts every %s", iec(c.Rate), seconds(c.GetPassSeconds()), seconds(c.IntervalSeconds))
 	switch {
 	case c.Running:
 		return fmt.Sprintf("pass %d, %s of %s (%s); %s", c.Pass, iec(c.DoneBytes), iec(c.TotalBytes), percent(min(c.DoneBytes, c.TotalBytes), c.TotalBytes), pace)
 	case c.Pass == 0:
 		return "no pass yet; " + pace
 	}
-	return fmt.Sprintf("pass %d was over %s, the next begins %s; %s", c.Pass, stamp(c.Finished), stamp(c.Next), pace)
+	return fmt.Sprintf("pass %d finished at %s, the next starts at %s; %s", c.Pass, stamp(c.Finished), stamp(c.Next), pace)
 }
 
 func passBefore(c *adminv1.Scrub) string {
@@ -69,10 +66,10 @@ func findings(f *adminv1.ScrubFindings) string {
 	}
 	add(f.GetRotten(), "corrupt")
 	add(f.GetMissing(), "missing")
-	add(f.GetOrphans(), "that no manifest names at present")
-	add(f.GetDeleted(), "deleted that none ever will")
+	add(f.GetOrphans(), "unreferenced shards kept for now")
+	add(f.GetDeleted(), "obsolete shards deleted")
 	add(f.GetFiles(), "log files repaired")
-	add(f.GetRuns(), "runs of the index to be built again")
+	add(f.GetRuns(), "parts of the index to be rebuilt")
 	return strings.Join(out, ", ")
 }
 
@@ -82,14 +79,14 @@ func repairLine(r *adminv1.Repair) string {
 		return ""
 	}
 	if r.MissingSegments == 0 {
-		return fmt.Sprintf("nothing missing; %d shards rebuilt since the start", r.RepairedShards)
+		return fmt.Sprintf("no shards are missing; %d rebuilt since redoubtd started", r.RepairedShards)
 	}
 	line := fmt.Sprintf("%d shards (%s) to be rebuilt, %s/s of at most %s/s (%s)", r.MissingSegments, iec(r.MissingBytes), iec(uint64(r.BytesPerSecond)), iec(r.AllowedBytesPerSecond), r.Pace)
 	if r.EtaSeconds != nil {
 		line += ", done in about " + seconds(r.GetEtaSeconds())
 	}
 	if r.BareSegments > 0 {
-		line += fmt.Sprintf("; %d of them may lose no further shard and come first", r.BareSegments)
+		line += fmt.Sprintf("; %d of them belong to segments without redundancy and are rebuilt first", r.BareSegments)
 	}
 	if r.FailedSegments > 0 {
 		line += fmt.Sprintf("; %d could not be rebuilt: %s", r.FailedSegments, r.LastError)
@@ -121,7 +118,7 @@ func keptNote(j *adminv1.Journal, safe uint64) string {
 	case j == nil || j.WholeLsn >= safe:
 		return ""
 	case j.GaveUpLsn > j.WholeLsn:
-		return fmt.Sprintf("the secondary has %d to %d without all shards; the journal is nearly full and kept only what is above %d of them (%s)", j.WholeLsn+1, safe, j.GaveUpLsn, iec(j.KeptBytes))
+		return fmt.Sprintf("writes %d to %d are not yet fully redundant at the secondary site; the journal is nearly full and keeps only those after LSN %d (%s)", j.WholeLsn+1, safe, j.GaveUpLsn, iec(j.KeptBytes))
 	}
-	return fmt.Sprintf("the secondary has %d to %d without all shards: the journal keeps them (%s) until it has", j.WholeLsn+1, safe, iec(j.KeptBytes))
+	return fmt.Sprintf("writes %d to %d are not yet fully redundant at the secondary site; the journal keeps them (%s) until they are", j.WholeLsn+1, safe, iec(j.KeptBytes))
 }

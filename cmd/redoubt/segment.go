@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -12,19 +13,16 @@ import (
 
 func segmentCommand(a *app) *cobra.Command {
 	dump := &cobra.Command{
-		Use: "dump DIR", Short: "print a line per shard", Args: args("DIR"),
+		Use: "dump DIR", Short: "print one line for each shard", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
-			if a.json {
-				return dumpLines(a, args[0])
-			}
-			return segment.Dump(vfs.OS, args[0], a.out)
+			return a.printDump(args[0], func(w io.Writer) error { return segment.Dump(vfs.OS, args[0], w) })
 		}),
 	}
 	verify := &cobra.Command{
-		Use: "verify DIR", Short: "read all shards and check every checksum", Args: args("DIR"),
+		Use: "verify DIR", Short: "check the checksums of all shards", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return verifySegments(a, args[0]) }),
 	}
-	return parent("segment", "read a master target's shard log offline", dump, verify)
+	return parent("segment", "inspect a node's shard log offline (DIR is DATA_DIR/target/shards)", dump, verify)
 }
 
 type segmentReport struct {
@@ -52,28 +50,13 @@ func verifySegments(a *app, dir string) error {
 	for _, d := range r.Damage {
 		out.Damage = append(out.Damage, segmentDamage{d.File, d.Off, d.Len, d.Reason})
 	}
-	bad := damage(nil, "verify shard log", dir, len(out.Damage), "a node rebuilds corrupt shards from the others: redoubt node scrub NODE --now. A shard that it has rebuilt is listed until its file is compacted")
+	bad := damage(nil, "verify shard log", dir, len(out.Damage), "run redoubt node scrub NODE --now to rebuild corrupt shards from the other nodes; a rebuilt shard is still reported here until its old file is compacted")
 	if a.json {
 		return errors.Join(a.printJSON(out), bad)
 	}
 	fmt.Fprintf(a.out, "%d shards in %d files, %s, %d deleted\n", r.Shards, r.Files, iec(uint64(r.Bytes)), r.Deleted)
 	for _, d := range out.Damage {
-		fmt.Fprintf(a.out, "damage: %s at %d, %d bytes: %s\n", d.File, d.Offset, d.Length, d.Reason)
+		fmt.Fprintf(a.out, "damage: %s at offset %d, %d bytes: %s\n", d.File, d.Offset, d.Length, d.Reason)
 	}
 	return bad
-}
-
-// dumpLines wraps the text dump into a JSON document.
-func dumpLines(a *app, dir string) error {
-	var b lines
-	if err := segment.Dump(vfs.OS, dir, &b); err != nil {
-		return err
-	}
-	return a.printJSON(dumped{dir, b.all()})
-}
-
-// dumped is the JSON document of a dump that is text.
-type dumped struct {
-	Dir   string   `json:"dir"`
-	Lines []string `json:"lines"`
 }

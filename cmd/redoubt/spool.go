@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,14 +17,14 @@ import (
 
 func spoolCommand(a *app) *cobra.Command {
 	dump := &cobra.Command{
-		Use: "dump DIR", Short: "print a line per file and delta", Args: args("DIR"),
+		Use: "dump DIR", Short: "print one line for each spool file and each batch of writes in it", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return dumpSpools(a, args[0]) }),
 	}
 	verify := &cobra.Command{
-		Use: "verify DIR", Short: "read all deltas and check every checksum", Args: args("DIR"),
+		Use: "verify DIR", Short: "check the checksums of all spooled writes", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return verifySpools(a, args[0]) }),
 	}
-	return parent("spool", "read a relay's spools offline", dump, verify)
+	return parent("spool", "inspect a relay's spools offline (DIR is DATA_DIR/relay or a directory in it)", dump, verify)
 }
 
 type spoolReport struct {
@@ -32,7 +33,7 @@ type spoolReport struct {
 }
 
 func (r spoolReport) err() error {
-	return damage(nil, "read spools", r.Dir, len(r.Damage), "when the relay comes to the damage, the host ships those writes again, or what they changed")
+	return damage(nil, "verify the spools in", r.Dir, len(r.Damage), "when the relay reaches the damaged data, the protected host resends those writes or the blocks that they changed")
 }
 
 func (r spoolReport) printDamage(w io.Writer) {
@@ -55,25 +56,20 @@ func checkSpools(dir string, dump io.Writer) (spoolReport, error) {
 		return nil
 	})
 	if errors.Is(err, fs.ErrNotExist) || err == nil && r.Files == 0 && !ofRelay {
-		err = &redoubt.Error{Op: "read spools", Object: dir, Err: redoubt.ErrNotFound, Hint: "name DATA_DIR/relay of a relay that does not run, or a folder in it"}
+		err = &redoubt.Error{Op: "read the spools in", Object: dir, Err: redoubt.ErrNotFound, Hint: "give the DATA_DIR/relay directory of a stopped relay, or one of its subdirectories"}
 	}
 	return r, err
 }
 
 func dumpSpools(a *app, dir string) error {
-	var b lines
-	w := io.Writer(&b)
-	if !a.json {
-		w = a.out
-	}
-	r, err := checkSpools(dir, w)
-	if err != nil {
+	var r spoolReport
+	err := a.printDump(dir, func(w io.Writer) (err error) {
+		if r, err = checkSpools(dir, w); err == nil {
+			r.printDamage(w)
+		}
 		return err
-	}
-	if r.printDamage(w); a.json {
-		err = a.printJSON(dumped{dir, b.all()})
-	}
-	return errors.Join(err, r.err())
+	})
+	return cmp.Or(err, r.err())
 }
 
 func verifySpools(a *app, dir string) error {
@@ -84,7 +80,7 @@ func verifySpools(a *app, dir string) error {
 	if a.json {
 		return errors.Join(a.printJSON(r), r.err())
 	}
-	fmt.Fprintf(a.out, "%d deltas in %d files, %s\n", r.Deltas, r.Files, iec(uint64(r.Bytes)))
+	fmt.Fprintf(a.out, "%d batches of writes in %d files, %s\n", r.Deltas, r.Files, iec(uint64(r.Bytes)))
 	r.printDamage(a.out)
 	return r.err()
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -20,26 +19,26 @@ func statusCommand(a *app) *cobra.Command {
 	var every time.Duration
 	var count int
 	c := &cobra.Command{
-		Use: "status [GROUP]", Short: "the node, its groups and the cluster", Args: args("[GROUP]"),
+		Use: "status [GROUP]", Short: "show the state and health of this daemon, its groups and the cluster", Args: args("[GROUP]"),
+		Long: `HEAD is the newest known write, and SAFE the newest write stored at the secondary site. LAG is the age of the
+oldest unreplicated write (the RPO); "one-site" means that new writes exist only at the secondary site after a
+failover. The lines below the table explain any HEALTH other than Normal.
+
+--watch adds request rates and 99th-percentile latencies (P99). UNSHIPPED counts unreplicated writes,
+UNAPPLIED is journal data not yet written to the images, COMMIT/S and RECORDS are journal commits per second
+and records per commit, SHIPPED is the compressed replication rate, and LINK the measured capacity of the
+link.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if !watch {
-				return a.status(c.Context(), optional(args, 0))
+				return askAndShow(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: optional(args, 0)}, printStatus)
 			}
 			return a.watchStatus(c.Context(), optional(args, 0), every, count)
 		}),
 	}
-	c.Flags().BoolVarP(&watch, "watch", "w", false, "show rates between two looks, until interrupted")
-	c.Flags().DurationVar(&every, "every", time.Second, "how often, with --watch")
-	c.Flags().IntVar(&count, "count", 0, "end after so many looks, with --watch; 0: never")
+	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh the status until interrupted, and show I/O and replication rates")
+	c.Flags().DurationVar(&every, "every", time.Second, "refresh interval for --watch")
+	c.Flags().IntVar(&count, "count", 0, "with --watch, exit after this many refreshes (default: never)")
 	return c
-}
-
-func (a *app) status(ctx context.Context, group string) error {
-	st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
-	if err != nil {
-		return err
-	}
-	return a.show(st, func(w io.Writer) { printStatus(w, st) })
 }
 
 func printStatus(w io.Writer, st *adminv1.GetStatusResponse) {
@@ -52,25 +51,24 @@ func printStatus(w io.Writer, st *adminv1.GetStatusResponse) {
 	for _, r := range n.GetHealth().GetReasons() {
 		fmt.Fprintf(w, "%s: %s\n", n.GetName(), worry(r))
 	}
+	printNotes(w, st, runLines(st.GetOperations()))
+	if len(st.Cluster) > 0 || slices.Contains(n.GetRoles(), "target") {
+		fmt.Fprintln(w)
+		printNodes(w, st)
+	}
+}
+
+// printNotes prints the lines below the table of groups, including those of plan runs, and the relays.
+func printNotes(w io.Writer, st *adminv1.GetStatusResponse, runs []string) {
 	for _, g := range st.Groups {
-		for _, line := range concerns(n, g) {
+		for _, line := range concerns(st.GetNode(), g) {
 			fmt.Fprintf(w, "%s: %s\n", g.Id, line)
 		}
 	}
-	for _, line := range runLines(st.GetOperations()) {
-		fmt.Fprintln(w, line)
-	}
-	for _, line := range nodeConcerns(st.GetHealing()) {
+	for _, line := range slices.Concat(runs, nodeConcerns(st.GetHealing())) {
 		fmt.Fprintln(w, line)
 	}
 	printWays(w, st)
-	if len(st.Cluster) > 0 {
-		fmt.Fprintln(w)
-		printNodes(w, st)
-	} else if slices.Contains(n.GetRoles(), "target") {
-		fmt.Fprintln(w)
-		printNodes(w, st)
-	}
 }
 
 func printGroups(w io.Writer, st *adminv1.GetStatusResponse) {
@@ -100,9 +98,9 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	add := func(format string, v ...any) { out = append(out, fmt.Sprintf(format, v...)) }
 	out = append(append(out, worries(n, g)...), standing(g)...)
 	if m := g.GetMachine(); m.GetName() != "" && m.Host != "" {
-		add("machine %s at %s: %s", m.Name, m.Host, m.State)
+		add("VM %s on %s: %s", m.Name, m.Host, m.State)
 	} else if m.GetName() != "" {
-		add("machine %s", m.Name)
+		add("VM %s", m.Name)
 	}
 	if g.Error != "" {
 		add("FAILED: %s", g.Error)
@@ -118,15 +116,15 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	}
 	out = append(out, overflowNotes(g)...)
 	if g.ResyncReason != "" {
-		add("RESYNCHRONISATION NEEDED: %s; new writes are not replicated: redoubt resync %s (at the secondary)", g.ResyncReason, g.Id)
+		add("RESYNCHRONISATION NEEDED: %s; new writes are not replicated until you run redoubt resync %s on a secondary node", g.ResyncReason, g.Id)
 	}
 	if l := g.GetDelays().GetLimit(); l != "" {
-		add("held back by %s", l)
+		add("replication is throttled by %s", l)
 	}
 	if c := g.GetCopy(); c.GetComparing() && !c.Complete && g.BaselineLsn == 0 {
-		add("comparing, %s of %s (%s), %s differed; no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
+		add("comparing the disks at both sites, %s of %s (%s), %s differed; no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
 	} else if c.GetComparing() && !c.Complete {
-		add("resynchronising, %s of %s compared (%s), %s differed; earlier recovery points stay", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
+		add("resynchronising, %s of %s compared (%s), %s differed; earlier recovery points are kept", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
 	} else if c != nil && !c.Complete && c.TotalBytes == 0 {
 		add("copying, nothing copied yet; no recovery point yet")
 	} else if c != nil && !c.Complete {
@@ -144,18 +142,18 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	}
 	if r := g.GetReverse(); r != nil {
 		if r.InSync {
-			add("reverse replication to %s is in sync: redoubt failback %s is short", r.Peer, g.Id)
+			add("reverse replication to %s is in sync; redoubt failback %s will need only a short pause", r.Peer, g.Id)
 		} else {
 			add("reverse replication to %s, %s of %s (%s)", r.Peer, iec(r.BytesCopied), iec(r.BytesToCopy), percent(r.BytesCopied, r.BytesToCopy))
 		}
 	}
 	if b := g.GetBookmarks(); b.GetFrozenSince() != nil {
-		add("frozen for a bookmark for %s", age(n.GetNow(), b.FrozenSince))
+		add("applications have been frozen for %s to take a bookmark", age(n.GetNow(), b.FrozenSince))
 	} else if b.GetError() != "" {
-		add("last bookmark: %s", b.Error)
+		add("problem with the last bookmark: %s", b.Error)
 	}
 	if c := g.GetLastCheck(); c != nil && !c.Passed && !c.NotRun {
-		add("the last recovery check FAILED: %s, of %s; redoubt check receipt %s", c.Script, position(&adminv1.Position{Epoch: c.Epoch, Lsn: c.Lsn}), g.Id)
+		add("the last recovery check FAILED: %s, at recovery point %s; for details, run redoubt check receipt %s", c.Script, position(&adminv1.Position{Epoch: c.Epoch, Lsn: c.Lsn}), g.Id)
 	}
 	if g.ReadOnly {
 		add("read-only: %s", g.ReadOnlyReason)
@@ -163,10 +161,10 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	if r := g.GetRedundancy(); r != nil && r.DegradedSegments > 0 {
 		add("degraded: %d of %d segments have fewer than %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
 		if r.LostSegments > 0 {
-			add("%d of these are lost: too few of their shards are left", r.LostSegments)
+			add("%d of these segments cannot be recovered: too few of their shards are left", r.LostSegments)
 		}
 		if r.BareSegments > r.LostSegments {
-			add("%d of these are without redundancy: the loss of another shard would lose them", r.BareSegments-r.LostSegments)
+			add("%d of these segments have no redundancy: losing one more shard would make them unrecoverable", r.BareSegments-r.LostSegments)
 		}
 	}
 	if note := keptNote(g.GetJournal(), g.GetCommitted().GetLsn()); note != "" && g.Role == states.RoleSource && g.GetJournal().GetWholeLsn() > 0 {
@@ -188,7 +186,7 @@ func otherSide(g *adminv1.Group) string {
 	case g.GetLink().GetPeer() != "":
 		return g.GetLink().GetPeer()
 	case g.Role == states.RoleTarget:
-		return "the source"
+		return "the protected host"
 	}
-	return "the secondary"
+	return "the secondary site"
 }

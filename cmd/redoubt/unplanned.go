@@ -16,11 +16,12 @@ func unplannedCommand(a *app) *cobra.Command {
 	var node string
 	var hydrate, dryRun bool
 	l, relays := &launch{app: a}, &relayWait{app: a}
-	c := pointCommand(a, "unplanned GROUP", "the source is lost: open a point as the new production",
-		`Raises the group's epoch, so that the old source may not write any more, and opens
-the point as writable disks. Until commit another point can be chosen, or all of it cancelled.
-After the commit it is for a node that is lost with the production that it had: another node
-opens what is stored, and that is final.`,
+	c := pointCommand(a, "unplanned GROUP", "move production to the secondary site when the protected host is lost",
+		`Run it on a secondary node. It fences the host and opens a recovery point as the production disks. Writes that
+were not replicated are lost. Until you commit the failover, you can choose another point or cancel it.
+
+After the commit, use it again only if the node that serves the production disks is lost. Another node then
+opens the stored data, and that failover is final at once.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {
 				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine})
@@ -54,15 +55,15 @@ opens what is stored, and that is final.`,
 	l.flags(c)
 	relays.flag(c)
 	dryRunChecksFlag(c, &dryRun)
-	c.Flags().StringVar(&node, "node", "", "the master target to open it on; default: the one that is asked")
+	c.Flags().StringVar(&node, "node", "", "node that serves the disks (default: the node that receives the command)")
 	return c
 }
 
 func changeCommand(a *app) *cobra.Command {
 	var hydrate bool
 	l := &launch{app: a}
-	c := pointCommand(a, "change GROUP", "choose another point, before the commit",
-		"Opens another point instead of the one that was failed over to. What was written since then to the old one is thrown away.",
+	c := pointCommand(a, "change GROUP", "switch an uncommitted failover to another recovery point",
+		"Opens another recovery point as the production disks. Everything written since the failover is discarded.",
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			r, err := ask(ctx, a, (*admin.Client).ChangeRecoveryPoint, &adminv1.ChangeRecoveryPointRequest{Group: group, Point: at, Hydrate: hydrate, NoMachine: l.noMachine})
 			if err != nil {
@@ -77,5 +78,5 @@ func changeCommand(a *app) *cobra.Command {
 }
 
 func hydrateFlag(c *cobra.Command, on *bool) {
-	c.Flags().BoolVar(on, "hydrate", false, "copy the disks to the exporting node in the background, so that reads need no other; also by target.hydrate of its configuration")
+	c.Flags().BoolVar(on, "hydrate", false, "copy the disks to the serving node in the background, so that reads do not depend on other nodes (see also target.hydrate)")
 }

@@ -19,14 +19,13 @@ func verifyCommand(a *app) *cobra.Command {
 	var at string
 	var stop, start, changed bool
 	c := &cobra.Command{
-		Use: "verify GROUP", Short: "compare source and secondary by hashes of blocks", Args: args("GROUP"),
-		Long: `Compares the disks at the source with what the secondary has, while they are
-written to, and waits for the result. Blocks that are written to just then are
-compared at a later position. It exits with 7 if any block differs. The daemon
-does the same in the background, every week unless verify.every says otherwise.
+		Use: "verify GROUP", Short: "compare the disks at both sites by their checksums", Args: args("GROUP"),
+		Long: `Run it at either site. It compares the host's disks with the secondary site's copy in blocks of 4 KiB while
+they stay in use, lists up to 1000 ranges that differ, and exits with 7 if there are any. Ctrl-C does not stop
+it; --stop does. redoubtd also verifies in the background, weekly unless verify.every is set.
 
-With --at nothing is compared: the root hash of that point is computed at the
-secondary, and must be what an earlier verification found for the same point.`,
+With --at, the sites are not compared. The secondary site computes the root hash of that recovery point, a
+SHA-256 over all its disks, and the exit code is 7 if an earlier verification found a different hash.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			req := &adminv1.VerifyRequest{Group: args[0], At: at, Stop: stop, Changed: changed}
 			if at != "" {
@@ -47,10 +46,10 @@ secondary, and must be what an earlier verification found for the same point.`,
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&at, "at", "", "compute the root hash of this point instead")
-	f.BoolVar(&changed, "changed", false, "read only what was written, or has come into doubt, since it was last read")
-	f.BoolVar(&start, "no-wait", false, "do not wait for the result: redoubt status shows it")
-	f.BoolVar(&stop, "stop", false, "give up what is under way")
+	f.StringVar(&at, "at", "", "compute the root hash of this recovery point instead of comparing the sites")
+	f.BoolVar(&changed, "changed", false, "read only the blocks that were written, or may have changed, since they were last verified")
+	f.BoolVar(&start, "no-wait", false, "start the verification and return; redoubt status shows the result")
+	f.BoolVar(&stop, "stop", false, "stop the verification that is in progress")
 	return c
 }
 
@@ -69,7 +68,7 @@ func (a *app) fixPoint(ctx context.Context, group, at string) (string, error) {
 		return "", err
 	}
 	if r.Latest == nil {
-		return "", &redoubt.Error{Op: "verify point of", Object: group, Err: redoubt.ErrNotFound, Hint: "there is no recovery point yet"}
+		return "", &redoubt.Error{Op: "verify a recovery point of", Object: group, Err: redoubt.ErrNotFound, Hint: "the group has no recovery point yet"}
 	}
 	return position(r.Latest.Position), nil
 }
@@ -95,7 +94,7 @@ func (a *app) awaitVerify(ctx context.Context, req *adminv1.VerifyRequest, began
 
 func printVerifying(w io.Writer, group string, st *adminv1.VerifyStatus) {
 	if !st.GetRunning() {
-		fmt.Fprintf(w, "%s: no verification is under way\n", group)
+		fmt.Fprintf(w, "%s: no verification is in progress\n", group)
 		return
 	}
 	fmt.Fprintf(w, "%s: verifying, %s of %s (%s)\n", group, iec(st.DoneBlocks*verifyBlock), iec(st.AllBlocks*verifyBlock), percent(st.DoneBlocks, st.AllBlocks))
@@ -110,13 +109,13 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 	if st.GetError() != "" || v == nil || v.Started.AsTime().Before(began) {
 		cause := fmt.Errorf("%s: %w", strings.TrimPrefix(st.GetError(), "verify group "+group+": "), redoubt.ErrUnavailable)
 		if st.GetError() == "" {
-			cause = fmt.Errorf("the node was restarted meanwhile: %w", redoubt.ErrUnavailable)
+			cause = fmt.Errorf("redoubtd was restarted during the verification: %w", redoubt.ErrUnavailable)
 		}
 		return &redoubt.Error{Op: "verify", Object: group, Err: cause, Hint: st.GetHint()}
 	}
 	if err := a.show(st, func(w io.Writer) {
 		if st.RepairedBytes > 0 {
-			fmt.Fprintf(w, "rewrote %s from the secondary; the earlier content is in branch %s\n\n", iec(st.RepairedBytes), cmp.Or(st.RepairBranch, "(none)"))
+			fmt.Fprintf(w, "rewrote %s with data from the secondary site; the previous content is saved in branch %s\n\n", iec(st.RepairedBytes), cmp.Or(st.RepairBranch, "(none)"))
 		}
 		printVerification(w, group, v)
 	}); err != nil {
@@ -125,17 +124,17 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 	switch {
 	case v.DifferingBlocks > 0:
 		_, g, _ := a.findGroup(ctx, group) // without the state, the hint is the writer's
-		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
+		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ between the sites: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
 			Hint: admin.DifferenceHint(group, g.GetState(), v)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
-		return &redoubt.Error{Op: "verify point of", Object: group, Err: fmt.Errorf("its root was %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
-			Hint: "the point is not what it was; look at `redoubt node scrub`, and choose another point"}
+		return &redoubt.Error{Op: "verify a recovery point of", Object: group, Err: fmt.Errorf("an earlier verification found a different root hash, %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
+			Hint: "the stored data of this recovery point has changed; check the nodes with redoubt node scrub, and use another point"}
 	}
 	if !v.Compared && !a.json {
 		if st.EarlierRoot == "" {
-			fmt.Fprintln(a.out, "no earlier verification of this point is remembered to compare the root with")
+			fmt.Fprintln(a.out, "there is no earlier root hash of this recovery point to compare with")
 		} else {
-			fmt.Fprintln(a.out, "the root is that of the earlier verification")
+			fmt.Fprintln(a.out, "the root hash matches the earlier verification")
 		}
 	}
 	return nil
@@ -145,9 +144,9 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 	took := v.Finished.AsTime().Sub(v.Started.AsTime())
 	moved, unsettled, result := "", "", ""
 	if v.Compared {
-		moved = fmt.Sprintf("%d blocks were written to and compared later, in %d passes", v.MovedBlocks, v.Passes)
+		moved = fmt.Sprintf("%d blocks changed during the verification and were compared later, in %d passes", v.MovedBlocks, v.Passes)
 		if v.UnsettledBlocks > 0 {
-			unsettled = fmt.Sprintf("%d blocks (%s) were written to each time and not compared", v.UnsettledBlocks, iec(v.UnsettledBlocks*verifyBlock))
+			unsettled = fmt.Sprintf("%d blocks (%s) changed during every pass and could not be compared", v.UnsettledBlocks, iec(v.UnsettledBlocks*verifyBlock))
 		}
 		if result = "equal"; v.UnsettledBlocks > 0 {
 			result = "equal, except for the unsettled blocks"
@@ -158,7 +157,7 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 	}
 	link := ""
 	if v.HashBytes > 0 {
-		link = fmt.Sprintf("%s of hashes over the link, %s read at the source", iec(v.HashBytes), iec(v.ReadBytes))
+		link = fmt.Sprintf("%s of checksums transferred, %s read on the protected host", iec(v.HashBytes), iec(v.ReadBytes))
 	}
 	fields(w, "group", group, "point", fmt.Sprintf("%d:%d", v.Epoch, v.Lsn), "root", v.Root, "blocks", fmt.Sprintf("%d of 4 KiB (%s)", v.Blocks, iec(v.Blocks*verifyBlock)),
 		"moved", moved, "unsettled", unsettled, "result", result, "took", span(took), "link", link)
@@ -181,22 +180,22 @@ func verifyNote(st *adminv1.VerifyStatus, now time.Time) string {
 	case st.GetError() != "":
 		return "the last verification failed: " + st.Error
 	case v == nil && st.GetBackground():
-		return "not yet; the first pass has reached " + percent(st.DoneBlocks, st.AllBlocks)
+		return "not verified yet; the first verification has reached " + percent(st.DoneBlocks, st.AllBlocks)
 	case v == nil:
 		return ""
 	case v.DifferingBlocks > 0:
 		return fmt.Sprintf("%d blocks (%s) DIFFER at %d:%d, found %s ago", v.DifferingBlocks, iec(v.DifferingBlocks*verifyBlock), v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
 	}
-	return fmt.Sprintf("equal at %d:%d, %s ago", v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
+	return fmt.Sprintf("both sites were equal at %d:%d, %s ago", v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
 }
 
 // lastProof says how well the content of a recovery point was proven at the time now.
 func lastProof(st *adminv1.VerifyStatus, now time.Time) string {
 	v := st.GetLast()
 	if v == nil {
-		return "last proof: none; the source's disks were never compared with the secondary"
+		return "last verification: none; the host's disks were never compared with the secondary site"
 	}
-	text := "last proof: " + verifyNote(&adminv1.VerifyStatus{Last: v}, now)
+	text := "last verification: " + verifyNote(&adminv1.VerifyStatus{Last: v}, now)
 	if st.GetSuspicion() != "" {
 		text += "; since then: " + st.Suspicion
 	}
@@ -208,14 +207,14 @@ func proofNote(r *adminv1.Reverse) string {
 	p, note := r.GetProof(), ""
 	switch {
 	case p.GetProven() != nil:
-		note = "the old primary is proven equal"
+		note = "the host's disks are verified to match the production disks"
 	case p.GetAllBlocks() > 0:
-		note = "proving that the old primary is equal: " + percent(p.DoneBlocks, p.AllBlocks)
+		note = "verifying the host's disks for the failback: " + percent(p.DoneBlocks, p.AllBlocks)
 	case p.GetError() != "":
-		note = "the old primary is not proven equal: " + p.Error
+		note = "the host's disks could not be verified for the failback: " + p.Error
 	}
 	if note != "" && p.GetRepairedBytes() > 0 {
-		note += fmt.Sprintf("; %s differed and were repaired, earlier content in branch %s", iec(p.RepairedBytes), cmp.Or(p.Branch, "(none)"))
+		note += fmt.Sprintf("; %s differed and were repaired; the previous content is saved in branch %s", iec(p.RepairedBytes), cmp.Or(p.Branch, "(none)"))
 	}
 	return note
 }

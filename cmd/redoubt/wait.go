@@ -131,7 +131,7 @@ func (w *wait) look(ctx context.Context) (activity string, obstacles []string) {
 	defer c.Close()
 	st, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{})
 	if err != nil {
-		return "", []string{"redoubtd does not report its status: " + err.Error()}
+		return "", []string{"cannot get the status from redoubtd: " + err.Error()}
 	}
 	escapeLineBreaks(st)
 	ofNode := map[string]bool{}

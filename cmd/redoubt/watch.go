@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/rates"
 )
 
 // watchStatus shows rates between two looks. It goes on when the node does not
@@ -27,7 +28,7 @@ func (a *app) watchStatus(ctx context.Context, group string, every time.Duration
 	for n := range ticks(ctx, max(every, 100*time.Millisecond)) {
 		st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
 		if err == nil {
-			fillRates(old, st)
+			rates.Fill(old, st)
 			old = st
 			err = show(st)
 		}
@@ -77,15 +78,7 @@ func printWatch(w io.Writer, st *adminv1.GetStatusResponse) {
 	if t != nil {
 		t.flush()
 	}
-	for _, g := range st.Groups {
-		for _, line := range concerns(n, g) {
-			fmt.Fprintf(w, "%s: %s\n", g.Id, line)
-		}
-	}
-	for _, line := range nodeConcerns(st.GetHealing()) {
-		fmt.Fprintln(w, line)
-	}
-	printWays(w, st)
+	printNotes(w, st, nil)
 	if len(st.Cluster) > 0 {
 		fmt.Fprintln(w)
 		printNodes(w, st)

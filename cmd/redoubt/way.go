@@ -79,9 +79,9 @@ func arrow(l *adminv1.Leg) string {
 
 func wayNotes(way *adminv1.Way) (out []string) {
 	if l := way.Legs[len(way.Legs)-1]; l.Error != "" {
-		out = append(out, "the relay cannot deliver: "+l.Error)
+		out = append(out, "the relay cannot deliver to the secondary site: "+l.Error)
 	} else if l.HeldBy != "" {
-		out = append(out, "the relay is held back by "+l.HeldBy)
+		out = append(out, "the relay is throttled by "+l.HeldBy)
 	}
 	var holders []string
 	for _, u := range way.Relays {
@@ -92,17 +92,17 @@ func wayNotes(way *adminv1.Way) (out []string) {
 	relay := "the relay"
 	if len(holders) > 1 {
 		relay = "both relays"
-		out = append(out, "relays "+strings.Join(holders, " and ")+" take the same writes")
+		out = append(out, "relays "+strings.Join(holders, " and ")+" each receive a copy of every write")
 	}
 	if e := way.Entrusted; e != nil {
 		since := ""
 		if e.Since != nil {
 			since = " (" + iec(e.Bytes) + ") since " + e.Since.AsTime().Format(time.RFC3339)
 		}
-		out = append(out, fmt.Sprintf("would be lost with %s: the recovery points of %d writes%s, up to LSN %d; the host's disks have their result",
+		out = append(out, fmt.Sprintf("losing %s would lose the recovery points of %d writes%s, up to LSN %d; the data itself is also on the host's disks",
 			relay, e.Writes, since, e.UpToLsn))
 	} else if way.SafeAt == "relay" && !slices.ContainsFunc(way.Backlogs, (*adminv1.Backlog).GetSilent) {
-		out = append(out, "nothing would be lost with "+relay+" at present")
+		out = append(out, "losing "+relay+" now would lose no writes or recovery points")
 	}
 	return out
 }

@@ -1,4 +1,5 @@
-package main
+// Package rates computes rates from the counters in two status reports of a daemon.
+package rates
 
 import (
 	"time"
@@ -10,9 +11,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/histogram"
 )
 
-// fillRates computes the rates of st from what was counted since old, by the
-// node's own clock. Where a counter began again there are none.
-func fillRates(old, st *adminv1.GetStatusResponse) {
+// Fill sets the rates in st from the change since old, by the daemon's own clock. Where a counter
+// was reset, the rates stay unset.
+func Fill(old, st *adminv1.GetStatusResponse) {
 	seconds := st.GetNode().GetNow().AsTime().Sub(old.GetNode().GetNow().AsTime()).Seconds()
 	if old.GetNode() == nil || seconds <= 0 || !proto.Equal(old.GetNode().GetStarted(), st.GetNode().GetStarted()) {
 		return
@@ -50,28 +51,28 @@ func sameDisk(g *adminv1.Group, d *adminv1.Disk) *adminv1.DiskFigures {
 	return nil
 }
 
-// pace turns two looks at counters into rates.
-type pace struct {
+// interval turns two samples of counters into rates.
+type interval struct {
 	seconds float64
-	broken  bool // a counter began again
+	reset   bool // a counter started again from zero
 }
 
-func (p *pace) of(old, now uint64) float64 {
+func (p *interval) of(old, now uint64) float64 {
 	if now < old {
-		p.broken = true
+		p.reset = true
 		return 0
 	}
 	return float64(now-old) / p.seconds
 }
 
-func (p *pace) between(old, now *adminv1.Histogram) histogram.Snapshot {
+func (p *interval) between(old, now *adminv1.Histogram) histogram.Snapshot {
 	d, ok := admin.ToHistogram(now).Since(admin.ToHistogram(old))
-	p.broken = p.broken || !ok
+	p.reset = p.reset || !ok
 	return d
 }
 
-// p99 returns, in seconds, what 99 of 100 values of nanoseconds do not exceed.
-func (p *pace) p99(old, now *adminv1.Histogram) *float64 {
+// p99 returns the 99th percentile, in seconds, of values in nanoseconds.
+func (p *interval) p99(old, now *adminv1.Histogram) *float64 {
 	v, ok := p.between(old, now).Quantile(0.99)
 	if !ok {
 		return nil
@@ -80,7 +81,7 @@ func (p *pace) p99(old, now *adminv1.Histogram) *float64 {
 }
 
 func diskRates(old, now *adminv1.DiskFigures, seconds float64) *adminv1.DiskRates {
-	p := pace{seconds: seconds}
+	p := interval{seconds: seconds}
 	r := &adminv1.DiskRates{
 		Seconds: seconds, Reads: p.of(old.Reads, now.Reads), ReadBytes: p.of(old.ReadBytes, now.ReadBytes),
 		Writes:     p.of(old.Writes+old.Zeroes+old.Trims, now.Writes+now.Zeroes+now.Trims),
@@ -89,20 +90,20 @@ func diskRates(old, now *adminv1.DiskFigures, seconds float64) *adminv1.DiskRate
 		WriteP99Seconds: p.p99(old.WriteLatencyNs, now.WriteLatencyNs),
 		FlushP99Seconds: p.p99(old.FlushLatencyNs, now.FlushLatencyNs),
 	}
-	if p.broken {
+	if p.reset {
 		return nil
 	}
 	return r
 }
 
 func journalRates(old, now *adminv1.JournalFigures, seconds float64) *adminv1.JournalRates {
-	p := pace{seconds: seconds}
+	p := interval{seconds: seconds}
 	records, callers := p.between(old.CommitRecords, now.CommitRecords), p.between(old.CommitCallers, now.CommitCallers)
 	r := &adminv1.JournalRates{
 		Seconds: seconds, Records: p.of(old.Records, now.Records), Commits: float64(records.Count()) / seconds,
 		RecordsPerCommit: mean(records), CallersPerCommit: mean(callers), FdatasyncP99Seconds: p.p99(old.FdatasyncNs, now.FdatasyncNs),
 	}
-	if p.broken {
+	if p.reset {
 		return nil
 	}
 	return r
@@ -119,9 +120,9 @@ func fillShipRates(old, now shipping, seconds float64) {
 	if old.GetFigures() == nil || now.GetFigures() == nil {
 		return
 	}
-	p := pace{seconds: seconds}
+	p := interval{seconds: seconds}
 	r := &adminv1.ShipRates{Seconds: seconds, RawBytes: p.of(old.GetRawBytes(), now.GetRawBytes()), WireBytes: p.of(old.GetWireBytes(), now.GetWireBytes())}
-	if !p.broken {
+	if !p.reset {
 		now.GetFigures().Rates = r
 	}
 }

@@ -1,9 +1,10 @@
-package main
+package imagefile
 
 import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -48,22 +49,19 @@ func TestImageFile(t *testing.T) {
 			size := uint64(90<<20 + 512*rng.IntN(100))
 			want := make([]byte, size)
 			path := filepath.Join(t.TempDir(), "image")
-			im, err := createImage(path, name != "raw", true, false)
-			if err != nil {
-				t.Fatal(err)
-			}
-			im.out.cached.Store(name == "refused")
-			if err := im.Begin(&adminv1.PointHeader{Size: size}); err != nil {
-				t.Fatal(err)
-			}
-			for _, e := range extents(rng, size) {
-				copy(want[e.off:], e.b)
-				if err := im.Data(e.off, e.b); err != nil {
-					t.Fatal(err)
+			r, err := Write(path, Options{Sparse: name != "raw", Hash: true}, func(im *File) error {
+				im.out.cached.Store(name == "refused")
+				err := im.Begin(&adminv1.PointHeader{Size: size})
+				for _, e := range extents(rng, size) {
+					copy(want[e.off:], e.b)
+					err = errors.Join(err, im.Data(e.off, e.b))
+					clear(e.b) // it is not kept
 				}
-				clear(e.b) // it is not kept
-			}
-			sum, err := im.finish()
+				if im.allocated > maxBlocks {
+					t.Errorf("%d blocks", im.allocated)
+				}
+				return err
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -71,11 +69,8 @@ func TestImageFile(t *testing.T) {
 			if err != nil || !bytes.Equal(got, want) {
 				t.Fatalf("the file is not what was written: %v", err)
 			}
-			if s := sha256.Sum256(want); sum != hex.EncodeToString(s[:]) {
-				t.Fatalf("hash %s", sum)
-			}
-			if im.made > imageBlocks {
-				t.Fatalf("%d blocks", im.made)
+			if s := sha256.Sum256(want); r.SHA256 != hex.EncodeToString(s[:]) {
+				t.Fatalf("hash %s", r.SHA256)
 			}
 		})
 	}
@@ -85,46 +80,49 @@ func TestImageFile(t *testing.T) {
 func TestImageFileOfZeros(t *testing.T) {
 	for _, size := range []uint64{0, 512, 9<<20 + 512} {
 		path := filepath.Join(t.TempDir(), "image")
-		im, err := createImage(path, true, true, false)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := im.Begin(&adminv1.PointHeader{Size: size}); err != nil {
-			t.Fatal(err)
-		}
-		sum, err := im.finish()
-		if s := sha256.Sum256(make([]byte, size)); err != nil || sum != hex.EncodeToString(s[:]) {
-			t.Fatalf("%d bytes: %s, %v", size, sum, err)
+		r, err := Write(path, Options{Sparse: true, Hash: true}, func(im *File) error { return im.Begin(&adminv1.PointHeader{Size: size}) })
+		if s := sha256.Sum256(make([]byte, size)); err != nil || r.SHA256 != hex.EncodeToString(s[:]) {
+			t.Fatalf("%d bytes: %s, %v", size, r.SHA256, err)
 		}
 	}
 }
 
 // While neither the disk nor the hash goes on, no more than all blocks are taken.
 func TestImageFileHoldsBack(t *testing.T) {
-	im := &imageFile{free: make(chan *imageBlock, imageBlocks), writes: make(chan *imageBlock, imageBlocks), head: &adminv1.PointHeader{},
-		f: &vfs.Output{}, synced: 1 << 62, seen: func(uint64, uint64, uint64) {}}
+	im := &File{free: make(chan *block, maxBlocks), writes: make(chan *block, maxBlocks), head: &adminv1.PointHeader{},
+		f: &vfs.Output{}, synced: 1 << 62, Progress: func(uint64, uint64, uint64) {}}
 	data := make([]byte, 512)
 	done := make(chan error)
 	go func() {
-		for i := range uint64(imageBlocks + 1) {
-			if err := im.Data(i*imageBlockBytes, data); err != nil {
+		for i := range uint64(maxBlocks + 1) {
+			if err := im.Data(i*blockBytes, data); err != nil {
 				done <- err
 			}
 		}
 		close(done)
 	}()
-	for range imageBlocks {
+	for range maxBlocks {
 		k := <-im.writes
 		select {
 		case <-done:
 			t.Fatal("more blocks than there are")
 		default:
 		}
-		if k.at/imageBlockBytes == imageBlocks-1 { // the last one that there is: now it must wait
+		if k.at/blockBytes == maxBlocks-1 { // the last one that there is: now it must wait
 			im.release(k)
 		}
 	}
-	if err := <-done; err != nil || im.made != imageBlocks {
-		t.Fatalf("%d blocks: %v", im.made, err)
+	if err := <-done; err != nil || im.allocated != maxBlocks {
+		t.Fatalf("%d blocks: %v", im.allocated, err)
+	}
+}
+
+func TestFailedWriteLeavesNoFile(t *testing.T) {
+	dir, broken := t.TempDir(), errors.New("broken")
+	_, err := Write(filepath.Join(dir, "image"), Options{Hash: true}, func(im *File) error {
+		return errors.Join(im.Begin(&adminv1.PointHeader{Size: 3}), im.Data(0, []byte("new")), broken)
+	})
+	if left, _ := os.ReadDir(dir); !errors.Is(err, broken) || len(left) > 0 {
+		t.Fatalf("error %v, files %v", err, left)
 	}
 }
