@@ -32,7 +32,7 @@ func TestOfflineTools(t *testing.T) {
 		at                    int // a byte of the first shard, of a run's first block, of the first log entries
 	}{
 		{"segment", filepath.Join(n.Dir, "data", "target", "shards"), "*.shards", "shards in ", 600},
-		{"index", index, "*.runs", "runs in ", 1100},
+		{"index", index, "*.runs", "sorted runs and ", 1100},
 		{"catalog", filepath.Join(n.Dir, "data", "cluster"), filepath.Join("wal", "*.wal"), "log entries from ", 600},
 	} {
 		out, err := b.site.Run(b.ctx, c.tool, "verify", c.dir)

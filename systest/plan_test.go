@@ -259,7 +259,7 @@ func (b *planBed) badPlan(n *site.Node) {
 	b.must(os.WriteFile(file, []byte(bad), 0o600))
 	_, err := b.site.Run(b.ctx, "--socket", n.AdminSocket(), "plan", "validate", file)
 	var ce *site.CommandError
-	if !errors.As(err, &ce) || !strings.Contains(ce.Stderr, "3 faults") {
+	if !errors.As(err, &ce) || !strings.Contains(ce.Stderr, "the plan has 3 errors") {
 		b.Fatalf("validate: %v", err)
 	}
 	err = b.site.Call(b.ctx, n, nil, "plan", "put", file)
@@ -354,7 +354,7 @@ func TestPlannedRunAndFailback(t *testing.T) {
 	err = b.site.Call(b.ctx, t1, nil, "plan", "run", "shop", "--kind", "planned")
 	_ = client.Close() // the failover has disconnected it
 	var ce *site.CommandError
-	if !errors.As(err, &ce) || !strings.Contains(ce.Stderr, "it is stopped, 1 steps failed") || !strings.Contains(ce.Stderr, "warning: g: disk a is in use") {
+	if !errors.As(err, &ce) || !strings.Contains(ce.Stderr, "the run is in state stopped, and 1 steps failed") || !strings.Contains(ce.Stderr, "warning: g: disk a is in use") {
 		t.Fatalf("got %v", err)
 	}
 	r := b.run(t2, "shop/1")
@@ -372,7 +372,7 @@ func TestPlannedRunAndFailback(t *testing.T) {
 	b.prints(`(?m)^g .* one-site `, "status")
 	b.prints(`db/group/g .* 0 times(?s:.*)g would fail: its failover is not committed`, "plan", "dry-run", "shop", "--kind", "planned", "--direction", "failback")
 	b.prints(`g: committed .*\nh: committed `, "plan", "commit", r.Id)
-	b.prints(`no group of run shop/1 waits for a commit`, "plan", "commit", r.Id)
+	b.prints(`run shop/1 has no failovers left to commit`, "plan", "commit", r.Id)
 	f := strings.Split(strings.TrimSpace(b.step(r, "db/group/g").Output), "\t")
 	rest, _ := strings.CutPrefix(f[3], "nbd+unix:///")
 	name, socket, _ := strings.Cut(rest, "?socket=")
@@ -436,7 +436,7 @@ func (b *planBed) oneSetOfBookmarks() {
 		return r
 	}
 	r := asked("plan", "test", "night")
-	if out := b.prints(`s/post/ask +confirm +cancelled`, "plan", "cancel", r.Id); strings.Contains(out, "waits") {
+	if out := b.prints(`s/post/ask +confirm +cancelled`, "plan", "cancel", r.Id); strings.Contains(out, "waiting for confirmation") {
 		b.Errorf("an undone run waits:\n%s", out)
 	}
 

@@ -95,6 +95,6 @@ func TestProofOfBoot(t *testing.T) {
 	b.on(b.away, "vm", "map", "--group", "empty", "ready=write", "ready.limit=1s")
 	b.prints("check run empty --script boot", "FAILED", "it has written to no disk")
 	b.on(b.away, "check", "receipt", "empty", "--screenshot", bad)
-	b.prints(verify+bad, "it is not the one of check")
+	b.prints(verify+bad, "does not match the screenshot of check")
 	b.clean(b.away, t1)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
 // A lossFunc describes what a command would delete, one line for each thing. It returns no lines
@@ -58,7 +59,7 @@ func (a *app) confirm(c *cobra.Command, args []string, loss lossFunc) error {
 	lines, err := loss(a, c, args)
 	a.asked = false // nothing has started at the node
 	if err != nil {
-		lines = append(lines, "Cannot determine everything that this command would delete: "+err.Error())
+		lines = append(lines, "Cannot determine everything that this command would delete: "+errtext.Describe(err))
 	}
 	if len(lines) == 0 {
 		return nil

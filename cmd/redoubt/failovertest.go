@@ -48,7 +48,7 @@ isolated network. Production and replication continue. "redoubt failover cleanup
 func (a *app) warnOfMachine(ctx context.Context, group string) {
 	_, g, _ := a.findGroup(ctx, group) // the disks are open all the same
 	if m := g.GetMachine(); m.GetCritical() && m.Host == g.Source {
-		a.warn([]string{"the recovery point may lack some of the VM's data; host " + m.Host + " last reported: " + m.Problem})
+		a.warn([]string{"the recovery point may lack data; host " + m.Host + " last reported this problem with the VM: " + m.Problem})
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/imagefile"
 )
 
 // The following methods serve testdata/confirm.txtar and testdata/escapes.txtar.
@@ -61,11 +62,10 @@ func TestImageSparesItsNeighbours(t *testing.T) {
 	}
 	check(os.Symlink("victim", path("linked.partial")))
 	for _, name := range []string{"plain", "linked"} {
-		im, err := createImage(path(name), true, false, false)
-		check(err)
-		check(im.Begin(&adminv1.PointHeader{Size: 3}))
-		check(im.Data(0, []byte("new")))
-		_, err = im.finish()
+		_, err := imagefile.Write(path(name), imagefile.Options{Sparse: true}, func(im *imagefile.File) error {
+			check(im.Begin(&adminv1.PointHeader{Size: 3}))
+			return im.Data(0, []byte("new"))
+		})
 		check(err)
 	}
 	for _, name := range precious {

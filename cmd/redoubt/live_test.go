@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/histogram"
+	"github.com/redoubt-dr/redoubt/internal/rates"
 )
 
 // live is a source with a group live under load. Two seconds pass between two
@@ -42,11 +43,11 @@ func (s *site) live() *adminv1.GetStatusResponse {
 func TestRatesOfTwoLooks(t *testing.T) {
 	s := newSite()
 	first, second := s.live(), s.live()
-	fillRates(nil, first)
+	rates.Fill(nil, first)
 	if first.Groups[0].Disks[0].Figures.Rates != nil {
 		t.Error("rates after one look")
 	}
-	fillRates(first, second)
+	rates.Fill(first, second)
 	r := second.Groups[0].Disks[0].Figures.Rates
 	if r.GetSeconds() != 2 || r.GetReads() != 100 || r.GetReadBytes() != 409600 || r.GetWrites() != 250 || r.GetWriteBytes() != 400*4096 || r.GetFlushes() != 0.5 {
 		t.Errorf("rates %v", r)
@@ -64,12 +65,12 @@ func TestRatesOfTwoLooks(t *testing.T) {
 	s = newSite()
 	again := s.live()
 	again.Node.Started, again.Node.Now = ago(-4*time.Second), ago(-5*time.Second)
-	fillRates(second, again)
+	rates.Fill(second, again)
 	if again.Groups[0].Disks[0].Figures.Rates != nil {
 		t.Error("rates over a restart")
 	}
 	again.Node.Started = second.Node.Started // a group that was opened again
-	fillRates(second, again)
+	rates.Fill(second, again)
 	if again.Groups[0].Disks[0].Figures.Rates != nil || again.Groups[0].Journal.Figures.Rates != nil {
 		t.Error("rates over counters that began anew")
 	}
@@ -84,7 +85,7 @@ func TestRedraw(t *testing.T) {
 	draw := a.redraw()
 	first, second := s.live(), s.live()
 	second.Healing = fakeHealing()
-	fillRates(first, second)
+	rates.Fill(first, second)
 	for _, st := range []*adminv1.GetStatusResponse{first, second} {
 		if err := draw(st); err != nil {
 			t.Fatal(err)
@@ -121,7 +122,7 @@ func TestStatusOutsideACluster(t *testing.T) {
 	for role, want := range map[string]bool{"target": true, "source": false} {
 		var out bytes.Buffer
 		printStatus(&out, &adminv1.GetStatusResponse{Node: &adminv1.NodeInfo{Name: "t9", Roles: []string{role}}})
-		if got := strings.Contains(out.String(), "redoubt node add t9") && strings.Contains(out.String(), "other founders"); got != want {
+		if got := strings.Contains(out.String(), "redoubt node add t9") && strings.Contains(out.String(), "other nodes listed there"); got != want {
 			t.Errorf("%s: %q", role, out.String())
 		}
 	}

@@ -33,7 +33,7 @@ func TestPointsNameTheirDisks(t *testing.T) {
 	if h := row(r, "POINT"); !strings.HasSuffix(h, "DISKS") {
 		t.Errorf("no column: %s", h)
 	}
-	if x := row(r, "1:20"); !strings.HasSuffix(x, "root, data (an earlier one)") {
+	if x := row(r, "1:20"); !strings.HasSuffix(x, "root, data (an earlier disk of this name)") {
 		t.Errorf("a point of before: %s", x)
 	}
 	if x := row(r, "1:30"); !strings.HasSuffix(x, "-") {

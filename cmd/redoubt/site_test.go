@@ -101,7 +101,7 @@ func (s *site) GetStatus(_ context.Context, r *adminv1.GetStatusRequest) (*admin
 		return s.live(), nil
 	}
 	if r.Group != "" {
-		if err := known("status", r.Group); err != nil {
+		if err := known("get the status of", r.Group); err != nil {
 			return nil, err
 		}
 	}

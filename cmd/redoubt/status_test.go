@@ -25,8 +25,8 @@ func TestUntouchedCopy(t *testing.T) {
 // Of the time before the daemon's start nothing is claimed.
 func TestNoContact(t *testing.T) {
 	for want, l := range map[string]*adminv1.Link{
-		"no contact with the secondary since redoubtd was started": {},
-		"no contact with the secondary, last contact 1m15s ago":    {LastContact: ago(75 * time.Second)},
+		"no contact with the secondary site since redoubtd was started": {},
+		"no contact with the secondary site, last contact 1m15s ago":    {LastContact: ago(75 * time.Second)},
 	} {
 		if got := concerns(&adminv1.NodeInfo{Now: ago(0)}, &adminv1.Group{Id: "db", Role: "source", Link: l}); !slices.Contains(got, want) {
 			t.Errorf("%q, want %q", got, want)
@@ -38,9 +38,9 @@ func TestNoContact(t *testing.T) {
 func TestRunsUnderWay(t *testing.T) {
 	got := strings.Join(runLines(operations()), "\n")
 	want := `plan shop/1: planned failover, running, 1 of 3 steps, step s/group/db
-plan shop/1: waits for an answer: redoubt plan confirm shop/1 s/post/ask
+plan shop/1: waiting for confirmation; run redoubt plan confirm shop/1 s/post/ask
 plan shop/3: planned failover, stopped, 0 of 1 steps
-plan shop/3: s/group/db: broken; redoubt plan resume|cancel shop/3`
+plan shop/3: s/group/db: broken; run redoubt plan resume|cancel shop/3`
 	if got != want {
 		t.Errorf("%s", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
 // No command waits silently. A command that polls ranges over app.poll and reports its
@@ -131,7 +132,7 @@ func (w *wait) look(ctx context.Context) (activity string, obstacles []string) {
 	defer c.Close()
 	st, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{})
 	if err != nil {
-		return "", []string{"cannot get the status from redoubtd: " + err.Error()}
+		return "", []string{"cannot get the status from redoubtd: " + errtext.Describe(err)}
 	}
 	escapeLineBreaks(st)
 	ofNode := map[string]bool{}

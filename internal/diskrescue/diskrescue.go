@@ -2,8 +2,8 @@
 package diskrescue
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -62,7 +62,7 @@ func (n Nodes) Copy(ctx context.Context, r Request, im *imagefile.File) (err err
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, site.Close()) }()
+	defer func() { err = cmp.Or(err, site.Close()) }()
 	at, when, err := site.Resolve(ctx, r.Group, r.At)
 	if err != nil {
 		return err
