@@ -40,21 +40,21 @@ func Authorise(p Peer, procedure string, readOnly bool) error {
 	case p.Local, p.Role == pki.RoleTarget, p.Role == pki.RoleOperator && !confirm:
 		return nil
 	case p.Role == pki.RoleOperator:
-		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("an operator can delete points, and may not move the clock that holds end by: %w", redoubt.ErrDenied),
-			Hint: "use a certificate of the role keeper (at a node: redoubt token create --role keeper --name NAME), or the local socket"}
+		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role operator may not confirm the retention clock, because that could make holds expire early: %w", redoubt.ErrDenied),
+			Hint: "use a certificate with the role keeper (run `redoubt token create --role keeper --name NAME` on a node), or run the command as root on a node"}
 	case p.Role == pki.RoleKeeper && (readOnly || confirm || procedure == adminv1connect.AdminServiceHoldPointProcedure):
 		return nil
 	case p.Role == pki.RoleKeeper:
-		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role keeper holds points and confirms clocks only: %w", redoubt.ErrDenied),
-			Hint: "use a certificate of the role operator (at a node: redoubt token create --role operator --name NAME)"}
+		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role keeper may only read, place holds and confirm the retention clock: %w", redoubt.ErrDenied),
+			Hint: "use a certificate with the role operator (run `redoubt token create --role operator --name NAME` on a node)"}
 	case p.Role == pki.RoleViewer && readOnly:
 		return nil
 	case p.Role == pki.RoleViewer:
-		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role viewer changes nothing: %w", redoubt.ErrDenied),
-			Hint: "use a certificate of the role operator (at a node: redoubt token create --role operator --name NAME)"}
+		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role viewer is read-only: %w", redoubt.ErrDenied),
+			Hint: "use a certificate with the role operator (run `redoubt token create --role operator --name NAME` on a node)"}
 	}
-	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %q may not use the admin service: %w", p.Role, redoubt.ErrDenied),
-		Hint: "use a certificate of the role operator or viewer (at a node: redoubt token create --role operator --name NAME), or the local socket"}
+	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %q may not use the admin API: %w", p.Role, redoubt.ErrDenied),
+		Hint: "use a certificate with the role operator or viewer (run `redoubt token create --role operator --name NAME` on a node), or the local admin socket"}
 }
 
 type peerKey struct{}

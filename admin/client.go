@@ -52,7 +52,7 @@ func Dial(target string, cred *pki.Credentials) (*Client, error) {
 		}
 		if cred == nil {
 			return nil, &redoubt.Error{Op: "connect to", Object: target, Err: fmt.Errorf("no client certificate: %w", redoubt.ErrDenied),
-				Hint: "name the folder with node.crt, node.key and ca.crt: --identity DIR or REDOUBT_IDENTITY"}
+				Hint: "use --identity DIR or REDOUBT_IDENTITY to name the directory that holds node.crt, node.key and ca.crt"}
 		}
 		c.tr.TLSClientConfig = cred.ClientTLS("", pki.RoleSource, pki.RoleTarget, pki.RoleRelay)
 		if name != "" {
@@ -88,8 +88,8 @@ func (c *Client) expect(target string, meant func(pki.Identity) bool, who string
 		}
 		is, err := pki.PeerIdentity(s)
 		if err == nil && !meant(is) {
-			err = &redoubt.Error{Op: "connect to", Object: target, Err: fmt.Errorf("%s is there, not %s: %w", is, who, redoubt.ErrDenied),
-				Hint: "check advertise in the configuration of both hosts, and what the name leads to"}
+			err = &redoubt.Error{Op: "connect to", Object: target, Err: fmt.Errorf("the server at this address is %s, not %s: %w", is, who, redoubt.ErrDenied),
+				Hint: "check the advertise setting on both machines, and which address the host name resolves to"}
 		}
 		return err
 	}
@@ -114,8 +114,8 @@ func (c *Client) Close() { c.tr.CloseIdleConnections() }
 // hostPort returns where the target is, and the name that the node there must have, if it has one.
 func hostPort(target string) (name, host string, err error) {
 	bad := func(err error) (string, string, error) {
-		return "", "", &redoubt.Error{Op: "read server address", Object: target, Err: fmt.Errorf("%w: %w", redoubt.ErrInvalid, err),
-			Hint: "unix:/run/redoubt/admin.sock or https://HOST:PORT"}
+		return "", "", &redoubt.Error{Op: "parse the server address", Object: target, Err: fmt.Errorf("%w: %w", redoubt.ErrInvalid, err),
+			Hint: "use an address such as unix:/run/redoubt/admin.sock or https://HOST:PORT"}
 	}
 	name, host = netmux.Split(target)
 	if strings.Contains(target, "://") {
@@ -124,14 +124,14 @@ func hostPort(target string) (name, host string, err error) {
 			return bad(err)
 		}
 		if u.Scheme != "https" || (u.Path != "" && u.Path != "/") {
-			return bad(fmt.Errorf("neither unix:PATH nor https://HOST:PORT"))
+			return bad(fmt.Errorf("the address is neither unix:PATH nor https://HOST:PORT"))
 		}
 		name, host = u.User.Username(), u.Host
 	}
 	if _, port, err := net.SplitHostPort(host); err != nil {
 		return bad(err)
 	} else if port == "" {
-		return bad(fmt.Errorf("no port"))
+		return bad(fmt.Errorf("the address has no port"))
 	}
 	return name, host, nil
 }

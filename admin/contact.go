@@ -27,20 +27,20 @@ func noContact(target, procedure string, ce *connect.Error) error {
 	switch {
 	case errors.Is(ce, fs.ErrPermission):
 		is = redoubt.ErrDenied
-		out.Hint = "the admin socket belongs to the daemon's user: run as root or as that user"
+		out.Hint = "only the daemon's user may use the admin socket: run the command as root or as that user"
 	case errors.Is(ce, fs.ErrNotExist) && unix:
 		return &redoubt.Error{Op: "connect", Err: redoubt.NewRemoteError("redoubtd is not running on this host (no socket at "+strings.TrimPrefix(target, "unix:")+")", is),
-			Hint: `set it up with "redoubt site init" or "redoubt join TOKEN", or run "systemctl start redoubtd"; for another run_dir, give --socket`}
+			Hint: `set it up with "redoubt site init" or "redoubt join TOKEN", or run "systemctl start redoubtd"; if run_dir is not the default, use --socket`}
 	case errors.Is(ce, syscall.ECONNREFUSED):
-		out.Hint = "nothing listens there: is redoubtd running?"
+		out.Hint = "nothing is listening at this address: is redoubtd running?"
 	case errors.As(pki.Explain(ce), &said):
 		return &redoubt.Error{Op: out.Op, Object: out.Object, Err: said.Err, Hint: said.Hint}
 	case errors.Is(ce, http.ErrSchemeMismatch):
-		out.Hint = "a plain-text web server answers there, not redoubtd: check address and port"
+		out.Hint = "the server at this address uses plain HTTP, so it is not redoubtd: check the address and port"
 	case ce.Code() == connect.CodeDeadlineExceeded:
-		out.Hint = "the call may still be under way there: look at the status; --timeout sets how long to wait"
+		out.Hint = "the server may still be carrying out the request: check with redoubt status, or wait longer with --timeout"
 	case is == redoubt.ErrUnavailable:
-		out.Hint = "check address and network; --timeout sets how long to wait"
+		out.Hint = "check the address and the network, or wait longer with --timeout"
 	}
 	out.Err = redoubt.NewRemoteError(ce.Message(), is)
 	return out

@@ -40,8 +40,8 @@ func (e Elsewhere) refuse(procedure string, request any) error {
 		object = r.GetId()
 	}
 	return &redoubt.Error{Op: spaced(path.Base(procedure)), Object: object,
-		Err:  fmt.Errorf("%s: %w", cmp.Or(e.Why, "this node does not serve it"), redoubt.ErrState),
-		Hint: cmp.Or(e.Hint, "ask a node of the other role: --server https://HOST:PORT")}
+		Err:  fmt.Errorf("%s: %w", cmp.Or(e.Why, "this server does not support the request"), redoubt.ErrState),
+		Hint: cmp.Or(e.Hint, "use --server https://HOST:PORT to send the request to a server with the other role")}
 }
 
 // spaced returns the name of a method as words: AddBookmark is "add bookmark".

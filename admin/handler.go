@@ -137,13 +137,13 @@ func (g *guarded) call(ctx context.Context, spec connect.Spec, from connect.Peer
 	defer func() {
 		if v := recover(); v != nil {
 			g.logger.Error("admin handler panicked", "procedure", proc, "panic", v, "stack", string(debug.Stack()))
-			err = fmt.Errorf("the handler failed: %v", v)
+			err = fmt.Errorf("internal error in the request handler: %v", v)
 		}
 		logCall(ctx, g.logger, proc, peer, *what, readOnly, time.Since(start), err)
 		err = ToConnect(proc, err)
 	}()
 	if !known {
-		return &redoubt.Error{Op: "authorise", Object: from.Addr, Err: fmt.Errorf("unknown caller: %w", redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "authorise", Object: from.Addr, Err: fmt.Errorf("the caller could not be identified: %w", redoubt.ErrDenied)}
 	}
 	if err := g.authorise(peer, proc, readOnly); err != nil {
 		return err

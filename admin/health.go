@@ -47,13 +47,13 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	h := &health{g: g}
 	h.writer(b.WriterDown)
 	if b.Replaced {
-		h.add(true, "replaced", "if it is no copy of the old one, stop redoubtd here and fail over; otherwise redoubt verify "+g.GetId()+", which ends this if nothing differs",
-			"an image was replaced by another file: its contents are unknown, and it is served")
+		h.add(true, "replaced", "if the new file is not a copy of the old one, stop redoubtd on this host and fail over; otherwise run `redoubt verify "+g.GetId()+"`, which clears this alert if nothing differs",
+			"a disk image was replaced by another file, which is now served to clients although its contents are unverified")
 	}
 	h.reasons = append(h.reasons, b.Source...)
 	h.unreadable(b.Unreadable, b.WayOut)
 	if b.Open != "" {
-		h.add(false, "open-disks", "use the unix socket, or list the certificates that may connect in nbd.clients", "every user of this host may read and write the disks at %s", b.Open)
+		h.add(false, "open-disks", "use the unix socket, or list the certificates that may connect in nbd.clients", "every user of this host can read and write the disks through the NBD address %s", b.Open)
 	}
 	h.broken()
 	h.state()
@@ -96,14 +96,14 @@ func (h *health) writer(down string) {
 	if down == "" {
 		return
 	}
-	hint := "start redoubtd there: what was written is in its journal"
+	hint := "start redoubtd on that node: its journal still holds the writes"
 	if h.g.GetState() == states.FailoverCommitPending {
-		hint += ". If the node is lost, go on with what is stored: redoubt failover commit " + h.g.GetId() + ", then redoubt failover unplanned " + h.g.GetId() +
-			" at another master target. Or without what was written since the failover: redoubt failover change " + h.g.GetId()
+		hint += ". If the node is lost, continue from the stored recovery points: run `redoubt failover commit " + h.g.GetId() + "`, then `redoubt failover unplanned " + h.g.GetId() +
+"` on another node. To discard the writes since the failover instead, run redoubt failover change " + h.g.GetId()
 	} else {
-		hint += ". If the node is lost, open what is stored elsewhere: redoubt failover unplanned " + h.g.GetId() + " at another master target"
+		hint += ". If the node is lost, run `redoubt failover unplanned " + h.g.GetId() + "` on another node to continue from the stored recovery points"
 	}
-	h.add(true, "writer-down", hint, "production is at master target %s, which does not answer: its disks are not served", down)
+	h.add(true, "writer-down", hint, "the production disks are unavailable, because node %s, which serves them, does not respond", down)
 }
 
 // broken: what failed and stays failed until an operator acts.
@@ -113,7 +113,7 @@ func (h *health) broken() {
 	}
 	h.verification()
 	if r := h.g.GetRetention(); r.GetStopped() != "" {
-		h.add(false, "retention", "redoubt retention show "+h.g.Id, "old points are not pruned: %s", r.GetStopped())
+		h.add(false, "retention", "for details, run redoubt retention show "+h.g.Id, "old recovery points are not being pruned: %s", r.GetStopped())
 	}
 }
 
@@ -122,28 +122,28 @@ func (h *health) state() {
 	id := h.g.GetId()
 	switch h.g.GetState() {
 	case states.Unprotected:
-		h.add(false, "unprotected", h.unprotectedHint(), "nothing is replicated")
+		h.add(false, "unprotected", h.unprotectedHint(), "the group is unprotected, so its writes are not replicated")
 	case states.InitialSync:
 		h.firstCopy()
 	case states.Protected:
 		if n := h.g.GetDelays().GetAddingDisks(); n > 0 {
-			h.add(false, "adding-disk", "redoubt disk list at the source shows the progress", "%d of its disks are being added: a failover would open without them", n)
+			h.add(false, "adding-disk", "run `redoubt disk list` on the protected host to see the progress", "%d of the group's disks are still being added, and a failover would not include them", n)
 		}
 	case states.Resyncing:
-		h.add(false, "copying", "", "a copy is under way: new recovery points exist when it is complete")
+		h.add(false, "copying", "", "the disks are being resynchronised: there are no new recovery points until that finishes")
 	case states.ResyncRequired:
-		h.add(true, "resync-required", "at the secondary: redoubt resync "+id+" if the source's disks are right; if they are lost, redoubt failover unplanned "+id,
-			"the journal was lost: there are no new recovery points")
+		h.add(true, "resync-required", "at the secondary site, run `redoubt resync "+id+"` if the host's disks are intact; if they are lost, run redoubt failover unplanned "+id,
+			"the host's journal was lost: there are no new recovery points until the group is resynchronised")
 	case states.Paused:
-		h.add(false, "paused", "redoubt group resume "+id, "replication is paused")
+		h.add(false, "paused", "to continue, run redoubt group resume "+id, "replication is paused")
 	case states.FailingOver:
-		h.add(false, "job", "", "a failover is under way")
+		h.add(false, "job", "", "a failover or failback is in progress")
 	case states.FailoverCommitPending:
-		h.add(false, "commit-pending", "redoubt failover commit "+id+", or cancel", "the failover is not committed: production is not protected, and old points are not pruned")
+		h.add(false, "commit-pending", "run `redoubt failover commit "+id+"` to keep the failover, or `redoubt failover cancel "+id+"` to undo it", "the failover is not committed: the production disks are not protected, and old recovery points are not pruned")
 	case states.FailedOver:
-		h.add(false, "failed-over", "redoubt reverse "+id, "production is at the secondary, without reverse replication to the primary")
+		h.add(false, "failed-over", "to start reverse replication, run redoubt reverse "+id, "the group runs at the secondary site and is not replicated back to the primary site")
 	case states.Fenced:
-		h.add(false, "fenced", "redoubt reverse "+id+", at the secondary", "another writer has taken over: %s", h.g.GetReadOnlyReason())
+		h.add(false, "fenced", "to replicate back to this host, run `redoubt reverse "+id+"` at the secondary site", "this host's disks are read-only, because the group has failed over: %s", h.g.GetReadOnlyReason())
 	}
 }
 
@@ -153,7 +153,7 @@ func (h *health) unprotectedHint() string {
 	if h.g.GetRole() == states.RoleTarget {
 		remove = "redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s"
 	}
-	return fmt.Sprintf("to remove it: "+remove+"; to protect it again: redoubt group protect %[1]s", h.g.GetId())
+	return fmt.Sprintf("to remove the group, run "+remove+"; to protect it again, run redoubt group protect %[1]s", h.g.GetId())
 }
 
 // ships reports whether writes should be on their way to the other site.
@@ -171,12 +171,12 @@ func (h *health) follows() bool { return h.g.GetState() == states.Replica }
 func (h *health) stream() {
 	g := h.g
 	if l := g.GetLink(); l != nil && !l.GetConnected() && (h.ships() || h.follows()) {
-		h.add(false, "silent", "check that the other site runs and can be reached", "no contact with the other site")
+		h.add(false, "silent", "check that redoubtd is running at the other site and that the network link is up", "no contact with the other site")
 	}
 	if r := g.GetReverse(); r.GetLastError() != "" && !r.GetConnected() {
-		h.add(false, "reverse-silent", "it is tried again; if the old primary does not answer, check that it runs and that no firewall blocks its port", "nothing is replicated to %s: %s", r.GetPeer(), r.GetLastError())
+		h.add(false, "reverse-silent", "the connection is retried automatically; check that redoubtd is running on the protected host and that no firewall blocks its port", "reverse replication to %s is interrupted: %s", r.GetPeer(), r.GetLastError())
 	} else if r != nil && !r.GetConnected() {
-		h.add(false, "reverse-silent", "check that the old primary runs and that no firewall blocks its port", "no contact with %s", r.GetPeer())
+		h.add(false, "reverse-silent", "check that redoubtd is running on the protected host and that no firewall blocks its port", "reverse replication has no contact with %s", r.GetPeer())
 	}
 	if g.LagSeconds != nil && h.ships() {
 		if lag := time.Duration(g.GetLagSeconds() * float64(time.Second)); lag >= lagWarning {
@@ -192,47 +192,49 @@ func (h *health) journal() {
 	}
 	part := float64(j.GetUsedBytes()) / float64(j.GetMaxBytes())
 	if part >= journalWarning {
-		h.add(part >= journalCritical, "journal-full", "the journal keeps writes until the other site has them: restore the link, resume, or give the journal more room",
+		h.add(part >= journalCritical, "journal-full", "the journal keeps writes until the other site has stored them: restore the link, resume replication, or raise journal.max",
 			"the journal is %.0f %% full", part*100)
 	}
 	held := h.g.GetState() == states.Paused || !h.g.GetLink().GetConnected() && h.ships()
 	if lasts := time.Duration(j.GetLastsSeconds() * float64(time.Second)); held && j.LastsSeconds != nil && lasts < lastsWarning {
-		h.add(lasts < lastsCritical, "journal-lasts", "", "journal space lasts about %s", lasts.Round(time.Second))
+		h.add(lasts < lastsCritical, "journal-lasts", "", "at the current write rate, the journal will be full in about %s", lasts.Round(time.Second))
 	}
 	if j.GetGaveUpLsn() > 0 && j.GetGaveUpLsn() > j.GetWholeLsn() {
-		h.add(false, "kept", "", "the journal discarded writes that the secondary does not store with full redundancy")
+		h.add(false, "kept", "", "to free space, the journal discarded writes that the secondary site has stored but not yet with full redundancy")
 	}
 }
+
+const nodeListHint = "run `redoubt node list` to see which nodes are down"
 
 func (h *health) history() {
 	r := h.g.GetRedundancy()
 	switch {
 	case r.GetLostSegments() > 0:
-		h.add(true, "redundancy", "they stay as long as their points; if the source's disks are sound and no old point is wanted: redoubt group unprotect "+h.g.GetId()+" --delete-points, then redoubt group protect "+h.g.GetId(),
-			"%d of %d segments are lost: too few of their shards are left, and points that need them cannot be read", r.GetLostSegments(), r.GetSegments())
+		h.add(true, "redundancy", "the alert stays until those recovery points are deleted; if the host's disks are intact and you need no old point, run `redoubt group unprotect "+h.g.GetId()+" --delete-points`, then redoubt group protect "+h.g.GetId()+" --delete-points, then redoubt group protect "+h.g.GetId(),
+			"%d of %d segments are lost, because too few of their shards remain; recovery points that need them cannot be read", r.GetLostSegments(), r.GetSegments())
 	case r.GetBareSegments() > 0:
-		h.add(true, "redundancy", "redoubt node list shows which master targets do not answer", "%d of %d segments are without redundancy: the loss of another shard would lose them", r.GetBareSegments(), r.GetSegments())
+		h.add(true, "redundancy", nodeListHint, "%d of %d segments have no redundancy left: if one more shard is lost, they cannot be read", r.GetBareSegments(), r.GetSegments())
 	case r.GetDegradedSegments() > 0:
-		h.add(false, "redundancy", "redoubt node list shows which master targets do not answer", "%d of %d segments are not fully redundant", r.GetDegradedSegments(), r.GetSegments())
+		h.add(false, "redundancy", nodeListHint, "%d of %d segments are not fully redundant", r.GetDegradedSegments(), r.GetSegments())
 	}
 }
 
 // gap: what a full journal has led to, or soon will.
 func (h *health) gap() {
 	if o := h.g.GetOverflow(); o != nil {
-		h.add(false, "overflow", "", "journal overflowed after LSN %d%s, up to LSN %d: %s to catch up; older points stay usable",
+		h.add(false, "overflow", "", "journal overflowed after LSN %d%s, up to LSN %d: %s to catch up; older recovery points remain usable",
 			o.AfterLsn, dated(o.GetSince()), o.UpToLsn, FormatSize(o.DirtyBytes))
 	}
 	if p := h.g.GetGap(); p.GetCause() == timeline.GapResync.String() && h.g.GetBaselineLsn() == 0 { // as with a seed
-		h.add(false, "gap", "", "%s: there is no recovery point until the secondary has caught up", p.Cause)
+		h.add(false, "gap", "", "%s: there is no recovery point until the secondary site has caught up", p.Cause)
 	} else if p != nil {
-		h.add(false, "gap", "", "%s: no recovery point after %d:%d%s until the secondary has caught up; older points stay usable",
+		h.add(false, "gap", "", "%s: no recovery point after %d:%d%s until the secondary site has caught up; older recovery points remain usable",
 			p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince()))
 	}
 	// An eighth of room is left: what comes next is failed writes.
 	if j := h.g.GetJournal(); h.g.GetRole() == states.RoleSource && !h.g.GetReadOnly() && holdsBack(j) && j.UsedBytes > j.MaxBytes/8*7 {
 		h.add(true, "writes-fail", "restore the link, raise journal.max, or set journal.on_full: track",
-			"the journal is almost full: writes will be held back for %s and then fail", time.Duration(j.FullWaitNs))
+			"the journal is almost full: writes will soon block for %s and then fail", time.Duration(j.FullWaitNs))
 	}
 }
 
@@ -249,7 +251,7 @@ func holdsBack(j *adminv1.Journal) bool { return j.GetHoldsBack() && j.GetMaxByt
 // unreadable: why the newest point cannot be opened, if so.
 func (h *health) unreadable(why, wayOut string) {
 	if why != "" {
-		h.add(true, "unreadable", cmp.Or(wayOut, "redoubt node list shows which master targets do not answer; an earlier point may open: redoubt failover test "+h.g.GetId()+" --at TIME"), "the newest recovery point cannot be opened on this master target: %s", why)
+		h.add(true, "unreadable", cmp.Or(wayOut, nodeListHint+"; to try an earlier recovery point, run redoubt failover test "+h.g.GetId()+" --at TIME"), "the newest recovery point cannot be opened on this node: %s", why)
 	}
 }
 
@@ -260,8 +262,8 @@ func (h *health) check() {
 	switch id := h.g.GetId(); {
 	case c == nil || c.GetPassed():
 	case c.GetNotRun():
-		h.add(false, "check-not-run", "redoubt check receipt "+id+" says what it lacks there", "the last recovery check, %s on node %s, could not examine the disks", c.GetScript(), c.GetNode())
+		h.add(false, "check-not-run", "run `redoubt check receipt "+id+"` to see why the check could not run", "the last recovery check, %s on node %s, could not examine the disks", c.GetScript(), c.GetNode())
 	default:
-		h.add(true, "check-failed", "redoubt check receipt "+id+"; check an earlier point", "the last recovery check, %s, failed at %d:%d", c.GetScript(), c.GetEpoch(), c.GetLsn())
+		h.add(true, "check-failed", "run `redoubt check receipt "+id+"` for details, then check an earlier recovery point", "the last recovery check, %s, failed at recovery point %d:%d", c.GetScript(), c.GetEpoch(), c.GetLsn())
 	}
 }

@@ -16,8 +16,8 @@ const (
 )
 
 const (
-	relayRoomHint = "restore the link, or raise relay.room; when it is full the journals fill, and each group does what its journal.on_full says"
-	relayAwayHint = "check that it runs and can be reached; if it is gone for good, take it out of source.targets"
+	relayRoomHint = "restore the link, or raise relay.room; once the relay is full, the hosts' journals fill up and each group's journal.on_full setting applies"
+	relayAwayHint = "check that the relay is running and reachable; if it is permanently gone, remove it from source.targets"
 )
 
 // RelayHealth says how well a relay is, and why not better.
@@ -29,15 +29,15 @@ func RelayHealth(r *adminv1.Relay) *adminv1.Health {
 	}
 	h.relay(r)
 	if r.GetLost() != "" {
-		h.add(false, "relay-lost", "is its data_dir the right one, and mounted? The hosts ship again by themselves", "relay %s has lost its state: %s", r.Name, r.Lost)
+		h.add(false, "relay-lost", "check that the relay's data_dir is correct and mounted; the hosts resend their writes automatically", "relay %s has lost its spool data: %s", r.Name, r.Lost)
 	}
 	if r.GetFull() {
-		h.add(true, "relay-full", relayRoomHint, "relay %s has no room for at least one group: %s of %s are used", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
+		h.add(true, "relay-full", relayRoomHint, "relay %s has no free space for at least one group: %s of %s are used", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
 	}
 	for _, s := range r.GetSpools() {
 		if s.Stranded {
-			h.add(false, "relay-stranded", fmt.Sprintf("if they are not wanted, at the relay: redoubt relay drop %s/%s", s.Host, s.Group),
-				"relay %s holds %s of writes to %s that the secondary will not take%s", r.Name, FormatSize(s.Bytes), s.Group, cause(s.GetDelivery().GetError()))
+			h.add(false, "relay-stranded", fmt.Sprintf("if you do not need these writes, run this on the relay: redoubt relay drop %s/%s", s.Host, s.Group),
+				"relay %s holds %s of writes to %s that the secondary site will not accept%s", r.Name, FormatSize(s.Bytes), s.Group, cause(s.GetDelivery().GetError()))
 		}
 	}
 	return h.sum()
@@ -51,15 +51,15 @@ func JoinHealth(a, b *adminv1.Health) *adminv1.Health {
 // relay: what concerns all groups that go through r.
 func (h *health) relay(r *adminv1.Relay) {
 	if l := r.GetLink(); !l.GetConnected() && l.GetError() != "" {
-		h.add(false, "relay-link", "check the link, and relay.targets", "relay %s does not reach the secondary: %s", r.Name, l.Error)
+		h.add(false, "relay-link", "check the network link and the relay.targets setting", "relay %s cannot reach the secondary site: %s", r.Name, l.Error)
 	}
 	behind := float64(r.GetLink().GetLagSeconds()) >= lagWarning.Seconds() // a burst forecasts nothing
 	switch lasts := time.Duration(r.GetLastsSeconds()) * time.Second; {
 	case r.GetFull():
 	case behind && r.LastsSeconds != nil && lasts < relayLastsWarning:
-		h.add(lasts < lastsWarning, "relay-room", relayRoomHint, "the room of relay %s lasts about %s", r.Name, lasts)
+		h.add(lasts < lastsWarning, "relay-room", relayRoomHint, "relay %s will be full in about %s", r.Name, lasts)
 	case float64(r.GetUsedBytes()) > relayFillWarning*float64(r.GetRoomBytes()):
-		h.add(false, "relay-room", relayRoomHint, "relay %s has used %s of %s", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
+		h.add(false, "relay-room", relayRoomHint, "relay %s has used %s of its %s of spool space", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
 	}
 }
 
@@ -73,12 +73,12 @@ func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
 	for _, u := range w.GetRelays() {
 		switch {
 		case u.Full:
-			h.add(false, "relay-full", relayRoomHint, "relay %s has no room for this group", u.Name)
+			h.add(false, "relay-full", relayRoomHint, "relay %s has no free space for this group", u.Name)
 		case u.Error != "":
 			h.add(false, "relay-away", relayAwayHint, "relay %s cannot be used: %s", u.Name, u.Error)
 		}
 		if u.Lost {
-			h.add(false, "relay-lost", "what it held is shipped again; writes that the journal had left to it leave a gap", "relay %s has lost its state", u.Name)
+			h.add(false, "relay-lost", "the host resends the writes that are still in its journal; writes that were held only by the relay leave a gap in the recovery points", "relay %s has lost its spool data", u.Name)
 		}
 		if !u.InUse {
 			continue
@@ -91,12 +91,12 @@ func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
 		}
 	}
 	if w.GetRelayCopies() > 1 && copies < w.RelayCopies {
-		h.add(false, "relay-copies", "source.targets must name so many relays that run; until then the journal keeps the writes",
-			"%d of %d relays take the writes", copies, w.RelayCopies)
+		h.add(false, "relay-copies", "source.targets must list at least relay_copies running relays; until then the journal keeps the writes",
+			"only %d of the %d required relays receive the group's writes", copies, w.RelayCopies)
 	}
 	if e := w.GetEntrusted(); e.GetAwaitedUntil() != nil {
-		h.add(true, "relay-awaited", "start the relay, or shorten relay_wait; after it the changed blocks are shipped, and these points are a gap",
-			"replication waits until %s for a silent relay that holds %d writes", e.AwaitedUntil.AsTime().Format(time.RFC3339), e.Writes)
+		h.add(true, "relay-awaited", "start the relay, or shorten relay_wait; when the wait is over, the host sends the changed blocks, and these writes get no recovery points",
+			"replication waits until %s for an unreachable relay that holds %d writes", e.AwaitedUntil.AsTime().Format(time.RFC3339), e.Writes)
 	}
 	return h.sum()
 }
@@ -107,11 +107,11 @@ func LeftAtRelays(g *adminv1.Group) (out []string) {
 		holds := fmt.Sprintf("%d writes to %s (%s)", b.Writes, g.Id, FormatSize(b.Bytes))
 		switch last := cmp.Or(dated(b.Heard), " (none yet)"); {
 		case b.Silent && b.Writes > 0:
-			out = append(out, fmt.Sprintf("relay %s is silent, and at its last report%s held %s that the secondary lacks", b.Relay, last, holds))
+			out = append(out, fmt.Sprintf("relay %s does not respond, and at its last report%s held %s that the secondary site has not stored", b.Relay, last, holds))
 		case b.Silent:
-			out = append(out, fmt.Sprintf("relay %s is silent, and may have taken writes to %s since its last report%s", b.Relay, g.Id, last))
+			out = append(out, fmt.Sprintf("relay %s does not respond, and may have received writes to %s since its last report%s", b.Relay, g.Id, last))
 		case b.Writes > 0:
-			out = append(out, fmt.Sprintf("relay %s holds %s that the secondary lacks", b.Relay, holds))
+			out = append(out, fmt.Sprintf("relay %s holds %s that the secondary site has not stored", b.Relay, holds))
 		}
 	}
 	return out

@@ -50,15 +50,15 @@ func SiteHealth(s Site) *adminv1.Health {
 // listed: a host that has lost its list of groups must not look like one that has none.
 func (h *health) listed(s Site) {
 	if s.Unlisted != nil {
-		h.add(true, "groups-unlisted", redoubt.Hint(s.Unlisted), "groups of this host may be missing: %v", s.Unlisted)
+		h.add(true, "groups-unlisted", redoubt.Hint(s.Unlisted), "this host's list of groups may be incomplete: %v", s.Unlisted)
 	}
 }
 
 // founded: a founder waits for all others, which may have what it has lost.
 func (h *health) founded(s Site) {
 	if s.Founding != "" {
-		h.add(true, "not-founded", "start redoubtd on the other founders; if there was a cluster before: is data_dir the right one, and mounted?",
-			"the cluster is founded when all of target.bootstrap answer and none has a log: %s", s.Founding)
+		h.add(true, "not-founded", "start redoubtd on the other nodes in target.bootstrap; if the cluster existed before, check that data_dir is correct and mounted",
+			"the cluster is not created until all nodes in target.bootstrap respond and none has an existing Raft log: %s", s.Founding)
 	}
 }
 
@@ -67,19 +67,19 @@ func (h *health) majority(s Site) {
 	if s.NoMajority == 0 {
 		return
 	}
-	text, hint := "", "check that the nodes reach each other, and their logs"
+	text, hint := "", "check that the nodes can reach each other, and read their logs"
 	if len(s.Silent) > 0 {
 		who := strings.Join(s.Silent, ", ")
-		text, hint = " ("+who+" silent)", "start redoubtd on "+who+", and check that the nodes reach each other"
+		text, hint = " (no response from "+who+")", "start redoubtd on "+who+", and check that the nodes can reach each other"
 	}
-	h.add(true, "no-majority", hint, "the master targets have had no leader for %s%s: no write is replicated, and no failover is possible", s.NoMajority.Round(time.Second), text)
+	h.add(true, "no-majority", hint, "the secondary site has had no quorum for %s%s: writes are not replicated, and no failover is possible", s.NoMajority.Round(time.Second), text)
 }
 
 // awayAfter is for how long a node may be silent, as during a restart.
 const awayAfter = 15 * time.Second
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
-const NeededNodeHint = "start redoubtd there. If the node is lost, so are the recovery points that need these segments: " +
+const NeededNodeHint = "start redoubtd on that node. If the node is lost, the recovery points that need these segments cannot be recovered: " +
 	"for each group with degraded segments, run redoubt group unprotect GROUP --delete-points and protect it again"
 
 // away: while a node is silent, what it holds has one shard less.
@@ -89,15 +89,15 @@ func (h *health) away(s Site) {
 		if !member || n.GetAlive() || n.GetSelf() || s.NoMajority > 0 || n.LastContact != nil && s.Now.Sub(n.LastContact.AsTime()) < awayAfter {
 			continue
 		}
-		text := "has not answered yet"
+		text := "has not responded yet"
 		if n.LastContact != nil {
-			text = "has not answered since " + n.LastContact.AsTime().UTC().Format(time.RFC3339)
+			text = "has not responded since " + n.LastContact.AsTime().UTC().Format(time.RFC3339)
 		}
 		if n.GetNeededSegments() > 0 {
-			h.add(true, "node-away", NeededNodeHint, "master target %s %s and cannot leave: %d segments cannot be read or rebuilt without it", n.GetId(), text, n.NeededSegments)
+			h.add(true, "node-away", NeededNodeHint, "node %s %s and cannot be removed: %d segments cannot be read or rebuilt without it", n.GetId(), text, n.NeededSegments)
 			continue
 		}
-		h.add(false, "node-away", "start redoubtd there, or replace it: redoubt node replace", "master target %s %s: what it stores is not fully redundant", n.GetId(), text)
+		h.add(false, "node-away", "start redoubtd on that node, or replace it with redoubt node replace", "node %s %s, so the data that it stores is not fully redundant", n.GetId(), text)
 	}
 }
 
@@ -108,12 +108,12 @@ func (h *health) room(nodes []*adminv1.ClusterNode) {
 			continue
 		}
 		full := n.GetRoom() != "low"
-		what := "its disk is nearly full"
+		what := "is nearly full"
 		if full {
-			what = "its disk is full, no more shards fit"
+			what = "is full and cannot store more shards"
 		}
-		h.add(full, "no-room", "give its file system more room, keep fewer points (redoubt retention), or add a master target: redoubt node add",
-			"master target %s: %s: %d MiB of %d are free", n.GetId(), what, n.GetFreeBytes()>>20, n.GetSizeBytes()>>20)
+		h.add(full, "no-room", "enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)",
+			"the disk of node %s %s: %d MiB of %d MiB are free", n.GetId(), what, n.GetFreeBytes()>>20, n.GetSizeBytes()>>20)
 	}
 }
 
@@ -140,20 +140,20 @@ func (h *health) certificates(s Site) {
 		if left >= certificateWarning {
 			continue
 		}
-		who, hint := c.GetHolder(), "its holder runs redoubt renew; or issue another one and replace its files, which needs no restart: docs/guides/certificates.md"
+		who, hint := c.GetHolder(), "run `redoubt renew` on the certificate's holder, or issue a new certificate and replace its files; no restart is needed (see docs/guides/certificates.md)"
 		if c.GetKind() == "authority" {
-			who, hint = "the authority "+who, "make a new authority, node by node and without an outage: docs/guides/certificates.md"
+			who, hint = "the CA "+who, "replace the CA, which is done node by node without an outage (see docs/guides/certificates.md)"
 		}
 		day := c.GetExpires().AsTime().Format(time.DateOnly)
 		if left <= 0 {
-			h.add(true, "certificate", hint, "the certificate of %s has ended on %s: no node connects to its holder, or accepts it", who, day)
+			h.add(true, "certificate", hint, "the certificate of %s expired on %s: all connections that use it are refused", who, day)
 			continue
 		}
-		h.add(left < certificateCritical, "certificate", hint, "the certificate of %s ends on %s, in %s: its connections end with it", who, day, inDays(left))
+		h.add(left < certificateCritical, "certificate", hint, "the certificate of %s expires on %s, in %s; connections that use it will then fail", who, day, inDays(left))
 	}
 	if s.OpenKey != "" {
-		h.add(false, "open-key", "chmod 600 "+s.OpenKey+"; if it may have been copied, revoke its certificate: docs/guides/certificates.md",
-			"every user of the host may read the private key of this node")
+		h.add(false, "open-key", "run `chmod 600 "+s.OpenKey+"`; if the key may have been copied, revoke its certificate (see docs/guides/certificates.md)",
+			"every local user can read this daemon's private key")
 	}
 }
 

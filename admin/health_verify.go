@@ -13,25 +13,25 @@ import (
 func (h *health) verification() {
 	id, state, st := h.g.GetId(), h.g.GetState(), h.g.GetVerify()
 	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != states.Resyncing {
-		h.add(true, "differs", DifferenceHint(id, state, v), "%d blocks of 4 KiB differed between the sites at %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
+		h.add(true, "differs", DifferenceHint(id, state, v), "%d blocks of 4 KiB differed between the sites at position %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
 	}
 	// Damaged production is the reason "failed" already.
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
-		h.add(false, "unproven", p.Hint, "a failback would wait, because the old primary cannot be proven equal: %s", p.Error)
+		h.add(false, "unproven", p.Hint, "a failback would wait, because the host's disks cannot be verified against the production disks: %s", p.Error)
 	}
 	// In the other states the sites are known not to be equal, and that is a reason already.
 	if !slices.Contains([]string{states.Protected, states.Paused, states.ReverseReplicating, states.Replica}, state) {
 		return
 	}
-	hint := "a verification runs by itself and ends this; redoubt verify " + id + " waits for its result"
+	hint := "a verification runs automatically and clears this warning; run `redoubt verify " + id + "` to wait for its result"
 	if st.GetObstacle() != "" {
 		hint = "verification cannot continue: " + st.Obstacle
 	}
 	switch {
 	case st.GetSuspicion() != "":
-		h.add(false, "unverified", hint, "the sites may differ: %s", st.Suspicion)
+		h.add(false, "unverified", hint, "the disks at the two sites may differ: %s", st.Suspicion)
 	case st.GetOverdue():
-		h.add(false, "unverified", hint, "verification is overdue since %s", st.GetOverdueAt().AsTime().Format(time.RFC3339))
+		h.add(false, "unverified", hint, "verification has been overdue since %s", st.GetOverdueAt().AsTime().Format(time.RFC3339))
 	}
 }
 
@@ -39,15 +39,15 @@ func (h *health) verification() {
 // and what to do about it in the group's state.
 func DifferenceHint(group, state string, v *adminv1.Verification) string {
 	if slices.Contains([]string{states.FailoverCommitPending, states.FailedOver, states.ReverseReplicating, states.Fenced, states.Replica}, state) {
-		return "reverse replication saves what differs at the old primary as a branch, and then overwrites it: redoubt reverse " + group + " --wait"
+		return "reverse replication saves the host's differing blocks as a branch and then overwrites them; run redoubt reverse " + group + " --wait"
 	}
-	repair := "redoubt repair " + group + " restores the source's blocks from the secondary"
-	resync := "redoubt resync " + group + " ships the source's content"
+	repair := "run `redoubt repair " + group + "` to restore the host's blocks from the secondary site"
+	resync := "run `redoubt resync " + group + "` to send the host's content to the secondary site"
 	switch source, secondary := v.GetChangedAtSourceBlocks(), v.GetChangedAtSecondaryBlocks(); {
 	case source > 0 && secondary == 0:
-		return fmt.Sprintf("%d of them changed at the source without a write through Redoubt. If that is damage, %s; if it was intended, %s", source, repair, resync)
+		return fmt.Sprintf("%d of the blocks changed on the host without a write through Redoubt. If that is damage, %s; if it was intended, %s", source, repair, resync)
 	case secondary > 0 && source == 0:
-		return fmt.Sprintf("%d of them changed at the secondary, while the source still has the verified content: %s", secondary, resync)
+		return fmt.Sprintf("%d of the blocks changed at the secondary site, while the host still has the verified content: %s", secondary, resync)
 	}
-	return "look for programs that write to the source's images, and check its disks. If the source is right, " + resync + "; otherwise " + repair
+	return "look for programs that write to the host's images, and check its disks. If the host's data is correct, " + resync + "; otherwise " + repair
 }

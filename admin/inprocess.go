@@ -29,7 +29,7 @@ func (p inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 	dial := func(context.Context, string, string) (net.Conn, error) {
 		peer, ok := PeerFrom(r.Context())
 		if !ok {
-			return nil, fmt.Errorf("unknown caller: %w", redoubt.ErrDenied)
+			return nil, fmt.Errorf("the caller could not be identified: %w", redoubt.ErrDenied)
 		}
 		ours, theirs := net.Pipe()
 		l := &oneConn{conn: ConnFrom(peer, theirs)}

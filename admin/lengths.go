@@ -52,7 +52,7 @@ func checkLengths(request any) error {
 		if n <= limit {
 			return nil
 		}
-		return &redoubt.Error{Op: "check request field", Object: string(field.Name()),
-			Err: fmt.Errorf("it has %d bytes, and the limit is %d: %w", n, limit, redoubt.ErrInvalid), Hint: "see docs/reference/limits.md"}
+		return &redoubt.Error{Op: "check the request field", Object: string(field.Name()),
+			Err: fmt.Errorf("the value has %d bytes, and the limit is %d: %w", n, limit, redoubt.ErrInvalid), Hint: "see docs/reference/limits.md"}
 	})
 }

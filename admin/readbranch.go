@@ -39,7 +39,7 @@ func (c *Client) ReadBranch(ctx context.Context, group redoubt.GroupID, id strin
 	if err := st.Err(); err != nil {
 		return fail(err)
 	}
-	return corruptBranch("it ends early")
+	return corruptBranch("it ended too early")
 }
 
 func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {
@@ -51,7 +51,7 @@ func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {
 			w.Data = nil
 		}
 		if !w.Kind.Valid() || w.Data != nil && redoubt.Checksum(w.Data) != w.CRC {
-			return nil, corruptBranch(fmt.Sprintf("write %d", w.LSN))
+			return nil, corruptBranch(fmt.Sprintf("write %d has a wrong checksum or kind", w.LSN))
 		}
 		out[i] = w
 	}
@@ -59,5 +59,5 @@ func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {
 }
 
 func corruptBranch(why string) error {
-	return &redoubt.Error{Op: "read branch", Err: fmt.Errorf("the stream of writes is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again; redoubt journal verify reads the branch's folder at the source"}
+	return &redoubt.Error{Op: "read branch", Err: fmt.Errorf("the stream of writes is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again; to check the branch, run `redoubt journal verify` on its directory on the protected host"}
 }

@@ -47,8 +47,8 @@ func receive[R any](ctx context.Context, c *Client, procedure string, call point
 	heard()
 	fail := func(err error) error {
 		if ctx.Err() != nil && caller.Err() == nil {
-			return &redoubt.Error{Op: "read point", Object: c.target, Err: fmt.Errorf("no data for %s: %w", silence, redoubt.ErrUnavailable),
-				Hint: "look at the node with redoubt status; --timeout bounds the wait"}
+			return &redoubt.Error{Op: "read a recovery point from", Object: c.target, Err: fmt.Errorf("the server sent no data for %s: %w", silence, redoubt.ErrUnavailable),
+				Hint: "check the node with redoubt status, or wait longer with --timeout"}
 		}
 		return FromConnect(c.target, procedure, err)
 	}
@@ -68,7 +68,7 @@ func receive[R any](ctx context.Context, c *Client, procedure string, call point
 		return fail(err)
 	}
 	if !p.ended {
-		return corruptStream("it ends early")
+		return corruptStream("it ended too early")
 	}
 	return nil
 }
@@ -83,14 +83,14 @@ type pointReader struct {
 }
 
 func corruptStream(why string) error {
-	return &redoubt.Error{Op: "read point", Err: fmt.Errorf("the stream of data is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again"}
+	return &redoubt.Error{Op: "read a recovery point", Err: fmt.Errorf("the data stream is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again"}
 }
 
 func (p *pointReader) message(m *adminv1.ReadPointResponse) error {
 	switch part := m.GetPart().(type) {
 	case *adminv1.ReadPointResponse_Header:
 		if p.head != nil || part.Header.GetSize() > redoubt.MaxDiskSize {
-			return corruptStream("a second header")
+			return corruptStream("a repeated or invalid header")
 		}
 		p.head = part.Header
 		return p.sink.Begin(p.head)
@@ -99,18 +99,18 @@ func (p *pointReader) message(m *adminv1.ReadPointResponse) error {
 		e := redoubt.Extent{Off: d.GetOff(), Len: uint64(len(d.GetData()))}
 		switch {
 		case p.head == nil || e.Off < p.at || !e.Within(p.head.GetSize()):
-			return corruptStream(fmt.Sprintf("data at %s after %d", e, p.at))
+			return corruptStream(fmt.Sprintf("unexpected data at %s after offset %d", e, p.at))
 		case redoubt.Checksum(d.GetData()) != d.GetCrc32C():
-			return corruptStream("checksum at " + e.String())
+			return corruptStream("wrong checksum at " + e.String())
 		}
 		p.at, p.total = e.End(), p.total+e.Len
 		return p.sink.Data(e.Off, d.GetData())
 	case *adminv1.ReadPointResponse_End:
 		if p.head == nil || part.End.GetDataBytes() != p.total {
-			return corruptStream(fmt.Sprintf("%d bytes of %d", p.total, part.End.GetDataBytes()))
+			return corruptStream(fmt.Sprintf("received %d of %d bytes", p.total, part.End.GetDataBytes()))
 		}
 		p.ended = true
 		return nil
 	}
-	return corruptStream("a message of an unknown kind")
+	return corruptStream("unknown message type")
 }

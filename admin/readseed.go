@@ -19,7 +19,7 @@ func (c *Client) ReadSeed(ctx context.Context, group string, silence time.Durati
 	defer cancel(nil)
 	silence = cmp.Or(silence, math.MaxInt64)
 	alarm := time.AfterFunc(silence, func() {
-		cancel(&redoubt.Error{Op: "export seed", Object: c.target, Err: fmt.Errorf("no data for %s: %w", silence, redoubt.ErrUnavailable), Hint: "--timeout bounds the wait"})
+		cancel(&redoubt.Error{Op: "export a seed from", Object: c.target, Err: fmt.Errorf("the server sent no data for %s: %w", silence, redoubt.ErrUnavailable), Hint: "use --timeout to wait longer"})
 	})
 	defer alarm.Stop()
 	st, err := c.ExportSeed(ctx, &adminv1.ExportSeedRequest{Group: group})

@@ -59,7 +59,7 @@ func (s *Server) Serve(l net.Listener) error {
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
-	return &redoubt.Error{Op: "serve admin", Object: l.Addr().String(), Err: err}
+	return &redoubt.Error{Op: "serve the admin API on", Object: l.Addr().String(), Err: err}
 }
 
 // Shutdown closes the listeners, waits for calls in flight until ctx is done,
@@ -93,14 +93,14 @@ func identify(c net.Conn) (Peer, error) {
 		id, err := pki.PeerIdentity(c.ConnectionState())
 		return Peer{Role: id.Role, Name: id.Name}, err
 	}
-	return Peer{}, &redoubt.Error{Op: "identify", Object: c.RemoteAddr().String(), Err: redoubt.ErrDenied}
+	return Peer{}, &redoubt.Error{Op: "identify the client at", Object: c.RemoteAddr().String(), Err: redoubt.ErrDenied}
 }
 
 func requirePeer(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, ok := PeerFrom(r.Context()); !ok {
 			w.Header().Set("Connection", "close")
-			http.Error(w, "no acceptable identity", http.StatusForbidden)
+			http.Error(w, "the client presented no acceptable certificate", http.StatusForbidden)
 			return
 		}
 		h.ServeHTTP(w, r)

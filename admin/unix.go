@@ -26,11 +26,11 @@ func ListenUnix(path string) (net.Listener, error) {
 	}
 	if st, err := os.Lstat(path); err == nil {
 		if st.Mode().Type() != fs.ModeSocket {
-			return fail(fmt.Errorf("not a socket: %w", redoubt.ErrExists), "remove the file or choose another run_dir")
+			return fail(fmt.Errorf("the path is in use by a file that is not a socket: %w", redoubt.ErrExists), "remove the file or choose another run_dir")
 		}
 		if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 			_ = c.Close()
-			return fail(fmt.Errorf("a daemon answers there: %w", redoubt.ErrExists), "stop the other redoubtd or choose another run_dir")
+			return fail(fmt.Errorf("another daemon is listening on this socket: %w", redoubt.ErrExists), "stop the other redoubtd or choose another run_dir")
 		}
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fail(err, "")
@@ -45,7 +45,7 @@ func ListenUnix(path string) (net.Listener, error) {
 	defer func() { _ = os.RemoveAll(tmp) }()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: filepath.Join(tmp, "s")})
 	if err != nil {
-		return fail(err, "a socket's path holds at most about 100 characters")
+		return fail(err, "the path of a unix socket is limited to about 100 characters")
 	}
 	l.SetUnlinkOnClose(false)
 	if err = os.Chmod(filepath.Join(tmp, "s"), 0o600); err == nil {

@@ -12,6 +12,6 @@ func FirewallHint(host, addr string) string {
 	if err != nil {
 		port = "PORT"
 	}
-	return fmt.Sprintf("open TCP port %[2]s in the firewall of %[1]s and in any between the sites (firewalld: firewall-cmd --permanent --add-port=%[2]s/tcp && firewall-cmd --reload), "+
-		"and check advertise in its redoubtd.yaml", host, port)
+	return fmt.Sprintf("open TCP port %[2]s in the firewall of %[1]s and in any firewall between the sites (firewalld: firewall-cmd --permanent --add-port=%[2]s/tcp && firewall-cmd --reload), "+
+		"and check the advertise setting in that host's redoubtd.yaml", host, port)
 }

@@ -35,9 +35,9 @@ func ForwardedBy(ctx context.Context) []string {
 func Forward(ctx context.Context, node, target string, dial func(string) (*Client, error)) (*Client, error) {
 	via := ForwardedBy(ctx)
 	if slices.Contains(via, node) || len(via) >= maxVia {
-		return nil, &redoubt.Error{Op: "forward call to", Object: target,
-			Err:  fmt.Errorf("it came by way of %s already: %w", strings.Join(via, ", "), redoubt.ErrState),
-			Hint: "an address leads to another node than the catalog says: compare `redoubt node list`, the advertise of nodes and sources, and what the names resolve to"}
+		return nil, &redoubt.Error{Op: "forward the request to", Object: target,
+			Err:  fmt.Errorf("forwarding loop: the request has already passed through %s: %w", strings.Join(via, ", "), redoubt.ErrState),
+			Hint: "an address leads to a different node than the catalog records: compare `redoubt node list` with the advertise settings of the nodes and hosts, and check name resolution"}
 	}
 	c, err := dial(target)
 	if err == nil {

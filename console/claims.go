@@ -41,9 +41,9 @@ func (c claims) person(o *config.OIDC) (who Person, err error) {
 	who.Name, _ = c.get(o.NameClaim).(string)
 	switch {
 	case who.Name == "":
-		return who, c.missing(o.NameClaim, "set console.oidc.name_claim to one of them, such as email")
+		return who, c.missing(o.NameClaim, "set console.oidc.name_claim to one of the claims that the provider sends, such as email")
 	case usesEmail && (c["email_verified"] == false || c["email_verified"] == "false"):
-		return who, denied("sign in", who.Name+" is not verified", "verify the address at the identity provider")
+		return who, denied("sign in", "the email address of "+who.Name+" is not verified", "verify the email address at the identity provider")
 	case slices.ContainsFunc(o.Operators, member):
 		who.Role = pki.RoleOperator
 	case slices.ContainsFunc(o.Keepers, member):
@@ -51,13 +51,13 @@ func (c claims) person(o *config.OIDC) (who Person, err error) {
 	case slices.ContainsFunc(o.Viewers, member):
 		who.Role = pki.RoleViewer
 	case c.get(o.GroupsClaim) != nil:
-		return who, denied("sign in", fmt.Sprintf("%s is in no group that has a role here; the claim %s has %q", who.Name, o.GroupsClaim, groups),
-			"list one of them, exactly as shown, in console.oidc.operators, keepers or viewers")
+		return who, denied("sign in", fmt.Sprintf("%s is in no group that has a role in this console; the claim %s contains %q", who.Name, o.GroupsClaim, groups),
+			"list one of the user's groups, exactly as shown, in console.oidc.operators, keepers or viewers")
 	case c.get("_claim_names."+o.GroupsClaim) != nil:
 		return who, denied("sign in", "the identity provider left out the claim "+o.GroupsClaim+" of "+who.Name+", as Entra ID does for more than 200 groups",
 			"assign app roles and set console.oidc.groups_claim to roles, or send only the groups that are assigned to the application")
 	default:
-		return who, c.missing(o.GroupsClaim, "have the provider add it to the ID token, or change console.oidc.groups_claim: see docs/guides/console.md")
+		return who, c.missing(o.GroupsClaim, "configure the provider to add the claim to the ID token, or change console.oidc.groups_claim: see docs/guides/console.md")
 	}
 	return who, who.check()
 }

@@ -51,7 +51,7 @@ type Server struct {
 func New(o Options) (*Server, error) {
 	origin, err := config.ParseOrigin(o.URL)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "serve console at", Object: o.URL, Err: err}
+		return nil, &redoubt.Error{Op: "serve the console at", Object: o.URL, Err: err}
 	}
 	o.Session = cmp.Or(o.Session, config.DefaultSession)
 	if o.Now == nil {
@@ -99,7 +99,7 @@ func noCredentials(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case adminv1connect.AdminServiceInviteToConsoleProcedure, adminv1connect.AdminServiceCreateTokenProcedure:
-			admin.Refuse(w, r, denied("authorise", "the console makes no tokens or sign-in links", "use redoubt token create, or redoubt console invite"))
+			admin.Refuse(w, r, denied("authorise", "the console cannot create tokens or sign-in links", "use redoubt token create, or redoubt console invite"))
 		default:
 			next.ServeHTTP(w, r)
 		}

@@ -33,10 +33,10 @@ func (p Person) check() error {
 	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
 	switch {
 	case p.Role != pki.RoleViewer && p.Role != pki.RoleKeeper && p.Role != pki.RoleOperator:
-		return &redoubt.Error{Op: "check role", Object: string(p.Role), Err: redoubt.ErrInvalid, Hint: "a person is a viewer, a keeper or an operator"}
+		return &redoubt.Error{Op: "check role", Object: string(p.Role), Err: redoubt.ErrInvalid, Hint: "the role must be viewer, keeper or operator"}
 	case p.Name == "" || len(p.Name) > maxName || p.Name != strings.TrimSpace(p.Name) || strings.ContainsFunc(p.Name, unprintable):
 		return &redoubt.Error{Op: "check name", Object: fmt.Sprintf("%.40q", p.Name), Err: redoubt.ErrInvalid,
-			Hint: fmt.Sprintf("a name has 1 to %d bytes of printable characters, and no space at its ends", maxName)}
+			Hint: fmt.Sprintf("a name must have 1 to %d bytes of printable characters, and must not begin or end with a space", maxName)}
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func (s *Server) Invite(who Person, by string, life time.Duration) (link string,
 		return "", expires, err
 	}
 	if life < 0 || life > maxInvitation {
-		return "", expires, &redoubt.Error{Op: "invite for", Object: life.String(), Err: redoubt.ErrInvalid, Hint: "a link lasts 7 days at most"}
+		return "", expires, &redoubt.Error{Op: "create a sign-in link that is valid for", Object: life.String(), Err: redoubt.ErrInvalid, Hint: "a sign-in link can be valid for at most 7 days"}
 	}
 	p := pass{Person: who, By: by}
 	secret, err := s.passes.issue(&p, cmp.Or(life, defaultInvitation))
@@ -63,8 +63,8 @@ func (s *Server) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&q) // no token is a wrong one
 	invitation, ok := s.passes.take(q.Token)
 	if !ok || invitation.Browser != "" {
-		s.unauthenticated(w, refusal{Message: "This link was used already, or has expired.",
-			Hint: "Ask for a new one (redoubt console invite), or press Enter where redoubt console runs."})
+		s.unauthenticated(w, refusal{Message: "This link has already been used or has expired.",
+			Hint: "Ask for a new link (redoubt console invite), or press Enter in the terminal where redoubt console is running."})
 		return
 	}
 	session, err := s.signIn(w, r, invitation.Person, invitation.By)

@@ -33,7 +33,7 @@ func (l *userListener) Accept() (net.Conn, error) {
 			return c, nil
 		}
 		if err == nil {
-			err = fmt.Errorf("it is of another user, uid %d", uid)
+			err = fmt.Errorf("the connection belongs to another local user, uid %d", uid)
 		}
 		l.refused(err)
 		_ = c.Close()
@@ -55,7 +55,7 @@ func userOf(c net.Conn) (uid int, err error) {
 			return uid, err
 		}
 	}
-	return 0, fmt.Errorf("no process of this machine has %s open", c.RemoteAddr())
+	return 0, fmt.Errorf("no local process owns the connection from %s", c.RemoteAddr())
 }
 
 func procAddress(a net.Addr) string {

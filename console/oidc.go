@@ -19,7 +19,7 @@ const (
 	callbackPath = "/signin/oidc/callback"
 
 	providerTimeout = 20 * time.Second
-	withoutProvider = "redoubt console and redoubt console invite work without the identity provider"
+	withoutProvider = "the commands `redoubt console` and `redoubt console invite` work without the identity provider"
 )
 
 // attempt is the PKCE verifier of one sign-in. Only the browser keeps it, so that those who
@@ -34,7 +34,7 @@ func (s *Server) provider(ctx context.Context) (*oidc.Provider, *oauth2.Config, 
 	c := s.o.OIDC
 	p, err := oidc.NewProvider(ctx, c.Issuer)
 	if err != nil {
-		return nil, nil, &redoubt.Error{Op: "ask identity provider", Object: c.Issuer, Err: err, Hint: withoutProvider}
+		return nil, nil, &redoubt.Error{Op: "contact the identity provider", Object: c.Issuer, Err: err, Hint: withoutProvider}
 	}
 	var secret []byte
 	if c.ClientSecretFile != "" {
@@ -85,9 +85,9 @@ func (s *Server) identify(r *http.Request) (Person, error) {
 	a, answer := attempt(s.cookie(r, attemptCookie)), r.URL.Query()
 	switch {
 	case a == "" || answer.Get("state") != a.state():
-		return Person{}, denied("sign in", "it was not begun in this browser, or too long ago", "sign in again")
+		return Person{}, denied("sign in", "the sign-in was started in another browser, or has timed out", "sign in again")
 	case answer.Has("error"):
-		return Person{}, denied("sign in", "the identity provider says: "+cmp.Or(answer.Get("error_description"), answer.Get("error")), withoutProvider)
+		return Person{}, denied("sign in", "the identity provider reported: "+cmp.Or(answer.Get("error_description"), answer.Get("error")), withoutProvider)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), providerTimeout)
 	defer cancel()
@@ -114,7 +114,7 @@ func (s *Server) redeem(ctx context.Context, a attempt, code string) (c claims, 
 		return nil, err
 	}
 	if id.Nonce != a.nonce() {
-		return nil, fmt.Errorf("the ID token is of another sign-in: %w", redoubt.ErrDenied)
+		return nil, fmt.Errorf("the ID token belongs to another sign-in attempt: %w", redoubt.ErrDenied)
 	}
 	if err := id.Claims(&c); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func (s *Server) redeem(ctx context.Context, a attempt, code string) (c claims, 
 		return nil, err
 	}
 	if info.Subject != id.Subject {
-		return nil, fmt.Errorf("the provider's UserInfo is of another person: %w", redoubt.ErrDenied)
+		return nil, fmt.Errorf("the provider's UserInfo response describes a different user than the ID token: %w", redoubt.ErrDenied)
 	}
 	err = info.Claims(&c)
 	return c, err

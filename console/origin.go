@@ -21,9 +21,9 @@ func (s *Server) sameOrigin(next http.Handler) http.Handler {
 		h.Set("Cache-Control", "no-store")
 		switch {
 		case !s.isOrigin(s.origin.Scheme + "://" + r.Host):
-			http.Error(w, "This console answers at "+s.origin.String()+" only. For another address, set console.url.", http.StatusMisdirectedRequest)
+			http.Error(w, "This console is only available at "+s.origin.String()+". To use another address, set console.url.", http.StatusMisdirectedRequest)
 		case s.crossSite(r) && !entrance(r):
-			http.Error(w, "A page of another site has sent this request. Open "+s.origin.String()+" itself.", http.StatusForbidden)
+			http.Error(w, "This request was refused because it came from another website. Open "+s.origin.String()+" directly.", http.StatusForbidden)
 		default:
 			next.ServeHTTP(w, r)
 		}

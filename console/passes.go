@@ -63,8 +63,8 @@ func (all *passes) issue(p *pass, life time.Duration) (secret string, err error)
 	defer all.mu.Unlock()
 	all.makeRoom(p.Name)
 	if len(all.by) >= maxPasses {
-		return "", &redoubt.Error{Op: "sign in", Object: p.Name, Err: fmt.Errorf("there are %d sessions and links: %w", maxPasses, redoubt.ErrUnavailable),
-			Hint: "redoubt console sign-out NAME ends some; redoubt console needs none"}
+		return "", &redoubt.Error{Op: "sign in", Object: p.Name, Err: fmt.Errorf("the limit of %d sessions and sign-in links is reached: %w", maxPasses, redoubt.ErrUnavailable),
+			Hint: "end some sessions with `redoubt console sign-out NAME`, or run `redoubt console`, which does not count towards this limit"}
 	}
 	secret = rand.Text()
 	all.by[digest(secret)] = *p
@@ -91,7 +91,7 @@ func (all *passes) makeRoom(name string) {
 func (all *passes) keys(p pass) (keys string, err error) {
 	trust := all.trust()
 	if trust.Lost != nil {
-		return "", denied("sign in", "this node does not know who is revoked", "use another node, or redoubt console on this one")
+		return "", denied("sign in", "this node has lost its list of revoked certificates", "use the console of another node, or run `redoubt console` on this node")
 	}
 	for _, who := range []string{p.Person.String(), p.By} {
 		key, revoked := trust.Revoked[who]

@@ -56,7 +56,7 @@ func readPasses(path string) (map[string]pass, error) {
 func (all *passes) load() {
 	by, err := readPasses(all.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		all.log.Warn("the console's sessions and links are lost: everyone signs in again", "file", all.file, "err", err)
+		all.log.Warn("cannot read the console's sessions and sign-in links; all users must sign in again", "file", all.file, "err", err)
 	}
 	maps.Copy(all.by, by)
 }
@@ -73,6 +73,6 @@ func (all *passes) save() {
 	}
 	if err != nil {
 		removal := cmp.Or(os.RemoveAll(all.file), vfs.OS.SyncDir(filepath.Dir(all.file)))
-		all.log.Warn("the console's sessions are not stored", "file", all.file, "err", errors.Join(err, removal))
+		all.log.Warn("cannot save the console's sessions; they will not survive a restart", "file", all.file, "err", errors.Join(err, removal))
 	}
 }

@@ -26,7 +26,7 @@ func (s *Server) ServeTLS(l net.Listener, certificate func() tls.Certificate) er
 func FollowCertificate(certFile, keyFile string) (func() tls.Certificate, error) {
 	first, err := loadPair(certFile, keyFile)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "read certificate", Object: certFile, Err: err, Hint: "console.certificate and console.key name PEM files; the key has no passphrase"}
+		return nil, &redoubt.Error{Op: "read certificate", Object: certFile, Err: err, Hint: "console.certificate and console.key must name PEM files, and the key must not have a passphrase"}
 	}
 	var last atomic.Pointer[tls.Certificate]
 	last.Store(&first)

@@ -22,8 +22,8 @@ func (c *compared) by(peer pki.Identity) (compare.Store, error) {
 		st = c.disks
 	}
 	if st == nil {
-		return nil, &redoubt.Error{Op: "compare with this node", Object: peer.String(), Err: redoubt.ErrState,
-			Hint: "the node does not have the role for it; check the addresses in redoubtd.yaml"}
+		return nil, &redoubt.Error{Op: "compare disks with", Object: peer.String(), Err: redoubt.ErrState,
+			Hint: "this daemon does not have the role that the request needs; check the addresses in redoubtd.yaml"}
 	}
 	return st, nil
 }
@@ -50,7 +50,7 @@ func (c *compared) Note(ctx context.Context, peer pki.Identity, id redoubt.Group
 func (c *compared) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, s compare.Standing) error {
 	st, ok := c.store.(compare.StandingStore)
 	if !ok {
-		return &redoubt.Error{Op: "note the verification of group", Object: string(id), Err: redoubt.ErrState, Hint: "this node is not a master target"}
+		return &redoubt.Error{Op: "record the verification of group", Object: string(id), Err: redoubt.ErrState, Hint: "this daemon is not a node of the secondary site"}
 	}
 	return st.NoteStanding(ctx, peer, id, s)
 }

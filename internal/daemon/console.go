@@ -17,10 +17,10 @@ func serveConsole(n *node, svc *service.Service, rpc *admin.Server) (stop func()
 		srv, err := openConsole(n, rpc.Client())
 		svc.UseConsole(srv, err)
 		if err == nil {
-			n.log.Info("the console is served", "url", n.cfg.Console.URL)
+			n.log.Info("serving the web console", "url", n.cfg.Console.URL)
 			return srv.Close
 		}
-		n.log.Error("the console is not served", "err", err)
+		n.log.Error("cannot start the web console", "err", err)
 	}
 	return func() error { return nil }
 }

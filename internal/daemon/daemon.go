@@ -73,7 +73,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		return err
 	}
 	if netmux.Absent(port.Addr()) {
-		log.Warn("this host does not have the address yet; others reach it there when it does", "listen", cfg.Listen)
+		log.Warn("the listen address is not assigned to this machine yet; connections will work once it is", "listen", cfg.Listen)
 	}
 	n.mux = netmux.Serve(port, n.cred, log, netmux.Limits{})
 	var undo cleanup
@@ -137,12 +137,10 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	n.sockets.CloseRest(log, n.awaited()...)
 
 	for _, w := range cfg.Warnings() {
-		log.Warn("the configuration may do harm", "reason", w)
+		log.Warn("the configuration has a risky setting", "reason", w)
 	}
 	log.Info("redoubtd is ready", "name", cfg.Name, "roles", cfg.Roles(), "listen", n.mux.Addr().String())
-	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
-		log.Warn("systemd was not told that the daemon is ready", "err", err)
-	}
+	n.notify(daemon.SdNotifyReady)
 	return n.wait(l)
 }
 
@@ -177,12 +175,12 @@ func checkIdentity(cfg *config.Config, cred *pki.Credentials) error {
 		want = pki.RoleRelay
 	}
 	if id.Name != cfg.Name || id.Role != want {
-		hint := "it is for " + id.String()
+		hint := "the certificate was issued to " + id.String()
 		if id.Role == want { // a configuration is copied more often than a certificate
 			hint += ": if this host is " + id.Name + ", set name: " + id.Name + " in its configuration; if it is " + cfg.Name
 		}
 		return &redoubt.Error{Op: "use certificate", Object: cfg.Identity, Err: redoubt.ErrDenied,
-			Hint: hint + ", run at a node: redoubt token create --role " + string(want) + " --name " + cfg.Name + "; then here: redoubt join --replace TOKEN"}
+			Hint: hint + ", run this on a node: redoubt token create --role " + string(want) + " --name " + cfg.Name + "; then run this here: redoubt join --replace TOKEN"}
 	}
 	return nil
 }
@@ -207,8 +205,8 @@ func (s *sinks) Hello(ctx context.Context, peer pki.Identity, h ship.Hello) (shi
 		sink = s.reverse
 	}
 	if sink == nil {
-		return ship.Welcome{}, nil, &redoubt.Error{Op: "ship to this node", Object: string(h.Group), Err: redoubt.ErrState,
-			Hint: "the node does not have the role for it; check the addresses in redoubtd.yaml"}
+		return ship.Welcome{}, nil, &redoubt.Error{Op: "accept replication of group", Object: string(h.Group), Err: redoubt.ErrState,
+			Hint: "this daemon does not have the role that the request needs; check the addresses in redoubtd.yaml"}
 	}
 	return sink.Hello(ctx, peer, h)
 }
@@ -216,7 +214,7 @@ func (s *sinks) Hello(ctx context.Context, peer pki.Identity, h ship.Hello) (shi
 func serveShipping(n *node, s *sinks, svc *service.Service) (stop func() error) {
 	r := ship.NewReceiver(ship.ReceiverOptions{Sink: s, Credentials: n.cred, Logger: n.log, Troubles: svc.Troubles, GroupTroubles: svc.GroupTroubles})
 	l := n.mux.Listener(netmux.ProtoShip, pki.RoleSource, pki.RoleTarget)
-	go n.report("shipping", func() error { return r.Serve(l) })
+	go n.report("replication", func() error { return r.Serve(l) })
 	return r.Close
 }
 
@@ -255,7 +253,7 @@ func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 		case t != nil:
 			return t.node.Belongs(context.Background(), p.Name)
 		case src == nil:
-			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this is a runner or a relay: ask a master target"}
+			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this daemon is a runner or a relay; send the request to a node of the secondary site"}
 		}
 		return src.host.Belongs(context.Background(), p.Name)
 	}
@@ -282,6 +280,6 @@ func serveAdmin(n *node, svc *service.Service, may admin.AuthoriseFunc) (stop fu
 // report logs how a server ended, unless it was stopped.
 func (n *node) report(what string, serve func() error) {
 	if err := serve(); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, redoubt.ErrClosed) {
-		n.log.Error("a server stopped", "server", what, "err", err)
+		n.log.Error("a network service of the daemon stopped unexpectedly", "server", what, "err", err)
 	}
 }

@@ -40,6 +40,6 @@ func foundedBefore(n *node, dir string) error {
 	if gone := errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0; !gone || len(n.cfg.Target.Bootstrap) != 1 || len(told.Nodes) == 0 && told.Lost == nil {
 		return nil
 	}
-	return &redoubt.Error{Op: "start cluster node", Object: n.cfg.Name, Err: fmt.Errorf("it has founded a site, and %s has no log: %w", dir, redoubt.ErrNotFound),
-		Hint: "is data_dir the right one, and mounted? if it is lost, delete the configuration and " + n.cfg.Identity + ", and join under a new name, or found another site"}
+	return &redoubt.Error{Op: "start cluster node", Object: n.cfg.Name, Err: fmt.Errorf("this node has already created a secondary site, but the Raft log in %s is missing: %w", dir, redoubt.ErrNotFound),
+		Hint: "check that data_dir is correct and mounted; if its data is lost, delete the configuration and " + n.cfg.Identity + ", then join under a new name or create a new site"}
 }

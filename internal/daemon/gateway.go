@@ -36,11 +36,11 @@ func (t *targetRole) openGateway(n *node, shares *link.Broker) {
 			if _, ok := t.node.Leader(); ok {
 				return nil
 			}
-			return &redoubt.Error{Op: "deliver through", Object: n.cfg.Name, Err: fmt.Errorf("it knows no leader: %w", redoubt.ErrUnavailable),
-				Hint: "most nodes of the secondary site must run and reach each other"}
+			return &redoubt.Error{Op: "deliver a relay's writes through node", Object: n.cfg.Name, Err: fmt.Errorf("this node has no contact with a cluster leader: %w", redoubt.ErrUnavailable),
+				Hint: "more than half of the nodes of the secondary site must be running and able to reach each other"}
 		},
 	})
 	t.undo.add(gateway.Close)
 	l := n.mux.Listener(netmux.ProtoTrunk, pki.DaemonRoles()...)
-	go n.report("trunks of relays", func() error { return gateway.Serve(l) })
+	go n.report("relay connections", func() error { return gateway.Serve(l) })
 }

@@ -36,7 +36,7 @@ func exchangeReports(n *node, svc *service.Service, src *sourceRole, tgt *target
 	if n.cfg.Relay != nil {
 		hosts, l := rpc.NewServer(n.log), n.mux.Listener(report.Proto, pki.RoleSource)
 		svc.Reports().ServeHosts(hosts, svc.DescribeRelay)
-		go n.report("reports of hosts", func() error { return hosts.Serve(l) })
+		go n.report("host status reports", func() error { return hosts.Serve(l) })
 		undo.add(hosts.Close)
 		site := &rpc.Any{Pool: pool(netmux.ProtoSite, pki.RoleTarget), Addrs: n.relayNodes, Patience: reportPatience}
 		undo.add(inBackground(func(ctx context.Context) { report.OfRelay(ctx, site.Call, svc.DescribeRelay) }))

@@ -54,7 +54,7 @@ func NewProcess() *Process {
 func (l *Process) Serve(cfg *config.Config, log *slog.Logger) error {
 	in, err := handover.Inherit()
 	if err != nil {
-		log.Error("what the last life left cannot be used; clients must connect again", "err", err, "hint", redoubt.Hint(err))
+		log.Error("cannot take over the connections of the previous redoubtd process; NBD clients must reconnect", "err", err, "hint", redoubt.Hint(err))
 	}
 	for {
 		next, err := serve(l, cfg, log, in)
@@ -62,13 +62,13 @@ func (l *Process) Serve(cfg *config.Config, log *slog.Logger) error {
 			return err
 		}
 		if err != nil {
-			log.Error("not everything was closed cleanly before the restart", "err", err, "hint", redoubt.Hint(err))
+			log.Error("an error occurred while shutting down for the restart", "err", err, "hint", redoubt.Hint(err))
 		}
 		if l.end.Err() != nil {
 			return l.leave(next, log)
 		}
 		err = next.Exec(l.bin, os.Args)
-		log.Error("the new program did not start; the old one goes on", "err", err)
+		log.Error("the new redoubtd program did not start; the old one continues to run", "err", err)
 		signal.Notify(l.next, syscall.SIGHUP)
 		in = &handover.Inherited{State: *next}
 	}
@@ -82,7 +82,7 @@ func (l *Process) leave(next *handover.State, log *slog.Logger) error {
 	}
 	err := next.Store()
 	if err == nil {
-		log.Info("the service manager keeps what the next life goes on with", "connections", len(next.Conns), "sockets", len(next.Listeners))
+		log.Info("handed connections and sockets to systemd for the next start of redoubtd", "connections", len(next.Conns), "sockets", len(next.Listeners))
 	}
 	return err
 }
@@ -107,7 +107,7 @@ func (n *node) wait(l *Process) error {
 				n.handOver()
 				return nil
 			}
-			n.log.Error("restart refused, this program goes on", "err", err, "hint", redoubt.Hint(err))
+			n.log.Error("reload refused; the running redoubtd continues unchanged", "err", err, "hint", redoubt.Hint(err))
 			n.notify(daemon.SdNotifyReady)
 		}
 	}
@@ -124,7 +124,7 @@ func (n *node) handOver() {
 // notify tells systemd, if it is there; what it does not hear does no harm.
 func (n *node) notify(state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
-		n.log.Warn("systemd was not told", "state", state, "err", err)
+		n.log.Warn("cannot notify systemd of the daemon's state", "state", state, "err", err)
 	}
 }
 
@@ -143,7 +143,7 @@ func (l *Process) checkNext() error {
 	out, err := exec.CommandContext(ctx, l.bin, append(slices.Clone(os.Args[1:]), "--check")...).CombinedOutput()
 	if err != nil {
 		return &redoubt.Error{Op: "check", Object: l.bin, Err: fmt.Errorf("%w: %s", err, strings.TrimSpace(string(out[:min(len(out), 2048)]))),
-			Hint: "try: " + l.bin + " " + strings.Join(os.Args[1:], " ") + " --check"}
+			Hint: "to see the problem, run " + l.bin + " " + strings.Join(os.Args[1:], " ") + " --check"}
 	}
 	return nil
 }
@@ -156,15 +156,15 @@ func (n *node) takeOver(src *sourceRole, in *handover.Inherited) {
 	in.Conns = nil
 	switch {
 	case err != nil: // the next life would get them as they were before this one
-		err = fmt.Errorf("the service manager keeps them: %w", err)
+		err = fmt.Errorf("cannot take the connections back from systemd: %w", err)
 	case src == nil:
-		err = fmt.Errorf("this node is no source any more: %w", redoubt.ErrState)
+		err = fmt.Errorf("this daemon no longer has the role source: %w", redoubt.ErrState)
 	default:
 		src.host.Adopt(conns)
 		return
 	}
 	for _, c := range conns {
-		n.log.Warn("NBD connection closed: it cannot go on after the restart", "group", c.Group, "export", c.Export, "err", err)
+		n.log.Warn("NBD connection closed: it cannot be resumed after the restart", "group", c.Group, "export", c.Export, "err", err)
 		c.End()
 	}
 }

@@ -47,7 +47,7 @@ func runMachines(n *node, t *targetRole) (stop func() error) {
 	orders := rpc.NewServer(n.log)
 	r.Serve(orders)
 	l := n.mux.Listener(netmux.ProtoRunner, pki.RoleTarget)
-	go n.report("orders for machines", func() error { return orders.Serve(l) })
+	go n.report("runner requests", func() error { return orders.Serve(l) })
 	undo.add(orders.Close)
 	undo.add(inBackground(r.Run))
 	return undo.run

@@ -60,7 +60,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	// Before the rooms register their methods: a peer that calls too early gets
 	// an answer, not a refused handshake.
 	peerCalls := n.mux.Listener(netmux.ProtoPeer, pki.RoleTarget)
-	go n.report("peer calls", func() error { return calls.Serve(peerCalls) })
+	go n.report("node requests", func() error { return calls.Serve(peerCalls) })
 
 	dir := filepath.Join(n.cfg.DataDir, "cluster")
 	if err := foundedBefore(n, dir); err != nil {
@@ -147,7 +147,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 func (t *targetRole) serveHosts(n *node) {
 	rpc.HandleJSON(t.hosts, methodReached, t.reached)
 	l := n.mux.Listener(netmux.ProtoSite, pki.DaemonRoles()...)
-	go n.report("calls of hosts", func() error { return t.hosts.Serve(l) })
+	go n.report("host requests", func() error { return t.hosts.Serve(l) })
 }
 
 func openChecker(n *node, t *targetRole) (*check.Checker, error) {

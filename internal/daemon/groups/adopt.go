@@ -47,10 +47,10 @@ func (r *Registry) adoptable(ctx context.Context, name string, how Adoption) (*g
 	case !how.Required:
 		return w, nil // disks are protected while the site is away, too
 	case err != nil:
-		return nil, &redoubt.Error{Op: "adopt group", Object: name, Err: fmt.Errorf("cannot ask the secondary site: %w", err), Hint: "check the connection, and try again"}
+		return nil, &redoubt.Error{Op: "adopt group", Object: name, Err: fmt.Errorf("cannot contact the secondary site: %w", err), Hint: "check the connection, and try again"}
 	case w == nil:
 		return nil, &redoubt.Error{Op: "adopt group", Object: name, Err: fmt.Errorf("the secondary site protects no such group for host %s: %w", r.cfg.Name, redoubt.ErrNotFound),
-			Hint: "redoubt status names the groups that wait for this host"}
+			Hint: "run `redoubt status` to list the groups that this host can adopt"}
 	}
 	return w, nil
 }
@@ -61,7 +61,7 @@ func (r *Registry) restore(rec record, w *groupspec.Waiting, how Adoption) (_ re
 	if labels := edited(w.Labels, rec.Labels, nil); config.CheckLabels("labels", labels) == nil {
 		rec.Labels = labels
 	} else {
-		notes = append(notes, "these labels of the earlier host were not restored: "+groupspec.Assignments(w.Labels))
+		notes = append(notes, "these labels of the previous host were not restored: "+groupspec.Assignments(w.Labels))
 	}
 	rec.Disks = slices.Clone(rec.Disks)
 	for i, d := range rec.Disks {
@@ -90,22 +90,22 @@ func (r *Registry) restore(rec record, w *groupspec.Waiting, how Adoption) (_ re
 		}
 	}
 	if len(left) > 0 {
-		notes = append(notes, fmt.Sprintf("some settings of the earlier host were not restored, because they name folders, scripts or ports, or do not fit here; "+
+		notes = append(notes, fmt.Sprintf("some settings of the previous host were not restored, because they name directories, scripts or ports, or are not valid on this host; "+
 			"check them, then run: redoubt group set %s %s", rec.Name, groupspec.Assignments(left)))
 	}
 	if w.FailedOver && !how.Required && !how.OnlyEmpty {
-		notes = append(notes, "the group has failed over, so reverse replication will overwrite these disks; what differs is first saved as a branch")
+		notes = append(notes, "the group has failed over, so reverse replication will overwrite these disks; blocks that differ are first saved as a branch")
 	}
 	if !w.FailedOver && !how.Required {
-		notes = append(notes, "the secondary site has recovery points of this group, and a resync would make these disks the newest one; if they are not the group's, fail over instead")
+		notes = append(notes, "the secondary site has recovery points of this group, and a resynchronisation would make these disks the newest recovery point; if they do not hold the group's data, fail over instead")
 	}
 	for _, d := range rec.Disks {
 		if i := slices.IndexFunc(w.Disks, func(k groupspec.Disk) bool { return k.Path == d.Path && k.Name != d.Name }); i >= 0 {
-			notes = append(notes, fmt.Sprintf("%s is now disk %s, but on the earlier host it was disk %s", d.Path, d.Name, w.Disks[i].Name))
+			notes = append(notes, fmt.Sprintf("%s is now disk %s, but on the previous host it was disk %s", d.Path, d.Name, w.Disks[i].Name))
 		}
 	}
 	if !w.Reported {
-		notes = append(notes, "the earlier host never reported the settings of this group, so only its labels were restored")
+		notes = append(notes, "the previous host never reported the settings of this group, so only its labels were restored")
 	}
 	return rec, notes
 }
@@ -119,7 +119,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 	failOverFirst := fmt.Sprintf("at the secondary site, first run redoubt failover unplanned %[1]s and redoubt failover commit %[1]s", w.Name)
 	if needsData && !how.OnlyEmpty {
 		return &redoubt.Error{Op: "adopt group", Object: w.Name, Hint: failOverFirst,
-			Err: fmt.Errorf("no failover of the group is committed, so the disks would not be overwritten but become production: %w", redoubt.ErrState)}
+			Err: fmt.Errorf("no failover of the group is committed, so the disks would not be overwritten: they would become the group's current data: %w", redoubt.ErrState)}
 	}
 	for _, d := range disks {
 		why, err := whyNotEmpty(d.Path)

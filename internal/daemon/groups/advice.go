@@ -31,7 +31,7 @@ func (r *Registry) Warnings(g Group) (out []string) {
 		return append(out, err.Error())
 	}
 	if st := served.Status(); st.Hold.State != "" || st.Lost != "" || st.Refused != nil || st.Role.Mode != source.ModeWriter {
-		out = append(out, "nothing is replicated from here at present: redoubt status "+g.Name)
+		out = append(out, "this host is not replicating the group at the moment; for details, run redoubt status "+g.Name)
 	}
 	return out
 }
@@ -45,11 +45,11 @@ func blameUnit(err error) error {
 	hint := ""
 	switch {
 	case errors.Is(at, syscall.EROFS):
-		hint = "redoubtd.service has /home, /root, /usr, /boot and /etc read-only: use another place, such as /srv; or add ReadWritePaths= by systemctl edit redoubtd, and restart it"
+		hint = "/home, /root, /usr, /boot and /etc are read-only for redoubtd.service: use another location, such as /srv, or add ReadWritePaths= with `systemctl edit redoubtd` and restart the service"
 	case errors.Is(at, fs.ErrNotExist) && (within("/tmp", at.Path) || within("/var/tmp", at.Path)):
-		hint = "redoubtd.service has a /tmp and a /var/tmp of its own: use another place, such as /srv"
+		hint = "redoubtd.service has a private /tmp and /var/tmp: use another location, such as /srv"
 	default:
 		return err
 	}
-	return &redoubt.Error{Op: "as a service", Err: err, Hint: hint}
+	return &redoubt.Error{Op: "access the path from redoubtd.service", Err: err, Hint: hint}
 }

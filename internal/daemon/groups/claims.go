@@ -21,10 +21,10 @@ func (c claims) take(g config.Group) (err error) {
 			c[key] = g.Name
 		} else if err == nil {
 			err = &redoubt.Error{Op: "check group", Object: g.Name, Err: fmt.Errorf("%s belongs to group %s: %w", what, other, redoubt.ErrExists),
-				Hint: "redoubt config show says where each group comes from"}
+				Hint: "run `redoubt config show` to see where each group is defined"}
 		}
 	}
-	claim("name "+g.Name, "its name")
+	claim("name "+g.Name, "the group's name")
 	claim("journal "+filepath.Clean(g.Journal.Dir), g.Journal.Dir)
 	if addr := g.NBD.Listen; addr != "" && !strings.HasSuffix(addr, ":0") {
 		claim("port "+addr, addr)
@@ -59,7 +59,7 @@ func within(dir, path string) bool {
 func checkPlaces(c *config.Config, g config.Group) error {
 	folders := filepath.Join(c.DataDir, "groups")
 	refuse := func(path string) error {
-		return &redoubt.Error{Op: "use", Object: path, Err: fmt.Errorf("it lies among the daemon's own files: %w", redoubt.ErrInvalid), Hint: "choose a place outside of " + folders + " and of the journal's folder"}
+		return &redoubt.Error{Op: "use", Object: path, Err: fmt.Errorf("the path is inside a directory that redoubtd manages: %w", redoubt.ErrInvalid), Hint: "choose a location outside " + folders + " and outside the journal directory"}
 	}
 	if within(folders, g.Journal.Dir) && g.Journal.Dir != c.NewGroup(g.Name).Journal.Dir {
 		return refuse(g.Journal.Dir)

@@ -61,7 +61,7 @@ func (r *Registry) Delete(ctx context.Context, name, by string, force bool) (was
 			return rec, err
 		}
 		if rec.inFile {
-			return rec, errInFile("delete group", name, "redoubt group unprotect "+name+", take it out of the file, and reload redoubtd")
+			return rec, errInFile("delete group", name, "run `redoubt group unprotect "+name+"`, remove the group from the configuration file, and reload redoubtd")
 		}
 		if out, err = r.host.Remove(ctx, redoubt.GroupID(name), by, force); err != nil {
 			return rec, err
@@ -90,8 +90,8 @@ func (r *Registry) command(do func() (record, error)) (Group, error) {
 		return Group{}, r.unread
 	}
 	if s, _ := read(r.store.main); s.Serial > r.serial {
-		return Group{}, &redoubt.Error{Op: "change", Object: r.store.main, Err: fmt.Errorf("it is newer than the list that was there at the start: %w", redoubt.ErrState),
-			Hint: "was data_dir mounted late? Reload redoubtd"}
+		return Group{}, &redoubt.Error{Op: "change", Object: r.store.main, Err: fmt.Errorf("the list of groups on disk is newer than the one that redoubtd loaded at startup: %w", redoubt.ErrState),
+			Hint: "data_dir may have been mounted after redoubtd started; reload redoubtd"}
 	}
 	rec, err := do()
 	if err != nil {
@@ -104,17 +104,17 @@ func (r *Registry) find(name string) (record, error) {
 	if i := r.index(name); i >= 0 && !r.records[i].Purge {
 		return r.records[i], nil
 	}
-	return record{}, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups of this host"}
+	return record{}, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see the groups of this host"}
 }
 
 func errInFile(op, name, hint string) error {
-	return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("it comes from the configuration file: %w", redoubt.ErrState), Hint: hint}
+	return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("the group is defined in the configuration file: %w", redoubt.ErrState), Hint: hint}
 }
 
 func (r *Registry) create(ctx context.Context, how Adoption, s Spec) (record, error) {
 	rec := record{Spec: Spec{Name: s.Name}}.with(Change{Spec: s})
 	if _, err := r.find(s.Name); err == nil {
-		return rec, &redoubt.Error{Op: "create group", Object: s.Name, Err: redoubt.ErrExists, Hint: "choose another name; redoubt disk add gives this group one more disk"}
+		return rec, &redoubt.Error{Op: "create group", Object: s.Name, Err: redoubt.ErrExists, Hint: "choose another name, or add a disk to the existing group with redoubt disk add"}
 	}
 	if i := r.index(s.Name); i >= 0 {
 		if err := r.purge(r.records[i]); err != nil {
@@ -183,7 +183,7 @@ func (r *Registry) change(c Change) (record, error) {
 		return was, nil
 	}
 	if was.inFile {
-		return was, errInFile("change group", c.Name, "change it there, and reload redoubtd")
+		return was, errInFile("change group", c.Name, "change the group in the configuration file, and reload redoubtd")
 	}
 	if err := r.check(rec); err != nil {
 		return was, err
@@ -231,7 +231,7 @@ func (r *Registry) check(rec record) error {
 		err = valid(r.cfg, g)
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "check group", Object: rec.Name, Err: err, Hint: "every key is explained in docs/reference/configuration.md"}
+		return &redoubt.Error{Op: "check group", Object: rec.Name, Err: err, Hint: "all settings are described in docs/reference/configuration.md"}
 	}
 	return errors.Join(checkScripts(g), checkPlaces(r.cfg, g), r.claims(rec.Name).take(g))
 }

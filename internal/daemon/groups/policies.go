@@ -40,7 +40,7 @@ func (g Group) report() policy.Group {
 			r.Failed[key] = redoubt.Clip(policy.OneLine(u.Why), longest)
 		case s.From == FromDefault, s.From == FromBefore:
 		case g.Err != nil:
-			r.Failed[key] = "the group is not served: see redoubt status on its host"
+			r.Failed[key] = "the group could not be opened: run redoubt status on its host"
 		default:
 			r.Taken[key] = s.Value
 		}

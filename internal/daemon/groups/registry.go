@@ -49,7 +49,7 @@ func load(c *config.Config, at source.Config) (r *Registry, stale string) {
 		if len(s.Groups) > 0 {
 			if err := taken.take(g); err != nil {
 				r.clashes = errors.Join(r.clashes, &redoubt.Error{Op: "use the configuration", Err: err,
-					Hint: "take it out of the file and reload; or delete first what a command has made: redoubt group delete"})
+					Hint: "remove the group from the configuration file and reload redoubtd, or first delete the conflicting group with redoubt group delete"})
 				continue
 			}
 		}
@@ -75,7 +75,7 @@ func Open(c *config.Config, at source.Config, p Policy) (*Registry, error) {
 	r.policy = p
 	var unfinished error
 	if stale == r.store.main {
-		at.Logger.Warn("the list of groups is missing, damaged or old: its spare copy is used", "file", stale, "spare", r.store.spare, "hint", "is data_dir the right one, and mounted?")
+		at.Logger.Warn("the list of groups is missing, damaged or out of date; using its spare copy", "file", stale, "spare", r.store.spare, "hint", "check that data_dir is correct and mounted")
 	}
 	if stale != "" {
 		unfinished = r.save(r.records)
@@ -95,7 +95,7 @@ func Open(c *config.Config, at source.Config, p Policy) (*Registry, error) {
 		unfinished = errors.Join(unfinished, r.dropRemoved(rec.Name))
 	}
 	if err := errors.Join(r.Trouble(), unfinished); err != nil {
-		at.Logger.Error("the list of groups is not as it should be", "err", err, "hint", redoubt.Hint(err))
+		at.Logger.Error("problem with this host's list of groups", "err", err, "hint", redoubt.Hint(err))
 	}
 	return r, nil
 }
@@ -120,11 +120,11 @@ func (r *Registry) Trouble() error {
 		return &redoubt.Error{Op: "read", Object: r.store.main, Err: fmt.Errorf("%s: %w", why, redoubt.ErrNotFound), Hint: hint}
 	}
 	if m := r.at.Unmounted(); m != "" {
-		return missed(r.at.Fstab+" has a file system for "+m+", and none is mounted there", "mount it, and reload redoubtd")
+		return missed(r.at.Fstab+" lists a file system for "+m+", but it is not mounted", "mount the file system, and reload redoubtd")
 	}
 	if found, _ := filepath.Glob(filepath.Join(r.cfg.DataDir, "groups", "*", "group.json")); len(found) > 0 {
-		return missed("no group is known, although there is "+filepath.Dir(found[0]),
-			"put the list back and reload; or create the group again with its name and disks: it goes on with its journal; or remove its folder")
+		return missed("the list of groups is missing, although a group's data exists in "+filepath.Dir(found[0]),
+			"restore the list and reload redoubtd; or create the group again with the same name and disks, which reuses its journal; or remove the group's directory")
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (r *Registry) SetPolicy(p Policy) (err error) {
 }
 
 func errClosed() error {
-	return &redoubt.Error{Op: "change groups", Err: redoubt.ErrClosed, Hint: "redoubtd ends or reloads: try again"}
+	return &redoubt.Error{Op: "change groups", Err: redoubt.ErrClosed, Hint: "redoubtd is stopping or reloading: try again"}
 }
 
 // InForce returns all groups, those of the file first. Do not change their labels and disks.
@@ -231,11 +231,11 @@ func (r *Registry) save(records []record) error {
 		err = write(r.store.main, b)
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "write", Object: r.store.main, Err: err, Hint: "is its file system full, or read-only?"}
+		return &redoubt.Error{Op: "write", Object: r.store.main, Err: err, Hint: "check whether the file system is full or read-only"}
 	}
 	crashpoint.Here("groups.list.written")
 	if err := write(r.store.spare, b); err != nil {
-		r.at.Logger.Warn("the list of groups has no spare copy: a data_dir that is not mounted may not be found out", "err", err)
+		r.at.Logger.Warn("cannot write the spare copy of the list of groups, so an unmounted data_dir may go undetected", "err", err)
 	}
 	r.records = records
 	r.site.publish(records)

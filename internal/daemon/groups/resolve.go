@@ -96,7 +96,7 @@ func resolve(c *config.Config, rec record, p Policy) Group {
 	for key, s := range policy {
 		switch _, said := rec.Settings[key]; {
 		case config.HostOnly(key):
-			g.Unapplied[key] = Unapplied{s, "only the host itself says this"}
+			g.Unapplied[key] = Unapplied{s, "this setting can only be changed on the host itself"}
 		case !said:
 			open[key], g.lenient = s, true
 		case canonical(key, s.Value) != canonical(key, rec.Settings[key]):

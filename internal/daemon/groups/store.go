@@ -99,7 +99,7 @@ func (st store) load() (s stored, stale string, err error) {
 	spare, spareErr := read(st.spare)
 	switch {
 	case errors.Is(err, redoubt.ErrVersion), errors.Is(spareErr, redoubt.ErrVersion):
-		return stored{}, "", &redoubt.Error{Op: "read", Object: st.main, Err: redoubt.ErrVersion, Hint: "install the newer redoubtd again"}
+		return stored{}, "", &redoubt.Error{Op: "read", Object: st.main, Err: redoubt.ErrVersion, Hint: "reinstall the newer version of redoubtd that wrote this file"}
 	case spare.Serial > s.Serial:
 		// It may be behind the list that is gone: nothing is deleted on its word.
 		spare.Groups = slices.DeleteFunc(spare.Groups, func(rec record) bool { return rec.Purge })
@@ -128,7 +128,7 @@ func read(path string) (s stored, err error) {
 	}
 	if err != nil {
 		return s, &redoubt.Error{Op: "read", Object: path, Err: err,
-			Hint: "put it back from a backup and reload; or move it away, reload, and create its groups again with their names and disks: they go on with their journals"}
+			Hint: "restore the file from a backup and reload redoubtd; or move it away, reload, and create the groups again with the same names and disks, which reuses their journals"}
 	}
 	return s, nil
 }

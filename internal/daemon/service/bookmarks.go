@@ -32,10 +32,10 @@ func (s *bookmarks) AddBookmark(ctx context.Context, r *adminv1.AddBookmarkReque
 	kind, ok := map[adminv1.BookmarkKind]source.BookmarkKind{adminv1.BookmarkKind_BOOKMARK_KIND_CRASH: source.BookmarkCrash,
 		adminv1.BookmarkKind_BOOKMARK_KIND_APP: source.BookmarkApp, adminv1.BookmarkKind_BOOKMARK_KIND_APP_OR_CRASH: source.BookmarkAppOrCrash}[r.GetKind()]
 	if !ok {
-		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "the node does not know this kind of bookmark"}
+		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "the host's redoubtd does not support this kind of bookmark"}
 	}
 	if _, reserved := timeline.ParseOverlayMark(r.GetName()); reserved {
-		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "such names mark the external snapshots of machines; choose another one"}
+		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "names of this form are reserved for marking external snapshots of VMs; choose another name"}
 	}
 	b, err := g.Bookmark(ctx, r.GetName(), kind)
 	if err != nil {
@@ -95,7 +95,7 @@ func (s *bookmarks) Barrier(ctx context.Context, r *adminv1.BarrierRequest) (*ad
 	case adminv1.BarrierStep_BARRIER_STEP_ABORT:
 		return barrierAnswer(source.Released{Hooks: g.BarrierAbort(set)}), nil
 	}
-	return nil, &redoubt.Error{Op: "take part in bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "the node does not know this step"}
+	return nil, &redoubt.Error{Op: "take part in the multi-group bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "the host's redoubtd does not support this step of the bookmark protocol"}
 }
 
 func barrierAnswer(r source.Released) *adminv1.BarrierResponse {

@@ -23,7 +23,7 @@ func (s *bookmarks) AddBookmarkSet(ctx context.Context, r *adminv1.AddBookmarkSe
 		return nil, err
 	}
 	if h := r.GetHold().AsDuration(); h < 0 || h > maxHold {
-		return nil, &redoubt.Error{Op: "add bookmarks", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "writes are held back for at most " + maxHold.String()}
+		return nil, &redoubt.Error{Op: "add the multi-group bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "writes can be paused for at most " + maxHold.String()}
 	}
 	if s.target.Node.Catalog().SetsFull() {
 		if _, err := s.target.Node.Propose(ctx, catalog.ForgetSets{}); err != nil {
@@ -49,7 +49,7 @@ func (s *bookmarks) AddBookmarkSet(ctx context.Context, r *adminv1.AddBookmarkSe
 	if _, err := s.target.Node.Propose(ctx, catalog.CommitSet{Set: set}); err != nil {
 		return nil, err
 	}
-	s.node.Logger.Info("bookmark of several groups", "name", set.Name, "set", set.ID.String(), "groups", len(peers), "barrier", made.Barrier)
+	s.node.Logger.Info("created a multi-group bookmark", "name", set.Name, "set", set.ID.String(), "groups", len(peers), "barrier", made.Barrier)
 	return bookmarkSet(&set, made, r.GetApp()), nil
 }
 
@@ -73,13 +73,13 @@ func (s *bookmarks) barrierPeers(ctx context.Context, r *adminv1.AddBookmarkSetR
 	groups := slices.Clone(r.GetGroups())
 	slices.Sort(groups)
 	bad := func(hint string) error {
-		return &redoubt.Error{Op: "add bookmarks", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: hint}
+		return &redoubt.Error{Op: "add the multi-group bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: hint}
 	}
 	switch {
 	case len(groups) == 0 || len(groups) > catalog.MaxMembers:
-		return nil, nil, bad(fmt.Sprintf("name 1 to %d groups", catalog.MaxMembers))
+		return nil, nil, bad(fmt.Sprintf("specify between 1 and %d groups", catalog.MaxMembers))
 	case len(slices.Compact(slices.Clone(groups))) != len(groups):
-		return nil, nil, bad("a group is named twice")
+		return nil, nil, bad("specify each group only once")
 	}
 	if err := s.target.Node.Barrier(ctx); err != nil {
 		return nil, nil, err

@@ -25,9 +25,9 @@ func mayConfigure(ctx context.Context, namesPaths bool) error {
 	if p.Local || p.Role == pki.RoleOperator && !namesPaths {
 		return nil
 	}
-	why := "only operators change the groups of a host"
+	why := "only operators may change the groups of a host"
 	if p.Role == pki.RoleOperator {
-		why = "disks, folders, scripts and ports are named at the host itself"
+		why = "disks, directories, scripts and ports can only be configured on the host itself"
 	}
 	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied), Hint: "run the command on that host as root, without --server"}
 }
@@ -83,10 +83,10 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 		out.Paths = append(out.Paths, d.Path)
 	}
 	if !out.Complete {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may lack writes (%v): the journal in %s is left, and a new group of this name and these disks writes them there", left.Unapplied, g.Settings["journal.dir"].Value))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v): the journal in %s was kept, and creating a group with the same name and disks applies those writes", left.Unapplied, g.Settings["journal.dir"].Value))
 	}
 	if !out.Agreed {
-		out.Warnings = append(out.Warnings, "the secondary was not told; unless it has the group's production, say there: redoubt group unprotect "+g.Name)
+		out.Warnings = append(out.Warnings, "the secondary site was not informed; unless the group has failed over, run this on a node: redoubt group unprotect "+g.Name)
 	}
 	return out, nil
 }
@@ -105,7 +105,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		}
 		if r.GetAskSite() {
 			if err := s.node.Groups.Sync(ctx); err != nil {
-				out.Warnings = append(out.Warnings, "cannot ask the secondary site which groups wait for this host: "+err.Error())
+				out.Warnings = append(out.Warnings, "cannot ask the secondary site which groups this host can adopt: "+err.Error())
 			}
 		}
 		if r.GetGroup() == "" {
@@ -113,7 +113,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		}
 	}
 	if r.GetGroup() != "" && len(out.Groups) == 0 {
-		return nil, &redoubt.Error{Op: "find group", Object: r.GetGroup(), Err: redoubt.ErrNotFound, Hint: "a group is configured at the host that has its disks; redoubt config show there names them all"}
+		return nil, &redoubt.Error{Op: "find group", Object: r.GetGroup(), Err: redoubt.ErrNotFound, Hint: "a group is configured on the host that has its disks; run `redoubt config show` on that host to list its groups"}
 	}
 	return out, nil
 }

@@ -22,7 +22,7 @@ type enrolment struct{ target *Target }
 // atNodeOnly refuses what would give a caller from the network more rights than it has.
 func atNodeOnly(ctx context.Context, op string) error {
 	if p, _ := admin.PeerFrom(ctx); !p.Local {
-		return &redoubt.Error{Op: op, Err: fmt.Errorf("that gives more rights than an operator has: %w", redoubt.ErrDenied), Hint: "run it as root on a node of the secondary site"}
+		return &redoubt.Error{Op: op, Err: fmt.Errorf("this would grant more rights than an operator has, so it is not allowed over the network: %w", redoubt.ErrDenied), Hint: "run the command as root on a node of the secondary site"}
 	}
 	return nil
 }
@@ -31,7 +31,7 @@ func atNodeOnly(ctx context.Context, op string) error {
 func (s *enrolment) CreateToken(ctx context.Context, r *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
 	role, err := pki.ParseRole(r.GetRole())
 	if role == pki.RoleTarget || role == pki.RoleKeeper {
-		err = atNodeOnly(ctx, "create a token of the role "+string(role))
+		err = atNodeOnly(ctx, "create a token for the role "+string(role))
 	}
 	if err := cmp.Or(err, config.CheckLabels("labels", r.GetLabels())); err != nil {
 		return nil, err
@@ -94,18 +94,18 @@ func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*ad
 	h, err := s.target.Registrar.Revoke(ctx, r.GetName())
 	out := &adminv1.HostResponse{Host: fromHost(h.Host)}
 	if h.EndedTokens > 0 {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("unused tokens made by or for %s are deleted: %d", h.ID(), h.EndedTokens))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("number of unused tokens created by or for %s that were deleted: %d", h.ID(), h.EndedTokens))
 	}
 	if len(h.Invited) > 0 {
 		var names []string
 		for _, invited := range h.Invited {
 			names = append(names, invited.ID().String())
 		}
-		out.Warnings = append(out.Warnings, fmt.Sprintf("these joined with tokens of %s, and are not revoked: %s", h.ID(), strings.Join(names, ", ")))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the following joined with tokens created by %s, and have not been revoked: %s", h.ID(), strings.Join(names, ", ")))
 	}
 	for _, g := range s.target.Node.Catalog().Groups() {
 		if g.Writer == h.ID().String() {
-			out.Warnings = append(out.Warnings, fmt.Sprintf("%s has the production of %s: it may go on taking writes, which are not replicated", h.Name, g.ID))
+			out.Warnings = append(out.Warnings, fmt.Sprintf("%s is the current writer of group %s: it may continue to accept writes, which will not be replicated", h.Name, g.ID))
 		}
 	}
 	return out, err
@@ -124,7 +124,7 @@ func (s *enrolment) RotateAuthority(ctx context.Context, r *adminv1.RotateAuthor
 	}
 	var next *pki.Signer
 	if len(r.GetAuthority()) > 0 {
-		if err := atNodeOnly(ctx, "give the site an authority"); err != nil {
+		if err := atNodeOnly(ctx, "install a CA for the site"); err != nil {
 			return nil, err
 		}
 		if next, err = pki.ParseSigner(r.GetAuthority()); err != nil {

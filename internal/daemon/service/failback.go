@@ -54,7 +54,7 @@ func (s *failovers) writerAnswers(id redoubt.GroupID) error {
 	if at == "" {
 		return nil
 	}
-	return &redoubt.Error{Op: "ask the writer of group", Object: string(id), Err: fmt.Errorf("master target %s does not answer: %w", at, redoubt.ErrUnavailable), Hint: "production is there: start redoubtd on it, then ask again"}
+	return &redoubt.Error{Op: "reach the production disks of group", Object: string(id), Err: fmt.Errorf("node %s does not respond: %w", at, redoubt.ErrUnavailable), Hint: "that node serves the production disks: start redoubtd on it, then try again"}
 }
 
 // inUse warns of the disks of exports of a kind that are in use and frozen by nothing.
@@ -79,7 +79,7 @@ func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseR
 	f, _ := g.Lineage.Find(g.Epoch)
 	var warnings []string
 	if n := s.lastVerified(g).GetLast().GetChangedAtSourceBlocks(); n > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d blocks changed at the source without a write through Redoubt, and now replace the secondary's; point %d:%d keeps their earlier content", n, f.Parent, f.At))
+		warnings = append(warnings, fmt.Sprintf("%d blocks changed on the host without a write through Redoubt, and now replace those at the secondary site; recovery point %d:%d keeps their earlier content", n, f.Parent, f.At))
 	}
 	return &adminv1.ResynchroniseResponse{Warnings: warnings, Epoch: uint64(g.Epoch), FromEpoch: uint64(f.Parent), FromLsn: uint64(f.At), State: g.State.String()}, nil
 }

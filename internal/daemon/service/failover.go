@@ -57,7 +57,7 @@ func (s *failovers) inUseAtSource(ctx context.Context, id redoubt.GroupID) []str
 	if err != nil {
 		return nil
 	}
-	return inUse(r.GetExports(), "production", "name what is mounted in hooks.mounts there, or stop and unmount it first")
+	return inUse(r.GetExports(), "production", "list the mount points in hooks.mounts on the host, or first stop the applications and unmount the disk")
 }
 
 // UnplannedFailover makes a point the production of the node that is asked.
@@ -91,7 +91,7 @@ func (s *failovers) troubleAtHome(id redoubt.GroupID) []string {
 	c := s.target.Node.Catalog()
 	g, _ := c.Group(id)
 	if m := home.Reported(c, &adminv1.Group{Id: string(id), Uuid: g.UUID, Source: g.Source, Writer: g.Writer}); m.GetCritical() {
-		return []string{"the point may lack data, as " + m.Host + " last reported: " + m.Problem}
+		return []string{"the recovery point may be missing data, because " + m.Host + " last reported: " + m.Problem}
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	}
 	_, _, heard := s.target.Store.Head(id)
 	if ago := max(0, time.Since(heard)); ago < contactFresh {
-		return []string{fmt.Sprintf("the source %s answers, it was heard %s ago: an unplanned failover takes the disks from its applications and may lose their last writes; redoubt failover planned %s loses none", g.Source, ago.Round(time.Millisecond), id)}
+		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; `redoubt failover planned %s` loses none", g.Source, ago.Round(time.Millisecond), id)}
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func (s *failovers) ListJobs(ctx context.Context, r *adminv1.ListJobsRequest) (*
 		return &adminv1.ListJobsResponse{Operations: s.operations(catalog.OperationFilter{})}, nil
 	}
 	if _, ok := s.target.Node.Catalog().Group(id); !ok {
-		return nil, &redoubt.Error{Op: "list jobs of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+		return nil, &redoubt.Error{Op: "list jobs of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see the groups"}
 	}
 	out := &adminv1.ListJobsResponse{}
 	for _, j := range s.target.Node.Catalog().Jobs(id) {
@@ -191,7 +191,7 @@ func (s *failovers) ListJobs(ctx context.Context, r *adminv1.ListJobsRequest) (*
 func (s *failovers) GetJob(ctx context.Context, r *adminv1.GetJobRequest) (*adminv1.GetJobResponse, error) {
 	j, ok := s.target.Node.Catalog().Job(redoubt.GroupID(r.GetGroup()), r.GetId())
 	if !ok {
-		return nil, &redoubt.Error{Op: "show job", Object: fmt.Sprintf("%s/%d", r.GetGroup(), r.GetId()), Err: redoubt.ErrNotFound, Hint: "`redoubt job list` names those that are kept"}
+		return nil, &redoubt.Error{Op: "show job", Object: fmt.Sprintf("%s/%d", r.GetGroup(), r.GetId()), Err: redoubt.ErrNotFound, Hint: "run `redoubt job list` to see the recorded jobs"}
 	}
 	return &adminv1.GetJobResponse{Job: jobInfo(j)}, nil
 }

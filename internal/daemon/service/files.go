@@ -60,8 +60,8 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	default:
-		return &redoubt.Error{Op: "read files of", Object: r.GetGroup(), Err: fmt.Errorf("this node serves %d such requests already: %w", fileReaders, redoubt.ErrUnavailable),
-			Hint: "try again when one has ended, or ask another master target"}
+		return &redoubt.Error{Op: "read files of", Object: r.GetGroup(), Err: fmt.Errorf("this node is already serving %d file requests, which is its limit: %w", fileReaders, redoubt.ErrUnavailable),
+			Hint: "try again later, or use another node"}
 	}
 	ctx, read := cluster.ReadOnly(ctx)
 	id := redoubt.GroupID(r.GetGroup())
@@ -80,13 +80,13 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	if err = fn(p); err == nil {
 		return nil
 	}
-	hint := fmt.Sprintf("`redoubt failover test %s --at %s` opens the point as disks, which can be mounted", id, pos)
+	hint := fmt.Sprintf("run `redoubt failover test %s --at %s` to open the recovery point as disks that you can mount", id, pos)
 	if errors.Is(err, redoubt.ErrNotFound) {
-		hint = fmt.Sprintf("a path begins with a volume, which `redoubt files ls %s` lists; what was deleted is in an earlier point", id)
+		hint = fmt.Sprintf("a path must begin with a volume, which `redoubt files ls %s` lists; to find a deleted file, choose an earlier recovery point", id)
 	}
 	// A warning may be the reason why the file is missing or damaged.
 	hint = strings.Join(append(p.warnings, cmp.Or(redoubt.Hint(err), hint)), "; ")
-	return &redoubt.Error{Op: fmt.Sprintf("read %q at point %s of", name, pos), Object: string(id), Err: err, Hint: hint}
+	return &redoubt.Error{Op: fmt.Sprintf("read %q at recovery point %s of", name, pos), Object: string(id), Err: err, Hint: hint}
 }
 
 // ListFiles lists the volumes of a point, a directory, or one file.

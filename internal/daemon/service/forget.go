@@ -15,13 +15,13 @@ func explainForget(c *catalog.Catalog, id redoubt.GroupID, err error) error {
 	if !ok || !errors.Is(err, redoubt.ErrState) {
 		return err
 	}
-	why, hint := "it still has recovery points", fmt.Sprintf("delete them first: redoubt group unprotect %s --delete-points", id)
+	why, hint := "the group still has recovery points", fmt.Sprintf("first delete the recovery points: redoubt group unprotect %s --delete-points", id)
 	switch {
 	case g.State != catalog.StateUnprotected:
-		why = fmt.Sprintf("it is still in use (%s)", g.State)
-		hint = fmt.Sprintf("end its protection and delete its recovery points first: redoubt group unprotect %s --delete-points", id)
+		why = fmt.Sprintf("the group is still in use (%s)", g.State)
+		hint = fmt.Sprintf("first unprotect the group and delete its recovery points: redoubt group unprotect %s --delete-points", id)
 	case len(c.Standing(id).Left) > 0:
-		why, hint = "its recovery points are still being deleted", fmt.Sprintf("try again when redoubt status %s names no node that is deleting", id)
+		why, hint = "the group's recovery points are still being deleted", fmt.Sprintf("try again when `redoubt status %s` shows that all nodes have finished deleting", id)
 	}
 	return &redoubt.Error{Op: "forget group", Object: string(id), Err: fmt.Errorf("%s: %w", why, redoubt.ErrState), Hint: hint}
 }

@@ -69,7 +69,7 @@ func (s *groups) ProtectGroup(ctx context.Context, r *adminv1.ProtectGroupReques
 // that is wanted.
 func (s *groups) UnprotectGroup(ctx context.Context, r *adminv1.UnprotectGroupRequest) (*adminv1.UnprotectGroupResponse, error) {
 	if r.GetAlone() && s.target != nil {
-		return nil, &redoubt.Error{Op: "unprotect group", Object: r.GetGroup(), Err: redoubt.ErrInvalid, Hint: "--alone is for the source; here the catalog decides"}
+		return nil, &redoubt.Error{Op: "unprotect group", Object: r.GetGroup(), Err: redoubt.ErrInvalid, Hint: "--alone only works on the protected host; omit it on a node of the secondary site"}
 	}
 	id := redoubt.GroupID(r.GetGroup())
 	if r.GetDeletePoints() {

@@ -166,18 +166,18 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	case second != nil:
 		return reason("second-host", second.Text(), second.Hint(id))
 	case blocked != nil:
-		return reason("blocked", "replication cannot begin: "+blocked.Error(), redoubt.Hint(blocked))
+		return reason("blocked", "replication cannot start: "+blocked.Error(), redoubt.Hint(blocked))
 	case refused != nil:
-		return reason("refused", "the secondary accepts nothing from this host: "+refused.Error(), redoubt.Hint(refused))
+		return reason("refused", "the secondary site rejects this host's writes: "+refused.Error(), redoubt.Hint(refused))
 	case forgotten != 0 && failedOver:
-		return reason("outdated", fmt.Sprintf("this host has been in epoch %d and cannot follow the earlier epoch of production: was the secondary restored from a backup?", forgotten),
-			"stop redoubtd here, move the folder journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal there, and start it; what differs from production is kept as a branch")
+		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot replicate from the production disks, which are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
+			"stop redoubtd on this host, move the directory journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal in the group's directory, and start redoubtd; blocks that differ from the production disks are kept as a branch")
 	case forgotten != 0:
-		return reason("outdated", fmt.Sprintf("this host has stopped writing for epoch %d, which the secondary does not know, so no site takes writes: was the secondary restored from a backup?", forgotten),
-			"at the secondary, run redoubt failover unplanned "+string(id)+", commit it, and replicate back; what only this host has is kept as a branch")
+		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, so neither site accepts writes: was the secondary site restored from a backup?", forgotten),
+			"at the secondary site, run `redoubt failover unplanned "+string(id)+"`, commit the failover, and start reverse replication; writes that only this host has are kept as a branch")
 	case later != nil && uint64(later.Welcome.Epoch) >= g.GetEpoch() && strings.HasPrefix(g.GetWriter(), "target/"):
-		return reason("outdated", fmt.Sprintf("the source is in an epoch %d that this site does not know: was this site restored from a backup?", later.Welcome.Epoch),
-			"decide which site's disks are right; redoubt status at the source says how to go on")
+		return reason("outdated", fmt.Sprintf("the host is in epoch %d, which this site has no record of: was this site restored from a backup?", later.Welcome.Epoch),
+			"decide which site has the correct data; `redoubt status` on the host shows how to continue")
 	}
 	return nil
 }
@@ -243,7 +243,7 @@ func told(out []*adminv1.HealthReason, all []ship.Trouble) []*adminv1.HealthReas
 			continue // both sides see each other's certificates
 		}
 		if r.Hint != "" && r.Code != codeUnreachable { // That hint is about this host.
-			r.Hint = "at the secondary: " + r.Hint
+			r.Hint = "at the secondary site: " + r.Hint
 		}
 		out = append(out, r)
 	}

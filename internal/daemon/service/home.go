@@ -22,8 +22,8 @@ func (h *hypervisor) SetMachine(ctx context.Context, r *adminv1.SetMachineReques
 	}
 	reconciler, ok := g.Tenant().(*home.Reconciler)
 	if p, _ := admin.PeerFrom(ctx); !p.Local || !ok {
-		return nil, &redoubt.Error{Op: "set machine of group", Object: r.GetGroup(), Hint: "run `redoubt vm protect` or `redoubt vm release` at the machine's host",
-			Err: fmt.Errorf("only the host's administrator gives the daemon power over a machine: %w", redoubt.ErrDenied)}
+		return nil, &redoubt.Error{Op: "set the VM of group", Object: r.GetGroup(), Hint: "run `redoubt vm protect` or `redoubt vm release` on the VM's host",
+			Err: fmt.Errorf("only the host's local administrator may let redoubtd control a VM: %w", redoubt.ErrDenied)}
 	}
 	at, err := reconciler.Set(ctx, r.GetName(), r.GetExcluded())
 	if err != nil {

@@ -20,13 +20,13 @@ func inUseWarning(d *adminv1.Disk, node, instead string) string {
 	case len(users) == 0:
 		users = []string{"an NBD client"}
 	}
-	text := fmt.Sprintf("disk %s is in use at %s by %s", d.GetName(), node, strings.Join(users, ", "))
+	text := fmt.Sprintf("disk %s is in use on %s by %s", d.GetName(), node, strings.Join(users, ", "))
 	if len(d.GetMounts()) > 0 {
 		text += ", and is mounted at " + strings.Join(d.GetMounts(), ", ")
 	}
-	text += ": moving production disconnects its users, and data that they have not yet written to the disk is lost; " + instead
+	text += ": a failover or failback disconnects these clients, and data that they have not yet written to the disk is lost; " + instead
 	if unknown > 0 {
-		text += "; clients over TCP or from a container reconnect by themselves after the failback unless you stop them"
+		text += "; clients over TCP or from a container reconnect automatically after the failback unless you stop them"
 	}
 	return text
 }

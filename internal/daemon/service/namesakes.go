@@ -30,7 +30,7 @@ func (s *runners) domainNames() domainNames {
 func (n domainNames) clashes(f dispatch.Fit) (out []string) {
 	for id, other := range n {
 		if id != f.Group && other.name == n[f.Group].name && (other.runner == "" || other.runner == f.Runner) {
-			out = append(out, fmt.Sprintf("the machine of group %s is named %s too, and a runner starts only one of them: virsh domrename one at home, or give each its own by redoubt vm map --group GROUP runner=NAME", id, other.name))
+			out = append(out, fmt.Sprintf("the VM of group %s is also named %s, and a runner can start only one of them: rename one on its host with virsh domrename, or give each its own runner with redoubt vm map --group GROUP runner=NAME", id, other.name))
 		}
 	}
 	slices.Sort(out)

@@ -62,7 +62,7 @@ func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*
 func (s *nodes) holdsOnlyCopy(op, name string) error {
 	for _, u := range s.target.Exports.Unstored() {
 		if string(u.Node) == name && s.target.Node.Alive(u.Node) {
-			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("it has the only copy of writes to %s, in branch %s: %w", u.Group, u.ID, redoubt.ErrState),
+			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("the node has the only copy of writes to %s, in branch %s: %w", u.Group, u.ID, redoubt.ErrState),
 				Hint: fmt.Sprintf("save what you need with redoubt export --to FILE %[1]s/DISK --branch %[2]s, then run redoubt branch drop %[1]s %[2]s", u.Group, u.ID)}
 		}
 	}
@@ -92,7 +92,7 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 			failed = s.target.Store.Failed(n.ID)
 		}
 		if failed != "" {
-			hint = fmt.Sprintf("repair the disk and restart redoubtd on %[1]s: it gets shards and groups again, and what it lacks is rebuilt; or do without it: redoubt node replace %[1]s NEW, or redoubt node drain %[1]s", n.ID)
+			hint = fmt.Sprintf("repair the disk and restart redoubtd on %[1]s, which then rebuilds its missing shards; or take the node out of service with `redoubt node replace %[1]s NEW` or `redoubt node drain %[1]s`", n.ID)
 		}
 		c := &adminv1.ClusterNode{
 			Failed: failed, FailedHint: hint,

@@ -30,7 +30,7 @@ func (p *peers) node(ctx context.Context, at redoubt.NodeID) (*admin.Client, err
 	}
 	n, ok := p.cluster.Catalog().Node(at)
 	if !ok {
-		return nil, &redoubt.Error{Op: "find node", Object: string(at), Err: redoubt.ErrNotFound, Hint: "`redoubt node list` names the nodes"}
+		return nil, &redoubt.Error{Op: "find node", Object: string(at), Err: redoubt.ErrNotFound, Hint: "run `redoubt node list` to see the nodes"}
 	}
 	return p.forward(ctx, n.Addr, pki.Identity{Role: pki.RoleTarget, Name: string(at)})
 }
@@ -70,7 +70,7 @@ func (p *peers) source(ctx context.Context, id redoubt.GroupID) (*admin.Client, 
 		return nil, noGroup(id)
 	}
 	if g.SourceAddr == "" {
-		return nil, &redoubt.Error{Op: "ask the source of", Object: string(id), Err: redoubt.ErrUnavailable, Hint: "it has not said where it listens: set listen and advertise in its redoubtd.yaml"}
+		return nil, &redoubt.Error{Op: "contact the host of group", Object: string(id), Err: redoubt.ErrUnavailable, Hint: "the host has not reported an address: set listen and advertise in its redoubtd.yaml"}
 	}
 	return p.forward(ctx, g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
 }
@@ -78,8 +78,8 @@ func (p *peers) source(ctx context.Context, id redoubt.GroupID) (*admin.Client, 
 // writingSource is source for a group that its source writes.
 func (p *peers) writingSource(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
 	if g, ok := p.cluster.Catalog().Group(id); ok && !strings.HasPrefix(g.Writer, catalog.SourceWriter("")) {
-		return nil, &redoubt.Error{Op: "find writer of group", Object: string(id), Err: fmt.Errorf("it is %s: %w", g.Writer, redoubt.ErrState),
-			Hint: "a set of bookmarks needs groups that their source hosts write"}
+		return nil, &redoubt.Error{Op: "find the writer of group", Object: string(id), Err: fmt.Errorf("the group has failed over, and its writer is %s: %w", g.Writer, redoubt.ErrState),
+			Hint: "a multi-group bookmark can only include groups that run on their protected hosts"}
 	}
 	return p.source(ctx, id)
 }
@@ -96,7 +96,7 @@ func (p *peers) any(node redoubt.NodeID) (*admin.Client, error) {
 			return p.dial("https://"+g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
 		}
 	}
-	return nil, &redoubt.Error{Op: "find node", Object: string(node), Err: redoubt.ErrNotFound, Hint: "a master target, or the source of a group"}
+	return nil, &redoubt.Error{Op: "find node", Object: string(node), Err: redoubt.ErrNotFound, Hint: "specify a node of the secondary site or a protected host"}
 }
 
 // forward returns a client of another node for the call of ctx, unless the call has
@@ -120,5 +120,5 @@ func (p *peers) dial(target string, peer pki.Identity) (*admin.Client, error) {
 }
 
 func noGroup(id redoubt.GroupID) error {
-	return &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+	return &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see the groups"}
 }

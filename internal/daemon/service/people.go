@@ -16,11 +16,11 @@ func (s *Service) nameInUse(id pki.Identity) string {
 	}
 	for _, stored := range s.enrolment.target.Node.Catalog().RecoveryPlans() {
 		if p, err := plan.Stored(stored.Text); err == nil && namesOperator(p, id.Name) {
-			return "plan " + stored.Name + " names it"
+			return "plan " + stored.Name + " lists an operator of that name"
 		}
 	}
 	if c, err := s.served(); err == nil && c.MaySignIn(console.Person{Name: id.Name, Role: id.Role}) {
-		return "a user of the console may have it"
+		return "a user of the console may have that name"
 	}
 	return ""
 }

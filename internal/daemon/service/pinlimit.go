@@ -14,7 +14,7 @@ func explainPinLimit(err error, group string, pins int) error {
 	if pins < catalog.MaxPins || !errors.Is(err, redoubt.ErrInvalid) {
 		return err
 	}
-	return &redoubt.Error{Op: "pin point of group", Object: group,
-		Err:  fmt.Errorf("it has %d pins and holds, and the limit is %d: %w", pins, catalog.MaxPins, redoubt.ErrInvalid),
-		Hint: "remove a pin (redoubt retention show, redoubt retention unpin), or wait until a hold ends; holds can still be extended"}
+	return &redoubt.Error{Op: "pin a recovery point of group", Object: group,
+		Err:  fmt.Errorf("the group has %d pins and holds, and the limit is %d: %w", pins, catalog.MaxPins, redoubt.ErrInvalid),
+		Hint: "remove a pin (redoubt retention show, redoubt retention unpin), or wait until a hold expires; existing holds can still be extended"}
 }

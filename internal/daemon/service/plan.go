@@ -37,12 +37,12 @@ type plans struct {
 func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv1.PutPlanResponse, error) {
 	p, err := plan.Parse(r.GetText(), nil)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "put plan", Err: err, Hint: "every key is explained in docs/guides/recovery-plans.md"}
+		return nil, &redoubt.Error{Op: "store plan", Err: err, Hint: "the format of plans is described in docs/guides/recovery-plans.md"}
 	}
 	w, _ := s.planWorld(ctx, p)
 	_, err = plan.Parse(r.GetText(), w)
 	if err != nil && !r.GetForce() {
-		return nil, &redoubt.Error{Op: "put plan", Object: p.Name, Err: err, Hint: "--force stores it all the same"}
+		return nil, &redoubt.Error{Op: "store plan", Object: p.Name, Err: err, Hint: "use --force to store the plan anyway"}
 	}
 	out := &adminv1.PutPlanResponse{Warnings: planFaults(err)}
 	if _, err := s.target.Node.Propose(ctx, catalog.PutRecoveryPlan{Name: p.Name, Text: r.GetText(), Replaces: r.GetReplaces(), By: caller(ctx), Now: time.Now().UnixNano()}); err != nil {
@@ -104,7 +104,7 @@ func (s *plans) planWorld(ctx context.Context, p *plan.Plan) (w *plan.World, unk
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				unknown = append(unknown, fmt.Sprintf("scripts at %s: %v", node, err))
+				unknown = append(unknown, fmt.Sprintf("cannot check the scripts on %s: %v", node, err))
 				return
 			}
 			for i, e := range errs {
@@ -134,7 +134,7 @@ func (s *plans) askScripts(ctx context.Context, node redoubt.NodeID, scripts []s
 		return nil, err
 	}
 	if len(r.Errors) != len(scripts) || len(r.Hints) != len(scripts) {
-		return nil, &redoubt.Error{Op: "check scripts at", Object: string(node), Err: redoubt.ErrVersion}
+		return nil, &redoubt.Error{Op: "check the scripts on", Object: string(node), Err: redoubt.ErrVersion}
 	}
 	out := make([]error, len(scripts))
 	for i, msg := range r.Errors {
@@ -168,7 +168,7 @@ func (s *plans) GetPlan(ctx context.Context, r *adminv1.GetPlanRequest) (*adminv
 func (s *plans) plan(name string) (catalog.RecoveryPlan, error) {
 	rp, ok := s.target.Node.Catalog().RecoveryPlan(name)
 	if !ok {
-		return rp, &redoubt.Error{Op: "find plan", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt plan list names the plans"}
+		return rp, &redoubt.Error{Op: "find plan", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt plan list` to see the plans"}
 	}
 	return rp, nil
 }
@@ -232,7 +232,7 @@ func runKind(kind, direction string) (k catalog.RunKind, d catalog.RunDirection,
 		err = d.UnmarshalText([]byte(direction))
 	}
 	if err = errors.Join(k.UnmarshalText([]byte(kind)), err); err == nil && d == catalog.RunFailback && k != catalog.RunPlanned {
-		err = &redoubt.Error{Op: "start plan", Err: fmt.Errorf("a failback is always planned: %w", redoubt.ErrInvalid), Hint: "--kind planned --direction failback"}
+		err = &redoubt.Error{Op: "start plan", Err: fmt.Errorf("a failback is always planned: %w", redoubt.ErrInvalid), Hint: "use --kind planned --direction failback"}
 	}
 	return k, d, err
 }

@@ -60,7 +60,7 @@ func chooseSet(name string, all []candidates, points map[string]groupPoint) erro
 			i := c.find(set)
 			p := groupPoint{point: c.marks[i].Position.String()}
 			if i > 0 {
-				p.warnings = []string{fmt.Sprintf("the bookmark %s of %s is used, which all groups of the plan share; the newer one of %s is not", name, markTime(c.marks[i]), markTime(c.marks[0]))}
+				p.warnings = []string{fmt.Sprintf("using bookmark %s from %s, which all groups of the plan share, instead of the newer one from %s", name, markTime(c.marks[i]), markTime(c.marks[0]))}
 			}
 			points[string(c.group)] = p
 		}
@@ -71,12 +71,12 @@ func chooseSet(name string, all []candidates, points map[string]groupPoint) erro
 		switch set := c.marks[0].Set; {
 		case set.IsZero():
 			points[string(c.group)] = groupPoint{point: "bookmark:" + name,
-				warnings: []string{fmt.Sprintf("its bookmark %s of %s is not the same instant as that of %s, of %s", name, markTime(c.marks[0]), first.group, markTime(first.marks[0]))}}
+				warnings: []string{fmt.Sprintf("this group's bookmark %s from %s does not mark the same instant as the one of group %s from %s", name, markTime(c.marks[0]), first.group, markTime(first.marks[0]))}}
 		case set != first.marks[0].Set:
 			return &redoubt.Error{Op: "find bookmark", Object: name,
-				Err: fmt.Errorf("it names different instants for %s (%s) and %s (%s), and no set of that name has all groups of the plan: %w",
+				Err: fmt.Errorf("the bookmark marks different instants for %s (%s) and %s (%s), and no multi-group bookmark of that name covers all groups of the plan: %w",
 					first.group, markTime(first.marks[0]), c.group, markTime(c.marks[0]), redoubt.ErrInvalid),
-				Hint: "give a time instead, or a bookmark that was made for all groups of the plan at once"}
+				Hint: "specify a time instead, or a bookmark that was created for all groups of the plan at once"}
 		}
 	}
 	return nil

@@ -38,8 +38,8 @@ func (p planSite) goHome(ctx context.Context, m plan.Move) error {
 			break
 		}
 		if limit := mapping.ReadyLimit(); time.Since(began) > limit {
-			return &redoubt.Error{Op: "wait for the machine of", Object: string(m.Group), Err: fmt.Errorf("it is not ready at home after %s: %w", limit, redoubt.ErrUnavailable),
-				Hint: "its disks are there, and redoubt vm status says more; redoubt plan resume goes on without it"}
+			return &redoubt.Error{Op: "wait for the VM of group", Object: string(m.Group), Err: fmt.Errorf("the VM is not ready on its protected host after %s: %w", limit, redoubt.ErrUnavailable),
+				Hint: "the disks have failed back; run `redoubt vm status` for details, or `redoubt plan resume` to continue without waiting for the VM"}
 		}
 	}
 	return err

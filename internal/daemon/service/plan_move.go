@@ -100,7 +100,7 @@ func (p planSite) planned(ctx context.Context, m plan.Move) ([]plan.Disk, error)
 	case err != nil:
 		return nil, err
 	case j.State != catalog.JobDoneWell:
-		return nil, &redoubt.Error{Op: "planned failover of", Object: string(m.Group), Err: fmt.Errorf("job %d is %s: %s", id, j.State, j.Error), Hint: j.Hint}
+		return nil, &redoubt.Error{Op: "complete the planned failover of", Object: string(m.Group), Err: fmt.Errorf("job %d ended in state %s: %s", id, j.State, j.Error), Hint: j.Hint}
 	}
 	return p.production(ctx, m, nil)
 }
@@ -191,7 +191,7 @@ func (p planSite) production(ctx context.Context, m plan.Move, err error) ([]pla
 		}
 		at, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter(""))
 		if !ok {
-			return nil, &redoubt.Error{Op: "find the failed-over disks of", Object: string(m.Group), Err: fmt.Errorf("the writer is %s: %w", g.Writer, redoubt.ErrState), Hint: "the group was given back by another command"}
+			return nil, &redoubt.Error{Op: "find the failed-over disks of", Object: string(m.Group), Err: fmt.Errorf("the group is no longer failed over, and its writer is %s: %w", g.Writer, redoubt.ErrState), Hint: "another command has moved the group back to its host"}
 		}
 		var list []*adminv1.Export
 		if list, err = p.exportsAt(ctx, redoubt.NodeID(at), m.Group); err != nil {
@@ -240,7 +240,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 	case g.Epoch > m.Before && g.Writer == catalog.SourceWriter(g.Source):
 		return nil // done by an earlier attempt
 	case g.State == catalog.StateFailoverCommitPending:
-		return &redoubt.Error{Op: "fail back", Object: req, Err: fmt.Errorf("its failover is not committed: %w", redoubt.ErrState), Hint: "redoubt failover commit " + req + ", or cancel"}
+		return &redoubt.Error{Op: "fail back", Object: req, Err: fmt.Errorf("the group's failover is not committed: %w", redoubt.ErrState), Hint: "run `redoubt failover commit " + req + "`, or cancel the failover"}
 	case g.State == catalog.StateFailedOver:
 		if err := p.failovers.oldPrimaryAnswers(ctx, g); err != nil { // Reverse replication would wait for it without end.
 			return err

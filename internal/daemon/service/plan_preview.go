@@ -66,7 +66,7 @@ func (v groupPreview) add(name, result, text, hint string) {
 func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step, kind catalog.RunKind, direction catalog.RunDirection, at groupPoint) {
 	g, ok := s.target.Node.Catalog().Group(redoubt.GroupID(v.Group))
 	if !ok {
-		v.add("state", states.CheckFailed, "the site has no such group", "remove it from the plan, or protect it")
+		v.add("state", states.CheckFailed, "the secondary site has no such group", "remove the group from the plan, or protect it")
 		return
 	}
 	request := &adminv1.CheckFailoverRequest{Group: v.Group, Kind: catalog.JobPlanned.String(), Node: step.Node, NoMachine: step.Group.NoMachine}
@@ -85,7 +85,7 @@ func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step
 		s.previewSilence(v, &g)
 	case direction == catalog.RunFailover:
 	case g.State == catalog.StateFailoverCommitPending:
-		v.add("state", states.CheckFailed, "its failover is not committed", fmt.Sprintf("commit it first: `redoubt plan commit RUN` or `redoubt failover commit %s`", g.ID))
+		v.add("state", states.CheckFailed, "the group's failover is not committed", fmt.Sprintf("first commit the failover with `redoubt plan commit RUN` or `redoubt failover commit %s`", g.ID))
 		return
 	case g.State == catalog.StateFailedOver: // the checks of a failback would refuse what the run does first
 		v.add("state", states.CheckWarning, fmt.Sprintf("reverse replication is off: the run starts it, and waits until %s has caught up", g.Source), "")
@@ -108,14 +108,14 @@ func (s *plans) previewSilence(v groupPreview, g *catalog.Group) {
 	if g.Writer != catalog.SourceWriter(g.Source) || time.Since(heard) < contactFresh {
 		return
 	}
-	text := fmt.Sprintf("%s does not answer: whatever it wrote after the point is lost", g.Source)
+	text := fmt.Sprintf("%s does not respond: any writes it made after the recovery point are lost", g.Source)
 	if !heard.IsZero() {
-		text = fmt.Sprintf("%s was last heard at %s: whatever it wrote since then is lost", g.Source, heard.UTC().Format(time.RFC3339))
+		text = fmt.Sprintf("the last contact with %s was at %s: any writes it made since then are lost", g.Source, heard.UTC().Format(time.RFC3339))
 	}
 	if head > g.Committed.LSN {
 		text += fmt.Sprintf(", and so are the writes that it reported and did not replicate (%d)", head-g.Committed.LSN)
 	}
-	v.add("silent", states.CheckWarning, text, "it may still be running: cut it off before users work at the secondary site")
+	v.add("silent", states.CheckWarning, text, "the host may still be running: isolate it before users start working at the secondary site")
 }
 
 // previewPoint notes the point that the step would open, and returns it. It returns nil if there is none.

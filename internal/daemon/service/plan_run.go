@@ -53,7 +53,7 @@ func (s *plans) planPoint(rp catalog.RecoveryPlan, kind catalog.RunKind, point s
 	switch {
 	case kind == catalog.RunPlanned:
 		if point != "" && point != "latest" {
-			return "", &redoubt.Error{Op: "start plan", Object: rp.Name, Err: fmt.Errorf("a planned run has no other point than the last write: %w", redoubt.ErrInvalid), Hint: "without --point"}
+			return "", &redoubt.Error{Op: "start plan", Object: rp.Name, Err: fmt.Errorf("a planned run always uses the latest write as its recovery point: %w", redoubt.ErrInvalid), Hint: "omit --point"}
 		}
 		return "latest", nil
 	case kind == catalog.RunTest && point == "":
@@ -72,7 +72,7 @@ func (s *plans) planPoint(rp catalog.RecoveryPlan, kind catalog.RunKind, point s
 	}
 	switch spec.GetAt().(type) {
 	case *adminv1.PointSpec_Lsn, *adminv1.PointSpec_Position:
-		return "", &redoubt.Error{Op: "start plan", Object: rp.Name, Err: fmt.Errorf("point %s is one of a single group: %w", point, redoubt.ErrInvalid), Hint: "latest, a time, or bookmark:NAME"}
+		return "", &redoubt.Error{Op: "start plan", Object: rp.Name, Err: fmt.Errorf("recovery point %s is specific to one group, so a plan cannot use it: %w", point, redoubt.ErrInvalid), Hint: "specify latest, a time, or bookmark:NAME"}
 	}
 	return admin.FormatPoint(spec), nil
 }
@@ -86,7 +86,7 @@ func (s *plans) commonInstant(groups []string) (time.Time, error) {
 			return at, noGroup(redoubt.GroupID(id))
 		}
 		if g.Baseline == 0 || g.CommittedTime == 0 {
-			return at, &redoubt.Error{Op: "find a common point of", Object: id, Err: fmt.Errorf("it has no recovery point yet: %w", redoubt.ErrState), Hint: "wait for the end of the first copy"}
+			return at, &redoubt.Error{Op: "find a common recovery point with group", Object: id, Err: fmt.Errorf("the group has no recovery point yet: %w", redoubt.ErrState), Hint: "wait until the first copy has finished"}
 		}
 		t := time.Unix(0, g.CommittedTime)
 		// A group that is idle has everything up to its writer's last word.
@@ -138,7 +138,7 @@ func (s *plans) run(id string) (catalog.Run, error) {
 	}
 	r, ok := s.target.Node.Catalog().Run(name, number)
 	if !ok {
-		return r, &redoubt.Error{Op: "find run", Object: id, Err: redoubt.ErrNotFound, Hint: "redoubt plan show " + name + " lists the runs that are kept"}
+		return r, &redoubt.Error{Op: "find run", Object: id, Err: redoubt.ErrNotFound, Hint: "run `redoubt plan show " + name + "` to see the recorded runs"}
 	}
 	return r, nil
 }
@@ -182,15 +182,15 @@ func (s *plans) ConfirmPlanStep(ctx context.Context, r *adminv1.ConfirmPlanStepR
 func mayConfirm(ctx context.Context, run *catalog.Run, step string) error {
 	p, err := plan.Stored(run.Text)
 	if err != nil {
-		return &redoubt.Error{Op: "read plan of", Object: run.ID(), Err: err}
+		return &redoubt.Error{Op: "read the plan of run", Object: run.ID(), Err: err}
 	}
 	for _, s := range p.Steps(run.Kind, run.Direction) {
 		if s.Key != step || s.Action == nil || len(s.Action.Operators) == 0 {
 			continue
 		}
 		if who, _ := admin.PeerFrom(ctx); who.Role != pki.RoleOperator || !slices.Contains(s.Action.Operators, who.Name) {
-			return &redoubt.Error{Op: "confirm", Object: step, Err: fmt.Errorf("%s is none of those who may: %w", who, redoubt.ErrDenied),
-				Hint: "operators: " + strings.Join(s.Action.Operators, ", ") + "; with their certificate (--server https://… --identity DIR)"}
+			return &redoubt.Error{Op: "confirm step", Object: step, Err: fmt.Errorf("%s is not one of the operators who may confirm this step: %w", who, redoubt.ErrDenied),
+				Hint: "the plan allows these operators: " + strings.Join(s.Action.Operators, ", ") + "; they must use their own certificate (--server https://HOST:PORT --identity DIR)"}
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func (p *scripts) enter(ctx context.Context, step string) (leave func(), err err
 		select {
 		case <-ch:
 		case <-ctx.Done():
-			return nil, &redoubt.Error{Op: "run script of", Object: step, Err: fmt.Errorf("an earlier attempt has not ended: %w: %w", context.Cause(ctx), redoubt.ErrUnavailable)}
+			return nil, &redoubt.Error{Op: "run the script of step", Object: step, Err: fmt.Errorf("an earlier attempt is still running: %w: %w", context.Cause(ctx), redoubt.ErrUnavailable)}
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (s *scripts) scripts() (hook.Dir, error) {
 	if d := s.node.Scripts; d != "" {
 		return hook.Dir(d), nil
 	}
-	return "", &redoubt.Error{Op: "run script at", Object: s.node.Name, Err: fmt.Errorf("the node has no script folder: %w", redoubt.ErrState), Hint: "scripts: DIR in its redoubtd.yaml"}
+	return "", &redoubt.Error{Op: "run a script on", Object: s.node.Name, Err: fmt.Errorf("no script directory is configured on this machine: %w", redoubt.ErrState), Hint: "set scripts: DIR in that machine's redoubtd.yaml"}
 }
 
 // runScript runs a script of this node. Output is returned also with an error.
@@ -85,7 +85,7 @@ func (s *scripts) runScript(ctx context.Context, c plan.Script) (plan.Output, er
 // RunPlanScript runs a script of this node for a master target that carries a run out.
 func (s *scripts) RunPlanScript(ctx context.Context, r *adminv1.RunPlanScriptRequest) (*adminv1.RunPlanScriptResponse, error) {
 	if p, _ := admin.PeerFrom(ctx); !p.Local && p.Role != pki.RoleTarget {
-		return nil, &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("scripts are run by runs of plans only: %w", redoubt.ErrDenied), Hint: "redoubt plan run"}
+		return nil, &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("only a recovery plan may run scripts: %w", redoubt.ErrDenied), Hint: "add the script to a plan, and start the plan with redoubt plan run"}
 	}
 	for _, kv := range r.GetEnv() {
 		if err := checkVariable(kv); err != nil {
@@ -107,7 +107,7 @@ func checkVariable(kv string) error {
 	name, value, ok := strings.Cut(kv, "=")
 	own := ok && strings.HasPrefix(name, "REDOUBT_") && strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") == ""
 	if !own || strings.Contains(value, "\x00") {
-		return &redoubt.Error{Op: "run script with", Object: strconv.Quote(name), Err: redoubt.ErrDenied, Hint: "docs/guides/recovery-plans.md lists the variables of a script; run the same version on all nodes"}
+		return &redoubt.Error{Op: "run a script with the environment variable", Object: strconv.Quote(name), Err: redoubt.ErrDenied, Hint: "docs/guides/recovery-plans.md lists the allowed variables; run the same version of Redoubt on all nodes"}
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ const maxCheckedScripts = 1024
 // CheckPlanScripts says which scripts this node can run.
 func (s *scripts) CheckPlanScripts(_ context.Context, r *adminv1.CheckPlanScriptsRequest) (*adminv1.CheckPlanScriptsResponse, error) {
 	if len(r.GetScripts()) > maxCheckedScripts {
-		return nil, &redoubt.Error{Op: "check scripts", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("at most %d at once", maxCheckedScripts)}
+		return nil, &redoubt.Error{Op: "check scripts", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("check at most %d scripts per request", maxCheckedScripts)}
 	}
 	out := &adminv1.CheckPlanScriptsResponse{}
 	for _, err := range s.checkScripts(r.GetScripts()) {

@@ -39,17 +39,17 @@ func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
 	case err != nil:
 		return "", err
 	case g.Epoch <= m.Before:
-		return "it was not failed over", nil
+		return "nothing to undo: the group was not failed over", nil
 	case g.State != catalog.StateFailoverCommitPending:
-		return "left as it is: " + g.State.String(), nil
+		return "not undone, because the group is in state " + g.State.String(), nil
 	case g.Before.Epoch != m.Before: // a cancel would give up the writes of a production that others began
-		return "left as it is: its present failover is not this run's", nil
+		return "not undone, because the group's current failover was not started by this run", nil
 	}
 	r, err := ask(ctx, p.router, "CancelFailover", &adminv1.CancelFailoverRequest{Group: string(m.Group)}, p.failovers.CancelFailover)
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("given back to %s, epoch %d", r.Writer, r.Epoch), nil
+	return fmt.Sprintf("moved back to %s, epoch %d", r.Writer, r.Epoch), nil
 }
 
 // closeTests ends what the run opened of the group: on its node, or on all nodes
@@ -64,7 +64,7 @@ func (p planSite) closeTests(ctx context.Context, m plan.Move) (string, error) {
 		}
 		r, err := p.cleanupAt(ctx, n.ID, req)
 		if err != nil {
-			errs = append(errs, &redoubt.Error{Op: "clean up at", Object: string(n.ID), Err: err, Hint: "bring the node back, or remove it; the cleanup goes on then"})
+			errs = append(errs, &redoubt.Error{Op: "clean up the test failover on node", Object: string(n.ID), Err: err, Hint: "restart the node or remove it; the cleanup then continues"})
 			continue
 		}
 		note = append(note, r.Ids...)
@@ -106,7 +106,7 @@ func (p planSite) Script(ctx context.Context, sc plan.Script) (plan.Output, erro
 	}
 	out := plan.Output{Tail: r.Output, Bytes: r.OutputBytes, Digest: r.OutputSha256}
 	if r.Error != "" {
-		err = &redoubt.Error{Op: "at " + string(sc.Node), Err: scriptError(r.Error), Hint: r.Hint}
+		err = &redoubt.Error{Op: "run a script on " + string(sc.Node), Err: scriptError(r.Error), Hint: r.Hint}
 	}
 	return out, err
 }
@@ -141,7 +141,7 @@ func (p planSite) while(ctx context.Context, node redoubt.NodeID) (context.Conte
 					last = time.Now()
 				}
 			}
-			cancel(&redoubt.Error{Op: "reach node", Object: string(node), Err: redoubt.ErrUnavailable, Hint: "is it up? redoubt node list"})
+			cancel(&redoubt.Error{Op: "reach node", Object: string(node), Err: redoubt.ErrUnavailable, Hint: "run `redoubt node list` to check whether the node is up"})
 		}()
 	}
 	return ctx, func() { cancel(nil) }

@@ -67,7 +67,7 @@ func (s *policies) lacks(p *policy.Policy) (out []string) {
 	m, _ := strconv.Atoi(p.Values["redundancy.parity"])
 	active := slices.DeleteFunc(s.target.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool { return n.State != catalog.NodeActive })
 	if len(active) < k+m {
-		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, the site has %d: new groups are not replicated until it has them", k, m, k+m, len(active)))
+		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, but the site has %d: new groups are not replicated until there are enough nodes", k, m, k+m, len(active)))
 	}
 	for _, c := range p.Checks {
 		if !s.target.Checker.Has(c.Script) {
@@ -91,7 +91,7 @@ func (s *policies) GetPolicy(ctx context.Context, r *adminv1.GetPolicyRequest) (
 		}
 	}
 	if out.Version == 0 {
-		return nil, &redoubt.Error{Op: "find policy", Object: fmt.Sprintf("%s@%d", r.GetName(), r.GetVersion()), Err: redoubt.ErrNotFound, Hint: "those that are kept: redoubt policy versions " + r.GetName()}
+		return nil, &redoubt.Error{Op: "find policy", Object: fmt.Sprintf("%s@%d", r.GetName(), r.GetVersion()), Err: redoubt.ErrNotFound, Hint: "to see the stored versions, run redoubt policy versions " + r.GetName()}
 	}
 	return out, nil
 }
@@ -173,7 +173,7 @@ func (s *policies) LabelHost(ctx context.Context, r *adminv1.LabelHostRequest) (
 	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
 	out := &adminv1.LabelHostResponse{Labels: labels, Changes: policyChanges(changes)}
 	if !s.target.Policies.Heard(name) {
-		out.Warnings = []string{"no host " + name + " has asked for its policies yet; is that its name?"}
+		out.Warnings = []string{"no host named " + name + " has requested its policies yet; check the name"}
 	}
 	return out, err
 }

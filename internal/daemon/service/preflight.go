@@ -46,7 +46,7 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 		return nil, err
 	}
 	err = withQuorum(ctx, s.target.Node, p.op(), r.GetGroup(), func(ctx context.Context) error {
-		p.pass("quorum", "the master targets have a leader")
+		p.pass("quorum", "the secondary site has a quorum")
 		return p.run(ctx, true)
 	})
 	if _, lost := errors.AsType[*noQuorum](err); lost {
@@ -89,7 +89,7 @@ func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, e
 			return &preflight{failovers: s, request: r, kind: kind, id: redoubt.GroupID(r.GetGroup())}, nil
 		}
 	}
-	return nil, &redoubt.Error{Op: "check failover of", Object: r.GetGroup(), Err: fmt.Errorf("unknown kind %q: %w", r.GetKind(), redoubt.ErrInvalid),
+	return nil, &redoubt.Error{Op: "check a failover of", Object: r.GetGroup(), Err: fmt.Errorf("unknown kind of failover %q: %w", r.GetKind(), redoubt.ErrInvalid),
 		Hint: "the kinds are planned-failover, unplanned-failover and failback"}
 }
 
@@ -108,7 +108,7 @@ func (p *preflight) run(ctx context.Context, all bool) error {
 }
 
 // op names the operation in errors.
-func (p *preflight) op() string { return strings.ReplaceAll(p.kind.String(), "-", " ") }
+func (p *preflight) op() string { return "start the " + strings.ReplaceAll(p.kind.String(), "-", " ") + " of" }
 
 func (p *preflight) pass(name, format string, v ...any) {
 	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: states.CheckOK, Text: fmt.Sprintf(format, v...)})

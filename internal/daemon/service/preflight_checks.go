@@ -41,7 +41,7 @@ func (p *preflight) checkState(ctx context.Context) error {
 	p.g, _ = p.target.Node.Catalog().Group(p.id)
 	switch {
 	case err == nil:
-		p.pass("state", "the group is %s", p.g.State)
+		p.pass("state", "the group's state is %s", p.g.State)
 	case errors.Is(err, redoubt.ErrState):
 		p.fail("state", err)
 	default:
@@ -57,24 +57,24 @@ func (p *preflight) checkNode(context.Context) {
 	undrain := "run redoubt node drain " + name + " --cancel, and drain it again afterwards"
 	switch {
 	case n.State == catalog.NodeActive || p.joins:
-		p.pass("node", "master target %s can carry it out", name)
+		p.pass("node", "node %s can carry out the operation", name)
 	case n.State != catalog.NodeDraining:
-		p.refuse("node", redoubt.ErrState, "master target "+name+" is not active", "redoubt node list shows its state")
+		p.refuse("node", redoubt.ErrState, "node "+name+" is not active", "run `redoubt node list` to see the node's state")
 	case p.kind == catalog.JobFailback:
-		p.refuse("node", redoubt.ErrState, "master target "+name+" serves production and is draining, so it cannot begin reverse replication or a failback", undrain)
+		p.refuse("node", redoubt.ErrState, "node "+name+" serves the production disks and is draining, so it cannot start reverse replication or a failback", undrain)
 	default:
-		p.refuse("node", redoubt.ErrState, "master target "+name+" is draining", "choose another one with --node, or "+undrain)
+		p.refuse("node", redoubt.ErrState, "node "+name+" is draining", "choose another node with --node, or "+undrain)
 	}
 }
 
 // checkRoom only warns, because the failover may still find room by giving up reserved space.
 func (p *preflight) checkRoom(context.Context) {
-	const hint = "free space there, or choose another master target with --node"
+	const hint = "free some disk space on that node, or choose another node with --node"
 	switch free, needed, err := p.target.Exports.Room(); {
 	case err != nil:
 		p.warn("room", err.Error(), hint)
 	case free < needed:
-		p.warn("room", fmt.Sprintf("%s has %s free and needs %s: the failover is refused unless its reserved space makes up for that", p.node.Name, admin.FormatSize(free), admin.FormatSize(needed)), hint)
+		p.warn("room", fmt.Sprintf("%s has %s free and needs %s: the failover is refused unless the node can release enough reserved space", p.node.Name, admin.FormatSize(free), admin.FormatSize(needed)), hint)
 	default:
 		p.pass("room", "%s has %s free", p.node.Name, admin.FormatSize(free))
 	}
@@ -102,11 +102,11 @@ func (p *preflight) checkSource(ctx context.Context) {
 		unreachable = p.peers.probeSource(ctx, p.g) // It may have been restarting.
 	}
 	if !heard && (unreachable != nil || !p.sourceSaysConnected(ctx)) {
-		p.refuse("source", redoubt.ErrUnavailable, "the source "+p.g.Source+" is not in contact with the secondary site",
-			"run redoubt status there; if the host is lost, run redoubt failover unplanned "+string(p.id))
+		p.refuse("source", redoubt.ErrUnavailable, "host "+p.g.Source+" is not in contact with the secondary site",
+			"run redoubt status on that host; if the host is lost, run redoubt failover unplanned "+string(p.id))
 		return
 	}
-	p.pass("source", "%s replicates", p.g.Source)
+	p.pass("source", "%s is replicating", p.g.Source)
 	if unreachable != nil {
 		t := unreachableHost(p.node.Name, p.g.Source, p.g.SourceAddr, unreachable)
 		p.warn("reachable", t.Text, t.Hint)
@@ -145,17 +145,17 @@ func (p *preflight) checkMachineAtHome(ctx context.Context) {
 	case len(trouble) > 0:
 		p.warnAll("machine", trouble)
 	default:
-		p.pass("machine", "%s reports nothing that prevents a shutdown", p.g.Source)
+		p.pass("machine", "%s reports nothing that prevents shutting down the VM", p.g.Source)
 	}
 }
 
-// checkRunners asks the runners whether one can start the machine.
+// checkRunners asks the runners whether one can start the VM.
 func (p *preflight) checkRunners(ctx context.Context) {
 	if !dispatch.IsMachine(p.g.Disks) {
 		return
 	}
 	if p.request.GetNoMachine() {
-		p.pass("runner", "the machine is not to be started")
+		p.pass("runner", "no runner is needed, because the VM will not be started")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, runnerWait)
@@ -169,7 +169,7 @@ func (p *preflight) checkRunners(ctx context.Context) {
 	var lacks []string
 	for _, f := range fits {
 		if len(f.Lacks) == 0 {
-			p.pass("runner", "%s can start the machine", f.Runner)
+			p.pass("runner", "%s can start the VM", f.Runner)
 			return
 		}
 		lacks = append(lacks, strings.TrimPrefix(f.Runner+": ", ": ")+strings.Join(f.Lacks, "; "))
@@ -177,13 +177,13 @@ func (p *preflight) checkRunners(ctx context.Context) {
 	if len(fits) == 0 && err != nil {
 		lacks = []string{err.Error()}
 	}
-	text := "no runner can start the machine: " + redoubt.Clip(strings.Join(lacks, "; "), 2000)
+	text := "no runner can start the VM: " + redoubt.Clip(strings.Join(lacks, "; "), 2000)
 	if p.kind == catalog.JobUnplanned {
-		p.warn("runner", text, "the disks are opened all the same, and the machine starts when that is fixed")
+		p.warn("runner", text, "the disks are opened anyway, and the VM starts once the problem is fixed")
 		return
 	}
 	p.refuse("runner", redoubt.ErrState, text,
-		"the machine was not shut down; fix that and run redoubt vm check "+string(p.id)+", or move only its disks with --no-machine (in a plan: no_machine)")
+		"the VM was not shut down; fix the problem and run redoubt vm check "+string(p.id)+", or move only its disks with --no-machine (in a plan: no_machine)")
 }
 
 func (p *preflight) checkPoint(ctx context.Context) {
@@ -197,7 +197,7 @@ func (p *preflight) checkPoint(ctx context.Context) {
 		p.fail("point", err)
 		return
 	}
-	p.pass("point", "%s, written at %s", position, when.UTC().Format(time.RFC3339))
+	p.pass("point", "recovery point %s, written at %s", position, when.UTC().Format(time.RFC3339))
 	p.warnAll("point", p.target.pointWarnings(ctx, p.id, position))
 	if why, hint := (&health{secondary: p.secondary}).unreadable(p.id); why != "" {
 		p.warn("point", "the newest recovery point cannot be opened on "+p.node.Name+": "+why, hint)
@@ -220,7 +220,7 @@ func (p *preflight) checkProduction(ctx context.Context) {
 		p.fail("production", err)
 		return
 	}
-	p.pass("production", "its disks are open at %s", p.node.Name)
+	p.pass("production", "the production disks are open on %s", p.node.Name)
 }
 
 // checkMachineAtRunner checks that no write and no guest memory would stay behind.
@@ -231,15 +231,15 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 	case err != nil:
 		p.fail("machine", err)
 	case atRunner && shutDown && placed.State == runner.Unreachable:
-		p.warn("machine", "runner "+placed.Runner+" does not answer, and the failback is called off unless it returns", "if it is lost, add --no-machine")
+		p.warn("machine", "runner "+placed.Runner+" does not respond, and the failback is cancelled unless it comes back", "if the runner is lost, add --no-machine")
 	case atRunner:
-		p.pass("machine", "nothing keeps it at %s", placed.Runner)
+		p.pass("machine", "nothing prevents moving the VM from runner %s", placed.Runner)
 	}
 	if shutDown {
 		p.checkStartAtHome(ctx, atRunner && placed.State != runner.Off)
 	}
 	if !atRunner || !shutDown {
-		p.warnAll("clients", inUse(p.exports(p.id), "failover", "stop or unmount it first"))
+		p.warnAll("clients", inUse(p.exports(p.id), "failover", "first stop the applications and unmount the disk"))
 	}
 }
 
@@ -253,13 +253,13 @@ func (p *preflight) checkStartAtHome(ctx context.Context, running bool) {
 		return !mayRefuse || len(r.Lacks) == 0
 	})
 	if mayRefuse && len(r.Lacks) > 0 {
-		why := fmt.Sprintf("%s cannot start the machine: %s", p.g.Source, strings.Join(r.Lacks, "; "))
+		why := fmt.Sprintf("%s cannot start the VM: %s", p.g.Source, strings.Join(r.Lacks, "; "))
 		p.fail("machine", &redoubt.Error{Op: p.op(), Object: string(p.id), Err: redoubt.NewRemoteError(why, redoubt.ErrState),
-			Hint: "fix that at " + p.g.Source + "; to move only the disks, shut the machine down first"})
+			Hint: "fix the problem on " + p.g.Source + "; to move only the disks, shut the VM down first"})
 		r.Lacks = nil
 	}
 	for _, line := range slices.Concat(r.Lacks, r.Risks) {
-		p.warn("machine", "the machine may not start at "+p.g.Source+": "+line, "")
+		p.warn("machine", "the VM might fail to start on "+p.g.Source+": "+line, "")
 	}
 }
 
@@ -274,14 +274,14 @@ func (p *preflight) checkOldPrimary(ctx context.Context) {
 	}
 	switch here, _ := p.target.Exports.Production(p.id); {
 	case p.request.GetUnproven():
-		p.warn("copies", "the old primary may not be proven equal to production", "run redoubt verify "+string(p.id))
+		p.warn("copies", "the host's disks may not have been verified against the production disks", "run redoubt verify "+string(p.id))
 	case here.Reverse != nil && here.Reverse.Proof.Err != nil:
 		err := here.Reverse.Proof.Err
-		p.warn("copies", "the failback needs a proof of equal content, and the last attempt failed: "+err.Error(), redoubt.Hint(err))
+		p.warn("copies", "the failback must verify that both sites have the same data, and the last attempt failed: "+err.Error(), redoubt.Hint(err))
 	case here.Reverse != nil && here.Reverse.InSync:
-		p.pass("copies", "the old primary is proven equal and is close behind")
+		p.pass("copies", "the host's disks are verified and nearly up to date")
 	default:
-		p.pass("copies", "the failback first waits until the old primary has caught up and is proven equal")
+		p.pass("copies", "the failback will first wait until the host has caught up and its disks are verified")
 	}
 }
 
@@ -291,6 +291,6 @@ func (s *failovers) oldPrimaryAnswers(ctx context.Context, g catalog.Group) erro
 	if retryFor(ctx, reconnectWait, func() bool { err = s.peers.probeSource(ctx, g); return err == nil }) {
 		return nil
 	}
-	return &redoubt.Error{Op: "failback", Object: string(g.ID), Err: redoubt.NewRemoteError("the old primary "+g.Source+" does not answer: "+err.Error(), redoubt.ErrUnavailable),
-		Hint: "start redoubtd there; if it runs, " + unreachableHost(s.node.Name, g.Source, g.SourceAddr, err).Hint}
+	return &redoubt.Error{Op: "start the failback of", Object: string(g.ID), Err: redoubt.NewRemoteError("host "+g.Source+" does not respond: "+err.Error(), redoubt.ErrUnavailable),
+		Hint: "start redoubtd on that host; if it is already running, " + unreachableHost(s.node.Name, g.Source, g.SourceAddr, err).Hint}
 }

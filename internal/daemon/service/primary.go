@@ -50,7 +50,7 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 // but its configuration.
 func (s *primary) failed(f source.Failure) *adminv1.Group {
 	out := &adminv1.Group{Id: string(f.ID), Role: states.RoleSource, State: states.Failed, Source: s.node.Name, SourceAddress: s.node.Advertise,
-		Error: f.Err.Error(), Hint: redoubt.Hint(f.Err), ReadOnly: true, ReadOnlyReason: "the group could not be opened; it is tried again by itself"}
+		Error: f.Err.Error(), Hint: redoubt.Hint(f.Err), ReadOnly: true, ReadOnlyReason: "the group could not be opened; redoubtd keeps retrying"}
 	for _, d := range f.Disks {
 		out.Disks = append(out.Disks, &adminv1.Disk{Name: d.Name, Path: d.Path, ReadOnly: true, ReadOnlyReason: out.ReadOnlyReason})
 	}
@@ -136,10 +136,10 @@ func readOnlyReason(st source.Status) string {
 		return stoppedReason(st.Stopped)
 	}
 	if st.LeaseOver {
-		return "the lease has ended: no contact with the secondary; writes go on at the next contact"
+		return "the lease has expired, because there is no contact with the secondary site; writes resume at the next contact"
 	}
 	if st.Role.Mode == source.ModeReplica {
-		return "the disks follow the secondary's writes; fail back to make them writable"
+		return "the disks receive reverse replication from the secondary site; fail back to make them writable"
 	}
 	return "fenced: epoch " + st.Role.FencedBy.Current().String() + " has taken over"
 }
@@ -156,9 +156,9 @@ func noteStopped(out *adminv1.Group, x *source.Stopped) {
 }
 
 func stoppedReason(x *source.Stopped) string {
-	why := fmt.Sprintf("stopped for the planned failover (job %d) for %s", x.Job, time.Since(x.Since).Round(time.Second))
+	why := fmt.Sprintf("writes are stopped for the planned failover (job %d), for %s so far", x.Job, time.Since(x.Since).Round(time.Second))
 	if x.Err != nil {
-		why += "; the secondary cannot be asked what has become of it: the disks stay read-only until it answers"
+		why += "; the secondary site cannot be reached to learn the outcome, so the disks stay read-only until it responds"
 	}
 	return why
 }

@@ -75,7 +75,7 @@ func withQuorum(ctx context.Context, node *cluster.Node, op, object string, run 
 	go func() { cancel(awaitQuorumLoss(watched, node)) }()
 
 	confirm, stop := context.WithTimeoutCause(watched, confirmWait, &noQuorum{
-		why: fmt.Sprintf("the leader has not confirmed its majority within %s", confirmWait), remedy: checkNodesHint})
+		why: fmt.Sprintf("the leader could not reach enough nodes within %s", confirmWait), remedy: checkNodesHint})
 	defer stop()
 	if err := confirmLeader(confirm, node); err != nil {
 		if lost, ok := errors.AsType[*noQuorum](context.Cause(confirm)); ok {
@@ -86,7 +86,7 @@ func withQuorum(ctx context.Context, node *cluster.Node, op, object string, run 
 	err := run(watched)
 	if lost, ok := errors.AsType[*noQuorum](context.Cause(watched)); ok && err != nil {
 		return &redoubt.Error{Op: op, Object: object, Err: lost,
-			Hint: "the quorum was lost during the call, which may have taken effect; " + lost.remedy + ", then look at redoubt status and redoubt job list"}
+			Hint: "the quorum was lost during the request, which may have taken effect; " + lost.remedy + ", then check redoubt status and redoubt job list"}
 	}
 	return err
 }
@@ -123,17 +123,17 @@ func quorumGone(q cluster.Quorum, waited time.Duration) bool {
 	return waited >= electionWait || q.Lost && minority && waited >= minorityWait
 }
 
-const checkNodesHint = "check that the master targets run and reach each other"
+const checkNodesHint = "check that the nodes are running and can reach each other"
 
 func describeQuorum(q cluster.Quorum) *noQuorum {
-	e := &noQuorum{why: fmt.Sprintf("the master targets have had no leader for %s", q.Leaderless.Round(time.Second)), remedy: checkNodesHint}
+	e := &noQuorum{why: fmt.Sprintf("the secondary site has had no leader for %s", q.Leaderless.Round(time.Second)), remedy: checkNodesHint}
 	if len(q.Silent) > 0 {
 		var names []string
 		for _, id := range q.Silent {
 			names = append(names, string(id))
 		}
-		e.why += fmt.Sprintf(", and %d of %d do not answer", len(names), q.Voters)
-		e.remedy = "start redoubtd on " + strings.Join(names, ", ") + " (if they are lost for good, see redoubt node alone --help)"
+		e.why += fmt.Sprintf(", and %d of %d nodes do not respond", len(names), q.Voters)
+		e.remedy = "start redoubtd on " + strings.Join(names, ", ") + " (if they are permanently lost, see redoubt node alone --help)"
 	}
 	return e
 }

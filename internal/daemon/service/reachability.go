@@ -57,7 +57,7 @@ const (
 // probe connects to a host as reverse replication or an order for a runner would, and hangs up.
 func (p *peers) probe(ctx context.Context, host pki.Identity, addr string) error {
 	if addr == "" {
-		return fmt.Errorf("it advertises no address: %w", redoubt.ErrUnavailable)
+		return fmt.Errorf("the host has no advertised address: %w", redoubt.ErrUnavailable)
 	}
 	var ways netmux.Ways
 	if p.ways != nil {
@@ -182,13 +182,13 @@ type dialBack struct {
 func (s *reachability) ServeDialBack(hosts *rpc.Server) {
 	rpc.HandleJSON(hosts, methodDialBack, func(ctx context.Context, host pki.Identity, addr string) (*dialBack, error) {
 		if host.Role != pki.RoleSource && host.Role != pki.RoleRunner {
-			return nil, fmt.Errorf("%s is neither a source nor a runner: %w", host, redoubt.ErrDenied)
+			return nil, fmt.Errorf("%s is neither a protected host nor a runner: %w", host, redoubt.ErrDenied)
 		}
 		if _, _, err := net.SplitHostPort(addr); err != nil || len(addr) > 300 {
 			return nil, fmt.Errorf("the address is not HOST:PORT: %w", redoubt.ErrInvalid)
 		}
 		if _, busy := s.dialing.LoadOrStore(host, true); busy {
-			return nil, fmt.Errorf("another connection to %s is being tried: %w", host, redoubt.ErrUnavailable)
+			return nil, fmt.Errorf("another connection test to %s is in progress: %w", host, redoubt.ErrUnavailable)
 		}
 		defer s.dialing.Delete(host)
 		// A host that has just started may not have its line to a relay yet.
@@ -217,7 +217,7 @@ func (s *reachability) CheckReachability(ctx context.Context, _ *adminv1.CheckRe
 		wg.Go(func() {
 			node := rpc.Any{Pool: s.site, Addrs: func() []string { return addrs[i : i+1] }, Patience: 5 * dialBackWait}
 			if err := node.Call(ctx, methodDialBack, s.node.Advertise, &answers[i]); err != nil {
-				s.node.Logger.Debug("a master target did not try to connect to this host", "node", addrs[i], "err", err)
+				s.node.Logger.Debug("a node did not run the requested connection test to this host", "node", addrs[i], "err", err)
 			}
 		})
 	}
@@ -231,7 +231,7 @@ func (s *reachability) CheckReachability(ctx context.Context, _ *adminv1.CheckRe
 	if len(failed) > 0 {
 		effect := "a failback would not work"
 		if s.node.Credentials.Identity().Role == pki.RoleRunner {
-			effect = "it cannot run machines"
+			effect = "this runner cannot start VMs"
 		}
 		slices.Sort(failed)
 		out.Warnings = []string{fmt.Sprintf("%s cannot connect to this host at %s, so %s; %s",

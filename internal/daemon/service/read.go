@@ -41,7 +41,7 @@ func (s *points) ReadPoint(ctx context.Context, r *adminv1.ReadPointRequest, out
 	defer v.Close()
 	disk, ok := findDisk(v.Disks(), r.GetDisk())
 	if !ok {
-		return noDisk(r, "point "+pos.String(), v.Disks())
+		return noDisk(r, "recovery point "+pos.String(), v.Disks())
 	}
 	p := pointStream{out: out, warnings: s.target.pointWarnings(ctx, group, pos)}
 	if err := p.head(pos, at, disk.Size, read.NoLeader()); err != nil {
@@ -114,8 +114,8 @@ func noDisk(r *adminv1.ReadPointRequest, at string, disks []redoubt.Disk) error 
 	for _, d := range disks {
 		names = append(names, d.Name)
 	}
-	return &redoubt.Error{Op: "read point", Object: r.GetGroup() + "/" + r.GetDisk(), Err: fmt.Errorf("%s does not have it: %w", at, redoubt.ErrNotFound),
-		Hint: "it has " + strings.Join(names, ", ") + "; `redoubt points` says which disks points have"}
+	return &redoubt.Error{Op: "read disk", Object: r.GetGroup() + "/" + r.GetDisk(), Err: fmt.Errorf("%s does not contain this disk: %w", at, redoubt.ErrNotFound),
+		Hint: "the available disks are " + strings.Join(names, ", ") + "; `redoubt points` shows the disks of each recovery point"}
 }
 
 func findDisk(disks []redoubt.Disk, name string) (redoubt.Disk, bool) {

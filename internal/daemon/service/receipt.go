@@ -50,11 +50,11 @@ func sourceReceipt(g *source.Group, limit int) (*adminv1.GetLossReceiptResponse,
 	r, ok := g.Receipt()
 	st := g.Status()
 	if !ok {
-		return nil, &redoubt.Error{Op: "loss receipt", Object: string(st.ID), Err: redoubt.ErrNotFound, Hint: "this source was not fenced: nothing was lost"}
+		return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(st.ID), Err: redoubt.ErrNotFound, Hint: "no failover has fenced this host, so no writes were lost"}
 	}
 	if r.Gone {
-		return nil, &redoubt.Error{Op: "loss receipt", Object: string(st.ID), Err: redoubt.ErrNotFound,
-			Hint: "the journal of before the failover is gone, so this host cannot say what was lost; `redoubt failover receipt` at the secondary says what is known"}
+		return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(st.ID), Err: redoubt.ErrNotFound,
+			Hint: "the journal from before the failover no longer exists, so this host cannot list the lost writes; run `redoubt failover receipt` at the secondary site"}
 	}
 	out := &adminv1.LossReceipt{
 		Group: string(st.ID), Complete: !r.Bound, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
@@ -80,7 +80,7 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 		return nil, noGroup(id)
 	}
 	if g.PromotedAt == 0 {
-		return nil, &redoubt.Error{Op: "loss receipt", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the group was never failed over"}
+		return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the group was never failed over"}
 	}
 	if r := g.Receipt; r != nil && !atHome(g) && r.Epoch < g.Written(g.Promoted).Epoch {
 		g.Receipt = nil // of an earlier failover: this one took over from a master target
@@ -101,7 +101,7 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 		out.FirstTime, out.LastTime = admin.FromNanos(r.FirstTime), admin.FromNanos(r.LastTime)
 	}
 	if err := s.listLost(ctx, g, out, limit); err != nil {
-		s.node.Logger.Warn("the lost writes cannot be listed", "group", string(id), "err", err, "hint", redoubt.Hint(err))
+		s.node.Logger.Warn("cannot list the lost writes for the loss receipt", "group", string(id), "err", err, "hint", redoubt.Hint(err))
 		out.Truncated = true
 	}
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())

@@ -93,7 +93,7 @@ func (s *retention) PinPoint(ctx context.Context, r *adminv1.PinPointRequest) (*
 // HoldPoint keeps a point up to a date.
 func (s *retention) HoldPoint(ctx context.Context, r *adminv1.HoldPointRequest) (*adminv1.HoldPointResponse, error) {
 	if r.GetUntil() == nil {
-		return nil, &redoubt.Error{Op: "hold point of group", Object: r.GetGroup(), Err: redoubt.ErrInvalid, Hint: "a hold needs an end: --until TIME"}
+		return nil, &redoubt.Error{Op: "hold a recovery point of group", Object: r.GetGroup(), Err: redoubt.ErrInvalid, Hint: "a hold needs an expiry date: use --until TIME"}
 	}
 	if err := holdable(r.GetGroup(), time.Now(), r.GetUntil().AsTime()); err != nil {
 		return nil, err
@@ -110,8 +110,8 @@ func holdable(group string, now, until time.Time) error {
 	if until.Sub(now) <= holdMost {
 		return nil
 	}
-	return &redoubt.Error{Op: "hold point of group", Object: group, Err: fmt.Errorf("until %s, in %d years: %w", until.UTC().Format(time.DateOnly), int(until.Sub(now).Hours()/24/365), redoubt.ErrInvalid),
-		Hint: "nothing ends a hold sooner, so it ends within 12 years; the same command with a later date puts its end off"}
+	return &redoubt.Error{Op: "hold a recovery point of group", Object: group, Err: fmt.Errorf("the hold would last until %s, in %d years: %w", until.UTC().Format(time.DateOnly), int(until.Sub(now).Hours()/24/365), redoubt.ErrInvalid),
+		Hint: "a hold cannot be removed early, so it must expire within 12 years; to extend it later, repeat the command with a later date"}
 }
 
 // setPin finds the point, that of the pin of the same name if none is named,

@@ -22,25 +22,25 @@ var (
 	everyNode role
 
 	masterTarget = role{has: func(r *router, _ any) bool { return r.target != nil },
-		why: "this node is not a master target", hint: "ask a node of the secondary site: --server https://HOST:PORT"}
+		why: "this daemon is not a node of the secondary site", hint: "run the command on a node of the secondary site, or use --server https://HOST:PORT"}
 
 	sourceHost = role{host: true, has: func(r *router, _ any) bool { return r.source != nil },
-		why: "this node is not a source", hint: "ask the host whose disks are protected: --server https://HOST:PORT"}
+		why: "this daemon does not run on a protected host", hint: "run the command on the host whose disks are protected, or use --server https://HOST:PORT"}
 
 	relayHost = role{host: true, has: func(r *router, _ any) bool { return r.relay },
-		why: "this node is not a relay", hint: "ask the relay that holds it: --server https://HOST:PORT"}
+		why: "this daemon is not a relay", hint: "run the command on the relay that holds the spool, or use --server https://HOST:PORT"}
 
 	// stoppedSource can be asked when the secondary site cannot.
 	stoppedSource = role{host: true, has: sourceHost.has,
-		why: "this node is not a source", hint: "--force is for the source whose writers are stopped; ask redoubtd there"}
+		why: "this daemon does not run on a protected host", hint: "--force only works on the protected host whose writes are stopped; run the command on that host"}
 
 	// protector has the group's disks, or what the group has left of them.
 	protector = role{has: func(r *router, request any) bool { return r.protects(subject(request)) },
-		why: "this host does not protect the group", hint: "ask the host whose disks are protected: --server https://HOST:PORT"}
+		why: "this host does not protect the group", hint: "run the command on the host whose disks are protected, or use --server https://HOST:PORT"}
 
 	// protectorOrTarget is for what both sites know a part of: a master target asks the source.
 	protectorOrTarget = role{has: func(r *router, request any) bool { return r.target != nil || r.protects(subject(request)) },
-		why: "this host does not protect the group, and is not a master target", hint: "ask a node of the secondary site: --server https://HOST:PORT"}
+		why: "this host does not protect the group, and is not a node of the secondary site", hint: "run the command on a node of the secondary site, or use --server https://HOST:PORT"}
 
 	// branchKeeper has the writes of a branch: a master target those of its former production.
 	branchKeeper = role{why: protector.why, hint: protector.hint, has: func(r *router, request any) bool {
@@ -50,12 +50,12 @@ var (
 
 	// comparer begins a comparison of both sites, or asks the source to.
 	comparer = role{has: protectorOrTarget.has, is: redoubt.ErrNotFound,
-		why: "this host does not protect it", hint: "`redoubt group list` names the groups of this host"}
+		why: "this host does not protect the group", hint: "run `redoubt group list` to see the groups of this host"}
 
 	// pointKeeper keeps recovery points: an intruder on a protected host must not reach
 	// them.
 	pointKeeper = role{has: masterTarget.has, is: redoubt.ErrDenied,
-		why: "a protected host cannot reach its recovery points", hint: masterTarget.hint}
+		why: "a protected host is not allowed to delete its recovery points", hint: masterTarget.hint}
 )
 
 // route says who answers a request.
@@ -71,86 +71,86 @@ var routes = map[string]route{
 	"GetStatus":   {by: everyNode},
 	"ListExports": {by: everyNode},
 
-	"ListPoints":    {masterTarget, "list points", nil},
-	"ReadPoint":     {masterTarget, "read point", nil},
-	"ListBookmarks": {masterTarget, "list bookmarks", nil},
+	"ListPoints":    {masterTarget, "list the recovery points of", nil},
+	"ReadPoint":     {masterTarget, "read a recovery point of", nil},
+	"ListBookmarks": {masterTarget, "list the bookmarks of", nil},
 	"RunCheck":      {masterTarget, "check group", toNode(client.RunCheck)},
-	"ListChecks":    {masterTarget, "list checks", nil},
+	"ListChecks":    {masterTarget, "list the recovery checks of", nil},
 
-	"WatchSite":     {masterTarget, "watch site", nil},
-	"GetLagHistory": {masterTarget, "show lag history", nil},
-	"GetTimeline":   {masterTarget, "show timeline of", nil},
-	"ResolvePoint":  {masterTarget, "find point of", nil},
-	"ListFiles":     {masterTarget, "list files of", nil},
-	"ReadFile":      {masterTarget, "read file of", nil},
+	"WatchSite":     {masterTarget, "watch the site", nil},
+	"GetLagHistory": {masterTarget, "show the lag history", nil},
+	"GetTimeline":   {masterTarget, "show the timeline of", nil},
+	"ResolvePoint":  {masterTarget, "find a recovery point of", nil},
+	"ListFiles":     {masterTarget, "list the files of", nil},
+	"ReadFile":      {masterTarget, "read a file of", nil},
 
-	"GetRetention":  {masterTarget, "show retention", nil},
-	"PlanRetention": {masterTarget, "plan retention", nil},
-	"SetRetention":  {masterTarget, "set retention", nil},
-	"PinPoint":      {masterTarget, "pin point", nil},
-	"UnpinPoint":    {masterTarget, "unpin point", nil},
-	"HoldPoint":     {masterTarget, "hold point", nil},
-	"ConfirmClock":  {masterTarget, "confirm clock", nil},
+	"GetRetention":  {masterTarget, "show the retention policy of", nil},
+	"PlanRetention": {masterTarget, "preview a retention policy for", nil},
+	"SetRetention":  {masterTarget, "set the retention policy of", nil},
+	"PinPoint":      {masterTarget, "pin a recovery point of", nil},
+	"UnpinPoint":    {masterTarget, "unpin a recovery point of", nil},
+	"HoldPoint":     {masterTarget, "hold a recovery point of", nil},
+	"ConfirmClock":  {masterTarget, "confirm the retention clock of", nil},
 
-	"TestFailover":           {masterTarget, "test failover", toNode(client.TestFailover)},
-	"CleanupTest":            {masterTarget, "clean up test failover", to(client.CleanupTest, toTest)},
-	"PlannedFailover":        {masterTarget, "planned failover", toNode(client.PlannedFailover)},
-	"UnplannedFailover":      {masterTarget, "unplanned failover", toNode(client.UnplannedFailover)},
-	"ChangeRecoveryPoint":    {masterTarget, "change recovery point", toWriter(client.ChangeRecoveryPoint)},
-	"CommitFailover":         {masterTarget, "commit failover", nil},
-	"CancelFailover":         {masterTarget, "cancel failover", toWriter(client.CancelFailover)},
-	"CancelFailover --force": {stoppedSource, "force writes to group", nil},
-	"ReverseReplicate":       {masterTarget, "reverse replicate", toWriter(client.ReverseReplicate)},
-	"Failback":               {masterTarget, "failback", toWriter(client.Failback)},
-	"CheckFailover":          {masterTarget, "check failover of", to(client.CheckFailover, toChecker)},
+	"TestFailover":           {masterTarget, "start a test failover of", toNode(client.TestFailover)},
+	"CleanupTest":            {masterTarget, "clean up a test failover of", to(client.CleanupTest, toTest)},
+	"PlannedFailover":        {masterTarget, "start the planned failover of", toNode(client.PlannedFailover)},
+	"UnplannedFailover":      {masterTarget, "start the unplanned failover of", toNode(client.UnplannedFailover)},
+	"ChangeRecoveryPoint":    {masterTarget, "change the recovery point of", toWriter(client.ChangeRecoveryPoint)},
+	"CommitFailover":         {masterTarget, "commit the failover of", nil},
+	"CancelFailover":         {masterTarget, "cancel the failover of", toWriter(client.CancelFailover)},
+	"CancelFailover --force": {stoppedSource, "re-enable writes to group", nil},
+	"ReverseReplicate":       {masterTarget, "start reverse replication of", toWriter(client.ReverseReplicate)},
+	"Failback":               {masterTarget, "start the failback of", toWriter(client.Failback)},
+	"CheckFailover":          {masterTarget, "check a failover of", to(client.CheckFailover, toChecker)},
 	"CheckReachability":      {by: everyNode},
 	"Resynchronise":          {masterTarget, "resynchronise", nil},
 	"ListJobs":               {masterTarget, "list jobs", nil},
-	"GetJob":                 {masterTarget, "show job", nil},
-	"CancelJob":              {masterTarget, "cancel job", nil},
+	"GetJob":                 {masterTarget, "show a job of", nil},
+	"CancelJob":              {masterTarget, "cancel a job of", nil},
 
-	"StartMachine":        {masterTarget, "start machine", to(client.StartMachine, toExport)},
-	"GetPlacement":        {masterTarget, "find machine", nil},
+	"StartMachine":        {masterTarget, "start the VM of", to(client.StartMachine, toExport)},
+	"GetPlacement":        {masterTarget, "find the VM of", nil},
 	"GetScreenshot":       {masterTarget, "take a screenshot of", nil},
-	"MapMachines":         {masterTarget, "map machines", nil},
-	"ListMachineMappings": {masterTarget, "show the mapping of machines", nil},
-	"CheckMachines":       {masterTarget, "check machines", nil},
+	"MapMachines":         {masterTarget, "change the VM mapping", nil},
+	"ListMachineMappings": {masterTarget, "show the VM mappings", nil},
+	"CheckMachines":       {masterTarget, "check VMs", nil},
 
-	"GetLossReceipt": {protectorOrTarget, "loss receipt", nil},
-	"ListBranches":   {protectorOrTarget, "list branches", nil},
-	"DropBranch":     {protectorOrTarget, "drop branch", nil},
-	"StreamBranch":   {branchKeeper, "read branch", nil},
+	"GetLossReceipt": {protectorOrTarget, "get the loss receipt of", nil},
+	"ListBranches":   {protectorOrTarget, "list the branches of", nil},
+	"DropBranch":     {protectorOrTarget, "drop a branch of", nil},
+	"StreamBranch":   {branchKeeper, "read a branch of", nil},
 
 	"Verify":         {comparer, "verify group", to(client.Verify, toSource)},
-	"Verify --at":    {masterTarget, "verify point of", nil},
+	"Verify --at":    {masterTarget, "verify a recovery point of", nil},
 	"GetVerify":      {comparer, "verify group", nil},
-	"GetVerify --at": {masterTarget, "verify point of", nil},
+	"GetVerify --at": {masterTarget, "verify a recovery point of", nil},
 
 	"PauseGroup":                     {by: everyNode},
 	"ResumeGroup":                    {by: everyNode},
 	"ProtectGroup":                   {by: everyNode},
 	"UnprotectGroup":                 {by: everyNode},
-	"UnprotectGroup --delete-points": {pointKeeper, "delete the points of group", nil},
-	"ForgetGroup":                    {masterTarget, "forget", nil},
-	"GrowDisk":                       {sourceHost, "grow disk", nil},
-	"RemoveDisk":                     {sourceHost, "remove disk", nil},
+	"UnprotectGroup --delete-points": {pointKeeper, "delete the recovery points of group", nil},
+	"ForgetGroup":                    {masterTarget, "forget group", nil},
+	"GrowDisk":                       {sourceHost, "grow a disk of", nil},
+	"RemoveDisk":                     {sourceHost, "remove a disk from", nil},
 
-	"SetLink":    {masterTarget, "set link", nil},
-	"DeleteLink": {masterTarget, "delete link", nil},
-	"ListLinks":  {masterTarget, "list links", nil},
-	"DropSpool":  {relayHost, "drop spool of group", nil},
-	"ExportSeed": {sourceHost, "export seed of group", nil},
-	"ImportSeed": {masterTarget, "import seed of group", to(client.ImportSeed, toOwner)},
+	"SetLink":    {masterTarget, "set the link limit", nil},
+	"DeleteLink": {masterTarget, "delete the link limit", nil},
+	"ListLinks":  {masterTarget, "list link limits", nil},
+	"DropSpool":  {relayHost, "drop the spool of group", nil},
+	"ExportSeed": {sourceHost, "export a seed of group", nil},
+	"ImportSeed": {masterTarget, "import a seed of group", to(client.ImportSeed, toOwner)},
 
 	"CreateGroup": {sourceHost, "create group", nil},
 	"ChangeGroup": {sourceHost, "change group", nil},
 	"DeleteGroup": {sourceHost, "delete group", nil},
-	"SetMachine":  {sourceHost, "set machine of group", nil},
+	"SetMachine":  {sourceHost, "set the VM of group", nil},
 	"GetConfig":   {by: everyNode},
 
-	"AddBookmark":    {sourceHost, "add bookmark", nil},
-	"AddBookmarkSet": {masterTarget, "add bookmarks", nil},
-	"Barrier":        {sourceHost, "take part in bookmark", nil},
+	"AddBookmark":    {sourceHost, "add a bookmark to", nil},
+	"AddBookmarkSet": {masterTarget, "add the multi-group bookmark", nil},
+	"Barrier":        {sourceHost, "take part in a multi-group bookmark of", nil},
 
 	"CreateToken":     {masterTarget, "create token", nil},
 	"ListTokens":      {masterTarget, "list tokens", nil},
@@ -161,35 +161,35 @@ var routes = map[string]route{
 	"RenameHost":      {masterTarget, "rename host", nil},
 	"RevokeHost":      {masterTarget, "revoke host", nil},
 	"RemoveHost":      {masterTarget, "remove host", nil},
-	"RotateAuthority": {masterTarget, "rotate authority", nil},
+	"RotateAuthority": {masterTarget, "rotate the CA", nil},
 
-	"InviteToConsole":  {masterTarget, "invite", nil},
+	"InviteToConsole":  {masterTarget, "create a sign-in link for", nil},
 	"SignOutOfConsole": {masterTarget, "sign out", nil},
 
 	"AddNode":     {masterTarget, "add node", nil},
 	"DrainNode":   {masterTarget, "drain node", nil},
 	"ReplaceNode": {masterTarget, "replace node", nil},
 	"RemoveNode":  {masterTarget, "remove node", nil},
-	"Scrub":       {masterTarget, "scrub", toNode(client.Scrub)},
+	"Scrub":       {masterTarget, "scrub node", toNode(client.Scrub)},
 
-	"PutPolicy":     {masterTarget, "put policy", nil},
+	"PutPolicy":     {masterTarget, "store policy", nil},
 	"PreviewPolicy": {masterTarget, "validate policy", nil},
 	"GetPolicy":     {masterTarget, "show policy", nil},
 	"ListPolicies":  {masterTarget, "list policies", nil},
 	"DeletePolicy":  {masterTarget, "delete policy", nil},
-	"ExplainPolicy": {protectorOrTarget, "explain policy of group", nil},
+	"ExplainPolicy": {protectorOrTarget, "explain the policies of group", nil},
 	"AcceptPolicy":  {masterTarget, "accept policy", nil},
 	"LabelHost":     {masterTarget, "label host", nil},
 
-	"PutPlan":          {masterTarget, "put plan", nil},
+	"PutPlan":          {masterTarget, "store plan", nil},
 	"ValidatePlan":     {masterTarget, "validate plan", nil},
 	"ListPlans":        {masterTarget, "list plans", nil},
 	"GetPlan":          {masterTarget, "show plan", nil},
 	"DeletePlan":       {masterTarget, "delete plan", nil},
-	"PredictPlan":      {masterTarget, "predict plan", nil},
+	"PredictPlan":      {masterTarget, "preview plan", nil},
 	"StartPlan":        {masterTarget, "start plan", nil},
 	"GetPlanRun":       {masterTarget, "show run", nil},
-	"ConfirmPlanStep":  {masterTarget, "confirm step of run", nil},
+	"ConfirmPlanStep":  {masterTarget, "confirm a step of run", nil},
 	"CancelPlanRun":    {masterTarget, "cancel run", nil},
 	"ResumePlanRun":    {masterTarget, "resume run", nil},
 	"CleanupPlanRun":   {masterTarget, "clean up run", nil},

@@ -47,8 +47,8 @@ func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotReq
 	if r.GetCheck() != "" {
 		get = s.target.Dispatcher.KeptScreenshot
 	} else if from, _ := admin.PeerFrom(ctx); from.Role == pki.RoleViewer || from.Role == pki.RoleKeeper {
-		return nil, &redoubt.Error{Op: "take a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("a screen may show data, which the role %s does not read: %w", from.Role, redoubt.ErrDenied),
-			Hint: "ask an operator, or look at the screenshot of a check"}
+		return nil, &redoubt.Error{Op: "take a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("the VM's screen may show protected data, which the role %s may not read: %w", from.Role, redoubt.ErrDenied),
+			Hint: "ask an operator, or look at the screenshot of a recovery check"}
 	}
 	png, err := get(ctx, redoubt.GroupID(r.GetGroup()), cmp.Or(r.GetCheck(), r.GetExport()))
 	return &adminv1.GetScreenshotResponse{Png: png}, err
@@ -57,7 +57,7 @@ func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotReq
 // MapMachines changes what machines get at this site.
 func (s *runners) MapMachines(ctx context.Context, r *adminv1.MapMachinesRequest) (*adminv1.MapMachinesResponse, error) {
 	if from, _ := admin.PeerFrom(ctx); !from.Local && runner.Mapping(r.GetSet()).NamesFiles() {
-		return nil, &redoubt.Error{Op: "map machines", Err: fmt.Errorf("emulator and path name programs and files of the runners: %w", redoubt.ErrDenied), Hint: "set them as root on a master target"}
+		return nil, &redoubt.Error{Op: "change the VM mapping", Err: fmt.Errorf("emulator and path mappings select programs and files on the runners, so they cannot be set over the network: %w", redoubt.ErrDenied), Hint: "run the command as root on a node of the secondary site"}
 	}
 	return &adminv1.MapMachinesResponse{}, s.target.Dispatcher.Map(ctx, redoubt.GroupID(r.GetGroup()), r.GetSet(), r.GetUnset())
 }
@@ -125,7 +125,7 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 			}
 		case runner.Off:
 			if !p.Halted {
-				m.Problem = "production is switched off at " + p.Runner
+				m.Problem = "the failed-over VM is powered off on runner " + p.Runner
 			}
 		case runner.Failed, runner.Crashed:
 			m.State, m.Critical = states.VMOff, true
@@ -135,7 +135,7 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 		if a := p.UnprotectedDisk; a.Problem != "" && m.Critical {
 			m.Problem += "; " + a.Problem
 		} else if a.Problem != "" {
-			m.Problem, m.Hint, m.Critical = a.Problem, "at "+p.Runner+": "+a.Hint, true
+			m.Problem, m.Hint, m.Critical = a.Problem, "on runner "+p.Runner+": "+a.Hint, true
 		}
 		g.Machine = m
 	}
@@ -151,5 +151,5 @@ func (s *secondary) unfit(id redoubt.GroupID) []*adminv1.HealthReason {
 	if why == dispatch.NoDefinition {
 		level = admin.HealthWarning
 	}
-	return []*adminv1.HealthReason{{Level: level, Code: "machine-unfit", Text: "a failover would not start the machine: " + why, Hint: "redoubt vm check " + string(id) + " tries again"}}
+	return []*adminv1.HealthReason{{Level: level, Code: "machine-unfit", Text: "a failover would not start the VM: " + why, Hint: "fix the problem, then run redoubt vm check " + string(id)}}
 }

@@ -152,7 +152,7 @@ func promotion(g catalog.Group) *adminv1.Promotion {
 func (s *secondary) redundancy(g catalog.Group) *adminv1.Redundancy {
 	r, err := s.target.Store.Redundancy(g.ID)
 	if err != nil {
-		s.node.Logger.Warn("the redundancy of a group could not be counted", "group", string(g.ID), "err", err)
+		s.node.Logger.Warn("cannot determine the redundancy of a group's segments", "group", string(g.ID), "err", err)
 	}
 	return &adminv1.Redundancy{Data: uint32(g.K), Parity: uint32(g.M), Segments: r.Segments, DegradedSegments: r.Degraded, BareSegments: r.Bare, LostSegments: r.Lost, StoredBytes: r.Bytes}
 }

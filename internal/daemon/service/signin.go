@@ -31,11 +31,11 @@ func (s *signIns) served() (*console.Server, error) {
 	defer s.mu.Unlock()
 	switch {
 	case s.failure != nil:
-		return nil, &redoubt.Error{Op: "find console", Err: fmt.Errorf("it could not be started (%v): %w", s.failure, redoubt.ErrState),
-			Hint: "correct that, then: systemctl reload redoubtd"}
+		return nil, &redoubt.Error{Op: "use the console", Err: fmt.Errorf("the console could not be started (%v): %w", s.failure, redoubt.ErrState),
+			Hint: "fix the problem, then run systemctl reload redoubtd"}
 	case s.console == nil:
-		return nil, &redoubt.Error{Op: "find console", Err: fmt.Errorf("this node serves none: %w", redoubt.ErrState),
-			Hint: "set console.listen in its redoubtd.yaml (docs/guides/console.md); `redoubt console` needs no setting"}
+		return nil, &redoubt.Error{Op: "use the console", Err: fmt.Errorf("the console is not enabled on this node: %w", redoubt.ErrState),
+			Hint: "set console.listen in the node's redoubtd.yaml (see docs/guides/console.md), or run `redoubt console`, which needs no configuration"}
 	}
 	return s.console, nil
 }
@@ -49,8 +49,8 @@ func (s *signIns) InviteToConsole(ctx context.Context, r *adminv1.InviteToConsol
 	}
 	who := console.Person{Name: r.GetName(), Role: pki.Role(r.GetRole())}
 	if p, _ := admin.PeerFrom(ctx); !p.Local && who.Role != pki.RoleViewer && who.String() != p.String() {
-		return nil, &redoubt.Error{Op: "invite", Object: who.String(), Err: fmt.Errorf("operators invite viewers and themselves: %w", redoubt.ErrDenied),
-			Hint: "run it as root on the node"}
+		return nil, &redoubt.Error{Op: "invite", Object: who.String(), Err: fmt.Errorf("over the network, operators may only invite viewers and themselves: %w", redoubt.ErrDenied),
+			Hint: "run the command as root on the node"}
 	}
 	link, expires, err := c.Invite(who, caller(ctx), r.GetTtl().AsDuration())
 	return &adminv1.InviteToConsoleResponse{Url: link, Expires: stamp(expires)}, err

@@ -78,7 +78,7 @@ func (s *status) reverseElsewhere(ctx context.Context, group string) *adminv1.Re
 	defer cancel()
 	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: group})
 	if err != nil {
-		s.node.Logger.Debug("the node that has production does not say how far reverse replication is", "group", group, "err", err)
+		s.node.Logger.Debug("cannot get the progress of reverse replication from the node that serves the production disks", "group", group, "err", err)
 	}
 	for _, g := range r.GetGroups() {
 		if g.GetReverse() != nil {

@@ -49,7 +49,7 @@ func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*ex
 		return s.target.Exports.Test(ctx, id, at, r.GetHydrate())
 	}
 	if r.GetPoint().GetAt() != nil {
-		return nil, &redoubt.Error{Op: "open branch", Object: r.GetBranch(), Err: fmt.Errorf("a branch and a point: %w", redoubt.ErrInvalid), Hint: "name one of them"}
+		return nil, &redoubt.Error{Op: "open branch", Object: r.GetBranch(), Err: fmt.Errorf("both a branch and a recovery point were specified: %w", redoubt.ErrInvalid), Hint: "specify either a branch or a recovery point"}
 	}
 	t, err := s.branches.tail(ctx, id, r.GetBranch())
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *tests) closeTestsElsewhere(ctx context.Context, group string, out *admi
 		r, err := ask(ctx, s.router, "CleanupTest", &adminv1.CleanupTestRequest{Group: group, Id: p.Name}, s.CleanupTest)
 		if err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 			errs = append(errs, &redoubt.Error{Op: "close test failover", Object: p.Name, Err: err,
-				Hint: "the others are closed; bring node " + string(at) + " back and ask again"})
+				Hint: "the other test failovers are closed; restart node " + string(at) + " and try again"})
 			continue
 		}
 		out.Ids, out.FreedBytes = append(out.Ids, r.GetIds()...), out.FreedBytes+r.GetFreedBytes()

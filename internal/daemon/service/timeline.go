@@ -62,7 +62,7 @@ func buckets(r *adminv1.GetTimelineRequest, earliest, now int64) (history.Bucket
 	b := history.Buckets{From: nanos(r.GetFrom(), cmp.Or(earliest, now-int64(time.Hour))), To: nanos(r.GetTo(), now),
 		N: int(min(cmp.Or(r.GetBuckets(), defaultBuckets), maxBuckets))}
 	if b.From >= b.To {
-		return b, &redoubt.Error{Op: "show timeline of", Object: r.GetGroup(), Err: fmt.Errorf("the range is empty: %w", redoubt.ErrInvalid), Hint: "from must be earlier than to"}
+		return b, &redoubt.Error{Op: "show the timeline of", Object: r.GetGroup(), Err: fmt.Errorf("the time range is empty: %w", redoubt.ErrInvalid), Hint: "the start of the range must be earlier than its end"}
 	}
 	return b, nil
 }

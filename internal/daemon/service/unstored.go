@@ -94,7 +94,7 @@ func (s *health) leftovers(id redoubt.GroupID) (out []*adminv1.HealthReason) {
 	tests := s.target.Exports.DamagedTests(id)
 	for _, test := range slices.Sorted(maps.Keys(tests)) {
 		out = append(out, &adminv1.HealthReason{Level: admin.HealthWarning, Code: "test-damaged",
-			Text: fmt.Sprintf("test failover %s is not served: %v", test, tests[test]), Hint: fmt.Sprintf("redoubt failover cleanup %s %s deletes it", id, test)})
+			Text: fmt.Sprintf("the disks of test failover %s are unavailable: %v", test, tests[test]), Hint: fmt.Sprintf("to delete the test failover, run redoubt failover cleanup %s %s", id, test)})
 	}
 	return out
 }
@@ -111,13 +111,13 @@ func (s *health) unstoredWithoutGroup() (out []*adminv1.HealthReason) {
 
 func unstoredReason(u *export.Unstored) *adminv1.HealthReason {
 	r := &adminv1.HealthReason{Level: admin.HealthWarning, Code: "unstored-writes",
-		Text: fmt.Sprintf("master target %s has the only copy of writes to %s that were acknowledged and never stored: %d after %s, with %s, in branch %s",
+		Text: fmt.Sprintf("node %s has the only copy of acknowledged writes to %s that are in no recovery point: %d writes after position %s (%s), in branch %s",
 			u.Node, u.Group, u.Writes, u.After, admin.FormatSize(u.Bytes), u.ID),
-		Hint: fmt.Sprintf("open the disks with these writes: redoubt failover test %s --branch %s", u.Group, u.ID)}
+		Hint: fmt.Sprintf("to open the disks with these writes, run redoubt failover test %s --branch %s", u.Group, u.ID)}
 	if u.Problem != "" {
-		r.Text = fmt.Sprintf("master target %s may have the only copy of acknowledged writes to %s, in branch %s, which cannot be opened: %s", u.Node, u.Group, u.ID, u.Problem)
-		r.Hint = "its files are in " + u.Dir + " on that node"
+		r.Text = fmt.Sprintf("node %s may have the only copy of acknowledged writes to %s, in branch %s, which cannot be opened: %s", u.Node, u.Group, u.ID, u.Problem)
+		r.Hint = "the branch's files are in " + u.Dir + " on that node"
 	}
-	r.Hint += fmt.Sprintf("; delete them: redoubt branch drop %s %s", u.Group, u.ID)
+	r.Hint += fmt.Sprintf("; to delete the writes, run redoubt branch drop %s %s", u.Group, u.ID)
 	return r
 }

@@ -17,7 +17,7 @@ func (s *health) waitingHere() (out []*adminv1.HealthReason) {
 		return nil
 	}
 	for _, w := range s.node.Groups.Waiting() {
-		out = append(out, waitingReason(w, "this host", "say where the disks are now: "))
+		out = append(out, waitingReason(w, "this host", "specify where the disks are now: "))
 	}
 	return out
 }
@@ -34,18 +34,18 @@ func (s *health) waitingForHost(g *adminv1.Group) []*adminv1.HealthReason {
 	if w == nil {
 		return nil
 	}
-	return []*adminv1.HealthReason{waitingReason(*w, stored.Source, "on "+stored.Source+", say where the disks are now: ")}
+	return []*adminv1.HealthReason{waitingReason(*w, stored.Source, "on "+stored.Source+", specify where the disks are now: ")}
 }
 
 func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason {
 	hint += w.Command()
 	if w.FailedOver {
-		hint += "; --create makes empty images"
+		hint += "; add --create to create empty images"
 	} else {
-		hint += "; if they are lost, first fail over at the secondary site"
+		hint += "; if the disks are lost, first fail over at the secondary site"
 	}
 	return &adminv1.HealthReason{Level: admin.HealthWarning, Code: "group-waiting", Hint: hint,
-		Text: fmt.Sprintf("group %s waits for %s, which does not have its disks: %s", w.Name, host, w.DiskList(admin.FormatSize))}
+		Text: fmt.Sprintf("group %s is waiting to be adopted by %s, where its disks are not configured: %s", w.Name, host, w.DiskList(admin.FormatSize))}
 }
 
 func waitingGroups(all []groupspec.Waiting) (out []*adminv1.WaitingGroup) {

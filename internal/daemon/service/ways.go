@@ -70,7 +70,7 @@ func (s *failovers) leftAtRelays(id redoubt.GroupID) (warnings []string) {
 	g.Link = &adminv1.Link{Connected: time.Since(contact) < contactFresh, LastContact: stamp(contact)}
 	g.Way = s.board.AtSite(g)
 	for _, left := range admin.LeftAtRelays(g) {
-		warnings = append(warnings, left+"; a failover with --wait-for-relay has them delivered first")
+		warnings = append(warnings, left+"; fail over with --wait-for-relay to have the relay deliver these writes first")
 	}
 	return warnings
 }
