@@ -36,25 +36,26 @@ func (p Peer) String() string {
 // returns an error that wraps redoubt.ErrDenied.
 func Authorise(p Peer, procedure string, readOnly bool) error {
 	confirm := procedure == adminv1connect.AdminServiceConfirmClockProcedure
+	hold := procedure == adminv1connect.AdminServiceHoldPointProcedure
 	switch {
 	case p.Local, p.Role == pki.RoleTarget, p.Role == pki.RoleOperator && !confirm:
 		return nil
+	case p.Role == pki.RoleKeeper && (readOnly || confirm || hold), p.Role == pki.RoleViewer && readOnly:
+		return nil
 	case p.Role == pki.RoleOperator:
-		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role operator may not confirm the retention clock, because that could make holds expire early: %w", redoubt.ErrDenied),
-			Hint: "use a certificate with the role keeper (run `redoubt token create --role keeper --name NAME` on a node), or run the command as root on a node"}
-	case p.Role == pki.RoleKeeper && (readOnly || confirm || procedure == adminv1connect.AdminServiceHoldPointProcedure):
-		return nil
+		return deny(p, "may not confirm the retention clock, because that could make holds expire early", pki.RoleKeeper)
 	case p.Role == pki.RoleKeeper:
-		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role keeper may only read, place holds and confirm the retention clock: %w", redoubt.ErrDenied),
-			Hint: "use a certificate with the role operator (run `redoubt token create --role operator --name NAME` on a node)"}
-	case p.Role == pki.RoleViewer && readOnly:
-		return nil
+		return deny(p, "may only read, place holds and confirm the retention clock", pki.RoleOperator)
 	case p.Role == pki.RoleViewer:
-		return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role viewer is read-only: %w", redoubt.ErrDenied),
-			Hint: "use a certificate with the role operator (run `redoubt token create --role operator --name NAME` on a node)"}
+		return deny(p, "is read-only", pki.RoleOperator)
 	}
-	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %q may not use the admin API: %w", p.Role, redoubt.ErrDenied),
-		Hint: "use a certificate with the role operator or viewer (run `redoubt token create --role operator --name NAME` on a node), or the local admin socket"}
+	return deny(p, "may not use the admin API", pki.RoleOperator)
+}
+
+// deny explains what the role of p may not do, and how to get a role that may.
+func deny(p Peer, limit string, needed pki.Role) error {
+	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %s %s: %w", p.Role, limit, redoubt.ErrDenied),
+		Hint: fmt.Sprintf("use the local admin socket, or a certificate with the role %[1]s (on a node, run redoubt token create --role %[1]s --name NAME)", needed)}
 }
 
 type peerKey struct{}

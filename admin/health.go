@@ -99,7 +99,7 @@ func (h *health) writer(down string) {
 	hint := "start redoubtd on that node: its journal still holds the writes"
 	if h.g.GetState() == states.FailoverCommitPending {
 		hint += ". If the node is lost, continue from the stored recovery points: run `redoubt failover commit " + h.g.GetId() + "`, then `redoubt failover unplanned " + h.g.GetId() +
-"` on another node. To discard the writes since the failover instead, run redoubt failover change " + h.g.GetId()
+			"` on another node. To discard the writes since the failover instead, run redoubt failover change " + h.g.GetId()
 	} else {
 		hint += ". If the node is lost, run `redoubt failover unplanned " + h.g.GetId() + "` on another node to continue from the stored recovery points"
 	}
@@ -266,4 +266,27 @@ func (h *health) check() {
 	default:
 		h.add(true, "check-failed", "run `redoubt check receipt "+id+"` for details, then check an earlier recovery point", "the last recovery check, %s, failed at recovery point %d:%d", c.GetScript(), c.GetEpoch(), c.GetLsn())
 	}
+}
+
+// firstCopy: why there is no recovery point yet.
+func (h *health) firstCopy() {
+	id, d := h.g.GetId(), h.g.GetDelays()
+	switch {
+	case d.GetSeeding():
+		h.add(false, "seeding", "if the import was interrupted, run `redoubt seed import` again at the secondary site, or run `redoubt resync "+id+"` to copy the rest over the network",
+			"a seed is being imported: there is no recovery point yet")
+	case d.GetFirstCopy() != "":
+		h.add(false, "first-copy-waits", "the setting link.first_copy causes this; to create a seed, run `redoubt seed export "+id+" FILE` on the protected host",
+			"the first copy waits %s: there is no recovery point yet", d.GetFirstCopy())
+	default:
+		h.add(false, "copying", "", "the first copy is in progress: there is no recovery point yet")
+	}
+}
+
+// limitHint names the limit that a lag comes of, if it does.
+func (h *health) limitHint() string {
+	if l := h.g.GetDelays().GetLimit(); l != "" {
+		return "replication is held back by " + l
+	}
+	return ""
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // signIn begins a session in the browser of r, in place of the one that it has.
@@ -78,10 +79,8 @@ func isStream(r *http.Request) bool {
 func (s *Server) endWithSession(ctx context.Context, end func(), secret, browser string) {
 	defer end()
 	for valid := true; valid; _, valid = s.passes.find(secret, browser) {
-		select {
-		case <-ctx.Done():
+		if uptime.Sleep(ctx, time.Second) != nil {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/groupspec"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -24,4 +25,10 @@ func (t *targetRole) check(ctx context.Context, group redoubt.GroupID, c policy.
 		_, err = t.checker.Run(ctx, check.Request{Group: group, At: at, Script: c.Script, NoHash: !c.Hash})
 	}
 	return err
+}
+
+// keepGroupSpecs has a master target keep the labels and settings of each host's groups.
+func (t *targetRole) keepGroupSpecs() {
+	t.specs = groupspec.NewSite(t.node, t.policies.GroupLabels)
+	t.specs.Serve(t.hosts)
 }

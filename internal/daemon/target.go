@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -172,4 +173,13 @@ func hydratePolicy(s string) export.HydratePolicy {
 		return export.HydrateNone
 	}
 	return export.HydratePolicy(s)
+}
+
+// shippedChecks returns the folder of the check scripts that were installed with this program.
+func shippedChecks() hook.Dir {
+	self, err := os.Executable()
+	if err != nil {
+		return ""
+	}
+	return hook.Dir(filepath.Join(filepath.Dir(self), "..", "share", "redoubt", "checks"))
 }

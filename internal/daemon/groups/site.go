@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
 )
 
@@ -84,9 +85,8 @@ func (r *Registry) RunSync(ctx context.Context) {
 		default:
 			retry = syncPause
 		}
-		select {
-		case <-time.After(syncPause):
-		case <-ctx.Done():
+		if uptime.Sleep(ctx, syncPause) != nil {
+			return
 		}
 		select {
 		case <-time.After(next - syncPause):

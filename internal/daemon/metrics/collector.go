@@ -42,19 +42,14 @@ func newCollector(s Status) *collector {
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	c.groups.describe(ch)
-	c.images.describe(ch)
-	c.journal.describe(ch)
-	c.disks.describe(ch)
-	c.streams.describe(ch)
-	c.healing.describe(ch)
-	c.nodes.describe(ch)
-	c.marks.describe(ch)
-	c.checks.describe(ch)
-	c.certs.describe(ch)
-	c.reasons.describe(ch)
-	c.relays.describe(ch)
+	r := c.relays
+	for _, s := range []describer{&c.groups, &c.images, &c.journal, &c.disks, &c.streams, &c.healing, &c.nodes, &c.marks, &c.checks,
+		&c.certs, &c.reasons, &r.states, &r.figures, &r.spools, &r.ways, &r.legs} {
+		s.describe(ch)
+	}
 }
+
+type describer interface{ describe(chan<- *prometheus.Desc) }
 
 func (s *shelf[T]) describe(ch chan<- *prometheus.Desc) {
 	for _, f := range s.figures {

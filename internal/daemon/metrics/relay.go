@@ -19,30 +19,30 @@ func newRelayShelves() *relayShelves {
 	type relay = *adminv1.Relay
 	states := shelf[relay]{prefix: "redoubt_relay_", labels: []string{"relay"}}
 	s := states
-	states.gauge("alive", "1 while the relay reports.", func(r relay) (float64, bool) { return truth(!r.Silent) })
-	states.gauge("health", "0 if all is well, 1 for a warning, 2 if it is critical.", func(r relay) (float64, bool) { return levels()[r.GetHealth().GetLevel()], true })
+	states.gauge("alive", "1 while the relay sends status reports.", func(r relay) (float64, bool) { return truth(!r.Silent) })
+	states.gauge("health", "Health of the relay: 0 normal, 1 warning, 2 critical.", func(r relay) (float64, bool) { return levels()[r.GetHealth().GetLevel()], true })
 
-	s.gauge("room_bytes", "Room for spools.", func(r relay) (float64, bool) { return known(r.RoomBytes) })
-	s.gauge("used_bytes", "Room in use.", func(r relay) (float64, bool) { return known(r.UsedBytes) })
-	s.gauge("room_lasts_seconds", "Time until it is full, at the present growth.", func(r relay) (float64, bool) { return float64(r.GetLastsSeconds()), r.LastsSeconds != nil })
-	s.gauge("full", "1 while a group waits for room.", func(r relay) (float64, bool) { return truth(r.Full) })
-	s.gauge("lost_state", "1 for a day after it has lost spools.", func(r relay) (float64, bool) { return truth(r.Lost != "") })
-	s.gauge("connected", "1 while it reaches the secondary site.", func(r relay) (float64, bool) { return truth(r.GetLink().GetConnected()) })
-	s.gauge("lag_seconds", "Age of the oldest write that it has to deliver.", func(r relay) (float64, bool) { return float64(r.GetLink().GetLagSeconds()), true })
-	s.gauge("limit_bytes_per_second", "Limit in force.", func(r relay) (float64, bool) { return float64(r.LimitBytesPerSecond), r.LimitBytesPerSecond > 0 })
-	s.counter("offered_bytes_total", "Bytes forwarded, as the hosts had encoded them.", relay.GetOfferedBytes)
-	s.counter("shared_bytes_total", "Bytes of blocks that were sent as references.", relay.GetSharedBytes)
-	s.counter("sent_bytes_total", "Bytes sent over the link.", relay.GetSentBytes)
+	s.gauge("room_bytes", "Spool space of the relay.", func(r relay) (float64, bool) { return known(r.RoomBytes) })
+	s.gauge("used_bytes", "Spool space in use.", func(r relay) (float64, bool) { return known(r.UsedBytes) })
+	s.gauge("room_lasts_seconds", "Estimated time until the relay is full; absent while usage is not growing.", func(r relay) (float64, bool) { return float64(r.GetLastsSeconds()), r.LastsSeconds != nil })
+	s.gauge("full", "1 while a group is waiting for spool space.", func(r relay) (float64, bool) { return truth(r.Full) })
+	s.gauge("lost_state", "1 for a day after the relay has lost spool data.", func(r relay) (float64, bool) { return truth(r.Lost != "") })
+	s.gauge("connected", "1 while the relay is connected to the secondary site.", func(r relay) (float64, bool) { return truth(r.GetLink().GetConnected()) })
+	s.gauge("lag_seconds", "Age of the oldest write that the relay has not delivered.", func(r relay) (float64, bool) { return float64(r.GetLink().GetLagSeconds()), true })
+	s.gauge("limit_bytes_per_second", "Current bandwidth limit of the relay.", func(r relay) (float64, bool) { return float64(r.LimitBytesPerSecond), r.LimitBytesPerSecond > 0 })
+	s.counter("offered_bytes_total", "Bytes forwarded, measured as received from the hosts.", relay.GetOfferedBytes)
+	s.counter("shared_bytes_total", "Bytes of duplicate blocks that were sent as references.", relay.GetSharedBytes)
+	s.counter("sent_bytes_total", "Bytes sent to the secondary site.", relay.GetSentBytes)
 
 	spools := shelf[uint64]{prefix: "redoubt_spool_", labels: []string{"host", "group"}}
-	spools.gauge("undelivered_bytes", "Bytes of a group that this relay holds and the secondary lacks.", known)
+	spools.gauge("undelivered_bytes", "Data of a group that this relay has not delivered.", known)
 	return &relayShelves{states: states, figures: s, spools: spools, ways: wayShelf(), legs: legShelf()}
 }
 
 func wayShelf() shelf[*adminv1.Way] {
 	type way = *adminv1.Way
 	s := shelf[way]{prefix: "redoubt_way_", labels: []string{"group", "role"}}
-	s.gauge("relays", "Relays that take the group's writes.", func(w way) (n float64, _ bool) {
+	s.gauge("relays", "Relays that receive the group's writes; 0 if the host sends directly.", func(w way) (n float64, _ bool) {
 		for _, u := range w.Relays {
 			if u.InUse {
 				n++
@@ -50,26 +50,18 @@ func wayShelf() shelf[*adminv1.Way] {
 		}
 		return n, true
 	})
-	s.gauge("entrusted_writes", "Writes whose recovery points would be lost with the relays.", func(w way) (float64, bool) { return known(w.Entrusted.GetWrites()) })
-	s.gauge("entrusted_bytes", "Bytes of these writes, about.", func(w way) (float64, bool) { return known(w.Entrusted.GetBytes()) })
+	s.gauge("entrusted_writes", "Writes whose recovery points are held only by relays.", func(w way) (float64, bool) { return known(w.Entrusted.GetWrites()) })
+	s.gauge("entrusted_bytes", "Approximate size of the writes held only by relays.", func(w way) (float64, bool) { return known(w.Entrusted.GetBytes()) })
 	return s
 }
 
 func legShelf() shelf[*adminv1.Leg] {
 	type leg = *adminv1.Leg
 	s := shelf[leg]{prefix: "redoubt_leg_", labels: []string{"group", "role", "leg"}}
-	s.gauge("connected", "1 while writes can pass.", func(l leg) (float64, bool) { return truth(l.Connected) })
-	s.gauge("lag_seconds", "Age of the oldest write that waits for this leg.", func(l leg) (float64, bool) { return float64(l.GetLagSeconds()), l.LagSeconds != nil })
-	s.gauge("bytes_per_second", "Present rate.", func(l leg) (float64, bool) { return float64(l.GetBytesPerSecond()), l.BytesPerSecond != nil })
+	s.gauge("connected", "1 while this leg of the replication path is connected.", func(l leg) (float64, bool) { return truth(l.Connected) })
+	s.gauge("lag_seconds", "Age of the oldest write waiting to cross this leg of the replication path.", func(l leg) (float64, bool) { return float64(l.GetLagSeconds()), l.LagSeconds != nil })
+	s.gauge("bytes_per_second", "Current throughput of this leg of the replication path.", func(l leg) (float64, bool) { return float64(l.GetBytesPerSecond()), l.BytesPerSecond != nil })
 	return s
-}
-
-func (s *relayShelves) describe(ch chan<- *prometheus.Desc) {
-	s.states.describe(ch)
-	s.figures.describe(ch)
-	s.spools.describe(ch)
-	s.ways.describe(ch)
-	s.legs.describe(ch)
 }
 
 func (s *relayShelves) collect(ch chan<- prometheus.Metric, st *adminv1.GetStatusResponse) {

@@ -64,7 +64,7 @@ func localOnly(h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		at, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 		if !local(at) {
-			http.Error(w, "profiles are served over a unix socket or a loopback address only: ask on the node itself", http.StatusForbidden)
+			http.Error(w, "profiles are only served over a unix socket or a loopback address: request them on the machine itself", http.StatusForbidden)
 			return
 		}
 		h(w, r)

@@ -16,12 +16,7 @@ import (
 
 // bookmarks names positions: of one group at its source, or one instant of several groups
 // (bookmarkset.go).
-type bookmarks struct {
-	node   Node
-	source Source  // nil without the role
-	target *Target // nil without the role
-	peers  *peers
-}
+type bookmarks struct{ *roles }
 
 // AddBookmark names the present position of a group whose writer is here.
 func (s *bookmarks) AddBookmark(ctx context.Context, r *adminv1.AddBookmarkRequest) (*adminv1.AddBookmarkResponse, error) {
@@ -62,13 +57,10 @@ func hookSteps(steps []freeze.Step) (out []*adminv1.HookStep) {
 
 // words returns an error as text, with its hint.
 func words(err error) string {
-	if err == nil {
-		return ""
-	}
 	if h := redoubt.Hint(err); h != "" {
 		return err.Error() + " (" + h + ")"
 	}
-	return err.Error()
+	return errorText(err)
 }
 
 // Barrier is one step of a bookmark of several groups, at the writer of one.

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/receipt"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -18,12 +19,7 @@ import (
 
 // branches are the writes of an old primary that a failover left behind: a part is in the
 // history of the secondary site, the rest is kept by the source.
-type branches struct {
-	node   Node
-	source Source  // nil without the role
-	target *Target // nil without the role
-	peers  *peers
-}
+type branches struct{ *roles }
 
 // sourcePatience bounds a question to a group's source, which may be gone.
 const sourcePatience = 10 * time.Second
@@ -48,9 +44,7 @@ func (s *branches) ListBranches(ctx context.Context, r *adminv1.ListBranchesRequ
 			Epoch: uint64(b.Epoch), AfterLsn: uint64(b.From), HeadLsn: uint64(b.To)})
 	}
 	there, err := s.branchesAtSource(ctx, id)
-	if err != nil {
-		out.SourceError = err.Error()
-	}
+	out.SourceError = errorText(err)
 	out.Branches = append(out.Branches, there...)
 	return out, nil
 }
@@ -83,14 +77,7 @@ func (s *branches) keptBranch(b source.Branch, disks []redoubt.Disk) *adminv1.Br
 }
 
 func (s *branches) branchesAtSource(ctx context.Context, id redoubt.GroupID) ([]*adminv1.Branch, error) {
-	c, err := s.peers.source(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, sourcePatience)
-	defer cancel()
-	r, err := c.ListBranches(ctx, &adminv1.ListBranchesRequest{Group: string(id)})
+	r, err := callHost(ctx, s.peers, sourcePatience, client.ListBranches, &adminv1.ListBranchesRequest{Group: string(id)})
 	return r.GetBranches(), err
 }
 
@@ -135,12 +122,7 @@ func (s *branches) DropBranch(ctx context.Context, r *adminv1.DropBranchRequest)
 		st := g.Status()
 		return &adminv1.DropBranchResponse{Dropped: s.keptBranch(b, slices.Concat(st.Disks, st.Gone))}, nil
 	}
-	c, err := s.peers.source(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	out, err := c.DropBranch(ctx, r)
+	out, err := callHost(ctx, s.peers, 0, client.DropBranch, r)
 	if err != nil {
 		return nil, err
 	}
@@ -161,4 +143,21 @@ func (s *branches) StreamBranch(ctx context.Context, r *adminv1.StreamBranchRequ
 		return err
 	}
 	return out.Send(&adminv1.StreamBranchResponse{End: true})
+}
+
+// GetLossReceipt lists the writes that a failover lost, as far as this site knows them.
+func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
+	id := redoubt.GroupID(r.GetGroup())
+	if g := protectedHere(s.source, id); g != nil {
+		return receipt.AtHost(g, r.GetMaxWrites())
+	}
+	g, ok := s.target.Node.Catalog().Group(id)
+	if !ok {
+		return nil, noGroup(id)
+	}
+	askHost := func(ctx context.Context, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
+		return callHost(ctx, s.peers, sourcePatience, client.GetLossReceipt, r)
+	}
+	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, AskHost: askHost, Logger: s.node.Logger}
+	return site.Receipt(ctx, g, r.GetMaxWrites())
 }

@@ -127,9 +127,7 @@ func (s *configuration) configured(g registry.Group) *adminv1.ConfiguredGroup {
 	for _, d := range g.Disks {
 		out.Disks = append(out.Disks, &adminv1.ConfiguredDisk{Name: d.Name, Path: d.Path, Format: d.Format, Uri: nbdURI(d.Name, s.node.Config.NBDSocket(g.Name))})
 	}
-	if g.Err != nil {
-		out.Error = g.Err.Error()
-	}
+	out.Error = errorText(g.Err)
 	return out
 }
 

@@ -6,8 +6,8 @@
 // it with a hint. So handlers need not ask which role they run at.
 //
 // Handlers belong to the parts of Service, each of them about one thing: status and health,
-// groups, bookmarks, points, retention, tests, failovers, branches, receipts, comparisons,
+// groups, bookmarks, points, retention, tests, failovers, branches, comparisons,
 // nodes, plans and scripts. What the status says of a group is in primary.go for the host that
-// protects it, and in secondary.go for a master target. Runs of recovery plans (plan_move.go,
+// protects it, and in secondary.go for a node of the secondary site. Runs of recovery plans (plan_move.go,
 // plan_site.go) use the same handlers as operators, and the router, too.
 package service

@@ -3,11 +3,14 @@ package service
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/receipt"
 )
 
 // ReverseReplicate ships to the old primary what differs, and follows.
@@ -23,7 +26,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 	g, _ := s.target.Node.Catalog().Group(id)
 	compares := p.Hashed && p.Baseline == 0 || s.lastVerified(g).GetLast().GetDifferingBlocks() > 0
 	return &adminv1.ReverseReplicateResponse{DirtyBytes: p.Bytes, Fork: admin.FromPosition(p.Fork), OrphanRecords: p.Orphans,
-		Disks: diskExtents(g.Disks, p.Dirty), Peer: p.Peer, Compares: compares}, nil
+		Disks: receipt.DiskExtents(g.Disks, p.Dirty), Peer: p.Peer, Compares: compares}, nil
 }
 
 // Failback moves the writer back to the old primary.
@@ -82,4 +85,27 @@ func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseR
 		warnings = append(warnings, fmt.Sprintf("%d blocks changed on the host without a write through Redoubt, and now replace those at the secondary site; recovery point %d:%d keeps their earlier content", n, f.Parent, f.At))
 	}
 	return &adminv1.ResynchroniseResponse{Warnings: warnings, Epoch: uint64(g.Epoch), FromEpoch: uint64(f.Parent), FromLsn: uint64(f.At), State: g.State.String()}, nil
+}
+
+// inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
+func inUseWarning(d *adminv1.Disk, node, instead string) string {
+	users := slices.Clone(d.GetPrograms())
+	unknown := d.GetUnknownClients()
+	switch {
+	case unknown == 1:
+		users = append(users, "a client over TCP or from a container")
+	case unknown > 1:
+		users = append(users, fmt.Sprintf("%d connections over TCP or from a container", unknown))
+	case len(users) == 0:
+		users = []string{"an NBD client"}
+	}
+	text := fmt.Sprintf("disk %s is in use on %s by %s", d.GetName(), node, strings.Join(users, ", "))
+	if len(d.GetMounts()) > 0 {
+		text += ", and is mounted at " + strings.Join(d.GetMounts(), ", ")
+	}
+	text += ": a failover or failback disconnects these clients, and data that they have not yet written to the disk is lost; " + instead
+	if unknown > 0 {
+		text += "; clients over TCP or from a container reconnect automatically after the failback unless you stop them"
+	}
+	return text
 }

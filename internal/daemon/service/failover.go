@@ -46,17 +46,7 @@ const inUsePatience = 3 * time.Second
 
 // inUseAtSource warns of disks that are in use at the source and frozen by nothing.
 func (s *failovers) inUseAtSource(ctx context.Context, id redoubt.GroupID) []string {
-	ctx, cancel := context.WithTimeout(ctx, inUsePatience)
-	defer cancel()
-	c, err := s.peers.source(ctx, id)
-	if err != nil {
-		return nil
-	}
-	defer c.Close()
-	r, err := c.ListExports(ctx, &adminv1.ListExportsRequest{Group: string(id)})
-	if err != nil {
-		return nil
-	}
+	r, _ := callHost(ctx, s.peers, inUsePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(id)}) // no answer, no warning
 	return inUse(r.GetExports(), "production", "list the mount points in hooks.mounts on the host, or first stop the applications and unmount the disk")
 }
 
@@ -225,6 +215,27 @@ func jobInfo(j catalog.Job) *adminv1.Job {
 	}
 	for _, st := range j.Kind.Steps() {
 		out.Plan = append(out.Plan, st.String())
+	}
+	return out
+}
+
+// operations describes jobs and runs of plans alike, as the catalog of this node knows them.
+func (s *secondary) operations(of catalog.OperationFilter) (out []*adminv1.Operation) {
+	list := s.target.Node.Catalog().Operations(of)
+	for i := range list {
+		out = append(out, operation(&list[i]))
+	}
+	return out
+}
+
+func operation(o *catalog.OperationRecord) *adminv1.Operation {
+	out := &adminv1.Operation{
+		Id: o.ID(), Group: string(o.Group), Plan: o.Plan, Number: o.Number, Kind: o.Kind, State: o.State, UnderWay: o.UnderWay(),
+		By: o.By, Node: string(o.Holder), Term: o.Term, Began: admin.FromNanos(o.Began), Ended: admin.FromNanos(o.Ended), Deadline: admin.FromNanos(o.Deadline),
+		Done: o.Done, Total: o.Total, Error: o.Error, Hint: o.Hint,
+	}
+	for _, s := range o.Steps {
+		out.Steps = append(out.Steps, &adminv1.OperationStep{Step: s.Name, State: stepState(s.State, o.State), At: admin.FromNanos(s.At), Note: s.Note})
 	}
 	return out
 }

@@ -54,18 +54,11 @@ func shipFigures(s ship.SenderStatus) *adminv1.ShipFigures {
 }
 
 func link(s ship.SenderStatus) *adminv1.Link {
-	l := &adminv1.Link{Connected: s.Connected, Peer: s.Peer, LastContact: stamp(s.Heard), RawBytes: s.BytesRaw, WireBytes: s.BytesWire, Figures: shipFigures(s)}
-	if s.LastError != nil {
-		l.LastError = s.LastError.Error()
-	}
-	return l
+	return &adminv1.Link{Connected: s.Connected, Peer: s.Peer, LastContact: stamp(s.Heard), RawBytes: s.BytesRaw, WireBytes: s.BytesWire, Figures: shipFigures(s),
+		LastError: errorText(s.LastError)}
 }
 
 func bookmarkFigures(b source.Bookmarks) *adminv1.BookmarkFigures {
-	out := &adminv1.BookmarkFigures{AppConsistent: b.App, CrashConsistent: b.Crash, Failed: b.Failed, Frozen: durationpb.New(b.Frozen),
-		LastFrozen: durationpb.New(b.LastFrozen), LastApp: stamp(b.LastApp), FrozenSince: stamp(b.FrozenSince)}
-	if b.Err != nil {
-		out.Error, out.Hint = b.Err.Error(), redoubt.Hint(b.Err)
-	}
-	return out
+	return &adminv1.BookmarkFigures{AppConsistent: b.App, CrashConsistent: b.Crash, Failed: b.Failed, Frozen: durationpb.New(b.Frozen),
+		LastFrozen: durationpb.New(b.LastFrozen), LastApp: stamp(b.LastApp), FrozenSince: stamp(b.FrozenSince), Error: errorText(b.Err), Hint: redoubt.Hint(b.Err)}
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/guestfs"
@@ -33,8 +34,8 @@ const (
 
 // files lists and reads the files of recovery points.
 type files struct {
-	past  *points
-	slots chan struct{}
+	target *Target
+	slots  chan struct{}
 }
 
 // openPoint is a point whose files are read for one request.
@@ -65,18 +66,18 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	}
 	ctx, read := cluster.ReadOnly(ctx)
 	id := redoubt.GroupID(r.GetGroup())
-	pos, at, err := s.past.resolve(ctx, id, r.GetPoint())
+	pos, at, err := s.target.resolve(ctx, id, r.GetPoint())
 	if err != nil {
 		return err
 	}
-	v, err := s.past.target.Store.View(ctx, id, pos)
+	v, err := s.target.Store.View(ctx, id, pos)
 	if err != nil {
 		return err
 	}
 	defer v.Close()
 	name := path.Clean("/" + string(r.GetPath()))
 	p := &openPoint{ctx: ctx, view: v, time: at, noLeader: read.NoLeader(), deadline: time.Now().Add(filePatience), path: name[1:]}
-	p.warnings = s.past.target.pointWarnings(ctx, id, pos)
+	p.warnings = s.target.pointWarnings(ctx, id, pos)
 	if err = fn(p); err == nil {
 		return nil
 	}
@@ -127,17 +128,13 @@ func (s *files) ReadFile(ctx context.Context, r *adminv1.ReadFileRequest, out *c
 		if err := f.Expect(0); err != nil {
 			return err
 		}
-		stream := pointStream{out: out, warnings: p.warnings}
-		if err := stream.head(p.view.Position(), p.time, uint64(f.Size), p.noLeader); err != nil {
-			return err
-		}
-		if err := f.EachData(func(off uint64, data []byte) error {
-			defer func() { p.deadline = time.Now().Add(filePatience) }()
-			return stream.data(off, data)
-		}); err != nil {
-			return err
-		}
-		return stream.end()
+		header := &adminv1.PointHeader{Position: admin.FromPosition(p.view.Position()), Time: stamp(p.time), Size: uint64(f.Size), NoLeader: p.noLeader, Warnings: p.warnings}
+		return sendPoint(out, header, func(send sendData) error {
+			return f.EachData(func(off uint64, data []byte) error {
+				defer func() { p.deadline = time.Now().Add(filePatience) }()
+				return send(off, data)
+			})
+		})
 	})
 }
 
@@ -203,10 +200,7 @@ func fileEntry(name string, f *guestfs.File, err error) *adminv1.FileEntry {
 }
 
 func problem(err error) string {
-	if err == nil {
-		return ""
-	}
-	return strings.TrimSuffix(err.Error(), ": "+redoubt.ErrInvalid.Error())
+	return strings.TrimSuffix(errorText(err), ": "+redoubt.ErrInvalid.Error())
 }
 
 // pointDisk reads a disk until the request has ended or takes too long.

@@ -2,6 +2,8 @@ package service
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -10,11 +12,7 @@ import (
 )
 
 // groups begins, pauses and ends the replication of a group, and changes its disks.
-type groups struct {
-	node   Node
-	source Source  // nil without the role
-	target *Target // nil without the role
-}
+type groups struct{ *roles }
 
 // operate carries out an operation at the catalog, or asks for it from the
 // group's source if this node is no master target. here is nil unless it did the latter.
@@ -125,4 +123,22 @@ func (s *groups) RemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (
 		return nil, err
 	}
 	return &adminv1.RemoveDiskResponse{Id: uint32(d.ID), Size: d.Size, Forgotten: forgotten}, nil
+}
+
+// explainForget says which of its causes a refusal of group forget has. The catalog's own text
+// names them all, and cannot change, because nodes of different versions must agree on it.
+func explainForget(c *catalog.Catalog, id redoubt.GroupID, err error) error {
+	g, ok := c.Group(id)
+	if !ok || !errors.Is(err, redoubt.ErrState) {
+		return err
+	}
+	why, hint := "the group still has recovery points", fmt.Sprintf("first delete the recovery points: redoubt group unprotect %s --delete-points", id)
+	switch {
+	case g.State != catalog.StateUnprotected:
+		why = fmt.Sprintf("the group is still in use (%s)", g.State)
+		hint = fmt.Sprintf("first unprotect the group and delete its recovery points: redoubt group unprotect %s --delete-points", id)
+	case len(c.Standing(id).Left) > 0:
+		why, hint = "the group's recovery points are still being deleted", fmt.Sprintf("try again when `redoubt status %s` shows that all nodes have finished deleting", id)
+	}
+	return &redoubt.Error{Op: "forget group", Object: string(id), Err: fmt.Errorf("%s: %w", why, redoubt.ErrState), Hint: hint}
 }

@@ -90,18 +90,17 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 // beside is what the health of g depends on, apart from g; site is this node's.
 func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
+	id := redoubt.GroupID(g.GetId())
 	if s.target != nil && g.GetRole() == states.RoleTarget {
-		b.Unreadable, b.WayOut = s.unreadable(redoubt.GroupID(g.GetId()))
-		b.Site = slices.Concat(b.Site, s.waitingForHost(g))
-		b.Site = slices.Concat(b.Site, s.leftovers(redoubt.GroupID(g.GetId())))
-		b.Site = slices.Concat(b.Site, reasons(s.noNewPoints(redoubt.GroupID(g.GetId()))), s.unfit(redoubt.GroupID(g.GetId())), reasons(s.target.Store.Clocks(redoubt.GroupID(g.GetId()))), reasons(s.target.Store.Share(redoubt.GroupID(g.GetId()))))
-		b.Site = slices.Concat(b.Site, reasons(s.unreachable(redoubt.GroupID(g.GetId()))))
+		b.Unreadable, b.WayOut = s.unreadable(id)
+		b.Site = slices.Concat(b.Site, s.waitingForHost(g), s.leftovers(id), reasons(s.noNewPoints(id)), s.unfit(id),
+			reasons(s.target.Store.Clocks(id)), reasons(s.target.Store.Share(id)), reasons(s.unreachable(id)))
 	}
 	if s.source == nil || g.GetRole() != states.RoleSource {
 		return b
 	}
 	b.Site = s.Certificates() // this node may be a part of another site than that to which it ships
-	if sg, err := s.source.Group(redoubt.GroupID(g.GetId())); err == nil {
+	if sg, err := s.source.Group(id); err == nil {
 		b.Site = told(b.Site, sg.Troubles())
 		b.Open = sg.Open()
 		for _, p := range sg.ImageProblems() {

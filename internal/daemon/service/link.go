@@ -18,10 +18,7 @@ import (
 )
 
 // links answers what spares the link between the sites: limits and seeds.
-type links struct {
-	source Source
-	target *Target
-}
+type links struct{ *roles }
 
 // SetLink adds or replaces a limit.
 func (s *links) SetLink(ctx context.Context, r *adminv1.SetLinkRequest) (*adminv1.SetLinkResponse, error) {

@@ -137,9 +137,7 @@ func repairStatus(r repair.Stats) *adminv1.Repair {
 	if r.ETA > 0 || r.Missing == 0 {
 		out.EtaSeconds = proto.Float64(r.ETA.Seconds())
 	}
-	if r.LastErr != nil {
-		out.LastError = r.LastErr.Error()
-	}
+	out.LastError = errorText(r.LastErr)
 	return out
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
@@ -73,6 +74,21 @@ func (p *peers) source(ctx context.Context, id redoubt.GroupID) (*admin.Client, 
 		return nil, &redoubt.Error{Op: "contact the host of group", Object: string(id), Err: redoubt.ErrUnavailable, Hint: "the host has not reported an address: set listen and advertise in its redoubtd.yaml"}
 	}
 	return p.forward(ctx, g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
+}
+
+// callHost sends a request to the host that protects its group. A timeout of 0 means no limit.
+func callHost[Q interface{ GetGroup() string }, A any](ctx context.Context, p *peers, timeout time.Duration, method call[Q, A], request Q) (*A, error) {
+	c, err := p.source(ctx, redoubt.GroupID(request.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	return method(c, ctx, request)
 }
 
 // writingSource is source for a group that its source writes.

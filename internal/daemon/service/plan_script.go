@@ -94,11 +94,7 @@ func (s *scripts) RunPlanScript(ctx context.Context, r *adminv1.RunPlanScriptReq
 	}
 	out, err := s.runScript(ctx, plan.Script{Run: r.GetRun(), Step: r.GetStep(), Name: r.GetScript(), Args: r.GetArgs(), Env: r.GetEnv(),
 		Limit: r.GetLimit().AsDuration(), Leave: r.GetLeave()})
-	resp := &adminv1.RunPlanScriptResponse{Output: out.Tail, OutputBytes: out.Bytes, OutputSha256: out.Digest}
-	if err != nil {
-		resp.Error, resp.Hint = err.Error(), redoubt.Hint(err)
-	}
-	return resp, nil
+	return &adminv1.RunPlanScriptResponse{Output: out.Tail, OutputBytes: out.Bytes, OutputSha256: out.Digest, Error: errorText(err), Hint: redoubt.Hint(err)}, nil
 }
 
 // checkVariable refuses what package plan never sets. Any other name could have
@@ -122,11 +118,7 @@ func (s *scripts) CheckPlanScripts(_ context.Context, r *adminv1.CheckPlanScript
 	}
 	out := &adminv1.CheckPlanScriptsResponse{}
 	for _, err := range s.checkScripts(r.GetScripts()) {
-		msg, hint := "", ""
-		if err != nil {
-			msg, hint = err.Error(), redoubt.Hint(err)
-		}
-		out.Errors, out.Hints = append(out.Errors, msg), append(out.Hints, hint)
+		out.Errors, out.Hints = append(out.Errors, errorText(err)), append(out.Hints, redoubt.Hint(err))
 	}
 	return out, nil
 }

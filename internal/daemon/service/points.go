@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -31,11 +32,7 @@ const (
 
 // ListPoints lists the newest points, or those around a time.
 func (s *points) ListPoints(ctx context.Context, r *adminv1.ListPointsRequest) (*adminv1.ListPointsResponse, error) {
-	limit := int(r.GetLimit())
-	if limit == 0 {
-		limit = defaultPoints
-	}
-	limit = min(limit, maxPoints)
+	limit := int(min(cmp.Or(r.GetLimit(), defaultPoints), maxPoints))
 	ctx, read := cluster.ReadOnly(ctx)
 	id := redoubt.GroupID(r.GetGroup())
 	all, err := s.target.Store.History().List(ctx, id)
@@ -112,11 +109,7 @@ func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoub
 
 // ListBookmarks lists the named points of a group.
 func (s *points) ListBookmarks(ctx context.Context, r *adminv1.ListBookmarksRequest) (*adminv1.ListBookmarksResponse, error) {
-	limit := int(r.GetLimit())
-	if limit == 0 {
-		limit = defaultPoints
-	}
-	limit = min(limit, maxPoints)
+	limit := int(min(cmp.Or(r.GetLimit(), defaultPoints), maxPoints))
 	ctx, read := cluster.ReadOnly(ctx)
 	bs, err := s.target.Store.History().Bookmarks(ctx, redoubt.GroupID(r.GetGroup()), limit+1)
 	if err != nil {

@@ -108,7 +108,9 @@ func (p *preflight) run(ctx context.Context, all bool) error {
 }
 
 // op names the operation in errors.
-func (p *preflight) op() string { return "start the " + strings.ReplaceAll(p.kind.String(), "-", " ") + " of" }
+func (p *preflight) op() string {
+	return "start the " + strings.ReplaceAll(p.kind.String(), "-", " ") + " of"
+}
 
 func (p *preflight) pass(name, format string, v ...any) {
 	p.results = append(p.results, &adminv1.FailoverCheck{Name: name, Result: states.CheckOK, Text: fmt.Sprintf(format, v...)})

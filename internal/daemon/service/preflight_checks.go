@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -118,14 +119,7 @@ func (p *preflight) checkSource(ctx context.Context) {
 
 // sourceSaysConnected asks the source about its stream, whose heartbeats a slow link can delay.
 func (p *preflight) sourceSaysConnected(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, inUsePatience)
-	defer cancel()
-	c, err := p.peers.source(ctx, p.id)
-	if err != nil {
-		return false
-	}
-	defer c.Close()
-	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: string(p.id)})
+	r, err := callHost(ctx, p.peers, inUsePatience, client.GetStatus, &adminv1.GetStatusRequest{Group: string(p.id)})
 	return err == nil && len(r.Groups) > 0 && r.Groups[0].GetLink().GetConnected()
 }
 
@@ -293,4 +287,15 @@ func (s *failovers) oldPrimaryAnswers(ctx context.Context, g catalog.Group) erro
 	}
 	return &redoubt.Error{Op: "start the failback of", Object: string(g.ID), Err: redoubt.NewRemoteError("host "+g.Source+" does not respond: "+err.Error(), redoubt.ErrUnavailable),
 		Hint: "start redoubtd on that host; if it is already running, " + unreachableHost(s.node.Name, g.Source, g.SourceAddr, err).Hint}
+}
+
+// retryFor calls ok until it returns true, for a limited time, and returns its last result. It
+// keeps a check from failing on a daemon that is restarting, or on a report that is on its way.
+func retryFor(ctx context.Context, limit time.Duration, ok func() bool) bool {
+	for began := time.Now(); !ok(); {
+		if time.Since(began) >= limit || uptime.Sleep(ctx, 250*time.Millisecond) != nil {
+			return false
+		}
+	}
+	return true
 }

@@ -89,9 +89,7 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 	if st.Hold.State == states.Unprotected {
 		out.LagSeconds, out.Copy = nil, nil // nothing is on its way
 	}
-	if st.Err != nil {
-		out.Error, out.Hint = st.Err.Error(), redoubt.Hint(st.Err)
-	}
+	out.Error, out.Hint = errorText(st.Err), redoubt.Hint(st.Err)
 	out.ResyncReason = st.Lost
 	if out.Delays = delays(st.Delays, st.Seeding); st.Seeding || st.Delays.FirstCopy != "" {
 		out.LagSeconds, out.Copy = nil, nil // no write is safe, and nothing is on its way
@@ -150,9 +148,7 @@ func noteStopped(out *adminv1.Group, x *source.Stopped) {
 	out.ReadOnly, out.ReadOnlyReason = true, stoppedReason(x)
 	out.Job = &adminv1.Job{Id: x.Job, Group: out.Id, Kind: catalog.JobPlanned.String(), State: catalog.JobRunning.String(), Step: catalog.StepQuiesce.String(),
 		HeadLsn: uint64(x.Head), LimitMs: uint64(x.Limit.Milliseconds()), PausedMs: uint64(time.Since(x.Since).Milliseconds()), Hint: x.Hint}
-	if x.Err != nil {
-		out.Job.Error = x.Err.Error()
-	}
+	out.Job.Error = errorText(x.Err)
 }
 
 func stoppedReason(x *source.Stopped) string {

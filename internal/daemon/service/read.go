@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -43,14 +43,8 @@ func (s *points) ReadPoint(ctx context.Context, r *adminv1.ReadPointRequest, out
 	if !ok {
 		return noDisk(r, "recovery point "+pos.String(), v.Disks())
 	}
-	p := pointStream{out: out, warnings: s.target.pointWarnings(ctx, group, pos)}
-	if err := p.head(pos, at, disk.Size, read.NoLeader()); err != nil {
-		return err
-	}
-	if err := v.EachData(ctx, disk.ID, p.data); err != nil {
-		return err
-	}
-	return p.end()
+	header := &adminv1.PointHeader{Position: admin.FromPosition(pos), Time: stamp(at), Size: disk.Size, NoLeader: read.NoLeader(), Warnings: s.target.pointWarnings(ctx, group, pos)}
+	return sendPoint(out, header, func(send sendData) error { return v.EachData(ctx, disk.ID, send) })
 }
 
 // readBranch streams a disk as the old primary had it: through a test failover
@@ -69,42 +63,32 @@ func (s *points) readBranch(ctx context.Context, r *adminv1.ReadPointRequest, ou
 	if !ok {
 		return noDisk(r, "branch "+in.Branch, in.Disks)
 	}
-	p := pointStream{out: out, warnings: s.target.pointWarnings(ctx, id, in.Point)}
-	if err := p.head(in.Head(), in.Time, disk.Size, false); err != nil {
+	header := &adminv1.PointHeader{Position: admin.FromPosition(in.Head()), Time: stamp(in.Time), Size: disk.Size, Warnings: s.target.pointWarnings(ctx, id, in.Point)}
+	return sendPoint(out, header, func(send sendData) error { return in.EachData(ctx, disk.Name, send) })
+}
+
+type sendData = func(off uint64, data []byte) error
+
+// sendPoint streams a disk or a file: the header, the data that read passes to send, and the total.
+func sendPoint(out *connect.ServerStream[adminv1.ReadPointResponse], header *adminv1.PointHeader, read func(send sendData) error) error {
+	if err := out.Send(&adminv1.ReadPointResponse{Part: &adminv1.ReadPointResponse_Header{Header: header}}); err != nil {
 		return err
 	}
-	if err := in.EachData(ctx, disk.Name, p.data); err != nil {
-		return err
-	}
-	return p.end()
-}
-
-// pointStream sends the messages of a ReadPoint.
-type pointStream struct {
-	out      *connect.ServerStream[adminv1.ReadPointResponse]
-	sent     uint64
-	warnings []string // for the header
-}
-
-func (p *pointStream) head(at redoubt.Position, when time.Time, size uint64, noLeader bool) error {
-	h := &adminv1.PointHeader{Position: admin.FromPosition(at), Time: stamp(when), Size: size, NoLeader: noLeader, Warnings: p.warnings}
-	return p.out.Send(&adminv1.ReadPointResponse{Part: &adminv1.ReadPointResponse_Header{Header: h}})
-}
-
-func (p *pointStream) data(off uint64, data []byte) error {
-	for len(data) > 0 {
-		b := data[:min(len(data), readMessage)]
-		m := &adminv1.PointData{Off: off, Data: b, Crc32C: redoubt.Checksum(b)}
-		if err := p.out.Send(&adminv1.ReadPointResponse{Part: &adminv1.ReadPointResponse_Data{Data: m}}); err != nil {
-			return err
+	var sent uint64
+	err := read(func(off uint64, data []byte) error {
+		for b := range slices.Chunk(data, readMessage) {
+			m := &adminv1.PointData{Off: off, Data: b, Crc32C: redoubt.Checksum(b)}
+			if err := out.Send(&adminv1.ReadPointResponse{Part: &adminv1.ReadPointResponse_Data{Data: m}}); err != nil {
+				return err
+			}
+			off, sent = off+uint64(len(b)), sent+uint64(len(b))
 		}
-		off, data, p.sent = off+uint64(len(b)), data[len(b):], p.sent+uint64(len(b))
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	return nil
-}
-
-func (p *pointStream) end() error {
-	return p.out.Send(&adminv1.ReadPointResponse{Part: &adminv1.ReadPointResponse_End{End: &adminv1.PointEnd{DataBytes: p.sent}}})
+	return out.Send(&adminv1.ReadPointResponse{Part: &adminv1.ReadPointResponse_End{End: &adminv1.PointEnd{DataBytes: sent}}})
 }
 
 // noDisk says which disks there are at what was asked for: a disk may have joined

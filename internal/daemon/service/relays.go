@@ -58,9 +58,7 @@ func (s *relays) DescribeRelay() *adminv1.Relay {
 		}
 	}
 	out.Link = &adminv1.Leg{From: s.name, To: cmp.Or(netmux.Split(st.Link.Gateway)), Connected: st.Link.Connected, LagSeconds: &oldest, BytesPerSecond: s.meter.Rate("link", out.SentBytes, now)}
-	if st.Link.Err != nil {
-		out.Link.Error = st.Link.Err.Error()
-	}
+	out.Link.Error = errorText(st.Link.Err)
 	s.board.Annotate(out)
 	return out
 }

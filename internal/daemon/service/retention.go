@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -37,9 +38,7 @@ func (s *retention) GetRetention(ctx context.Context, r *adminv1.GetRetentionReq
 	if k.Plan != nil {
 		out.Phase, out.SegmentsLeft = k.Plan.Phase.String(), k.Plan.Left()
 	}
-	if stuck != nil {
-		out.Stopped, out.Hint = stuck.Error(), redoubt.Hint(stuck)
-	}
+	out.Stopped, out.Hint = errorText(stuck), redoubt.Hint(stuck)
 	return out, nil
 }
 
@@ -165,4 +164,15 @@ func retentionTiers(ts []thin.Tier) (out []*adminv1.RetentionTier) {
 		out = append(out, &adminv1.RetentionTier{Name: t.Name, Points: t.Points, StoredBytes: t.Bytes, Oldest: admin.FromNanos(t.Oldest), Newest: admin.FromNanos(t.Newest)})
 	}
 	return out
+}
+
+// explainPinLimit adds the limit and a hint to the refusal of a pin in a group that has the most
+// pins it can have. The catalog's own text cannot change, because all versions must agree on it.
+func explainPinLimit(err error, group string, pins int) error {
+	if pins < catalog.MaxPins || !errors.Is(err, redoubt.ErrInvalid) {
+		return err
+	}
+	return &redoubt.Error{Op: "pin a recovery point of group", Object: group,
+		Err:  fmt.Errorf("the group has %d pins and holds, and the limit is %d: %w", pins, catalog.MaxPins, redoubt.ErrInvalid),
+		Hint: "remove a pin (redoubt retention show, redoubt retention unpin), or wait until a hold expires; existing holds can still be extended"}
 }

@@ -166,9 +166,7 @@ func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus
 	if k.Plan != nil {
 		out.SegmentsLeft = k.Plan.Left()
 	}
-	if stuck != nil {
-		out.Stopped = stuck.Error()
-	}
+	out.Stopped = errorText(stuck)
 	return out
 }
 
@@ -252,9 +250,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 	}
 	if h, ok := in.Hydration(); ok {
 		x.Hydration = &adminv1.Hydration{DoneBytes: h.Done, TotalBytes: h.Total, Complete: h.Complete}
-		if h.Err != nil {
-			x.Hydration.Error, x.Hydration.Hint = h.Err.Error(), redoubt.Hint(h.Err)
-		}
+		x.Hydration.Error, x.Hydration.Hint = errorText(h.Err), redoubt.Hint(h.Err)
 	}
 	return x
 }

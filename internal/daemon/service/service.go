@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -68,6 +67,14 @@ type Target struct {
 	Specs    *groupspec.Site
 }
 
+// roles is what the parts of a Service share that answer at both sites.
+type roles struct {
+	node   Node
+	source Source  // nil without the role
+	target *Target // nil without the role
+	peers  *peers
+}
+
 // Service implements admin.Service: each part answers the requests about one thing. A part
 // that works without a role says so; what the others need is made sure of by the router.
 // It is safe for concurrent use.
@@ -89,7 +96,6 @@ type Service struct {
 	*reachability
 	*branches
 	*runners
-	*receipts
 	*links
 	*relays
 	*comparisons
@@ -111,9 +117,10 @@ func New(n Node, src Source, t *Target) *Service {
 		p.cluster, p.ways = t.Node, t.Ways
 	}
 	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p}
+	both := &roles{node: n, source: src, target: t, peers: p}
 	here := &secondary{node: n, target: t}
 	h := &health{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
-	b := &branches{node: n, source: src, target: t, peers: p}
+	b := &branches{both}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
 	ps := &points{target: t, tests: ts}
@@ -124,21 +131,20 @@ func New(n Node, src Source, t *Target) *Service {
 		watch:       newWatch(st),
 		lags:        newLags(),
 		health:      h,
-		groups:      &groups{node: n, source: src, target: t},
+		groups:      &groups{both},
 		hypervisor:  &hypervisor{src},
-		bookmarks:   &bookmarks{node: n, source: src, target: t, peers: p},
+		bookmarks:   &bookmarks{both},
 		points:      ps,
-		files:       &files{past: ps, slots: make(chan struct{}, fileReaders)},
+		files:       &files{target: t, slots: make(chan struct{}, fileReaders)},
 		retention:   &retention{target: t},
 		policies:    &policies{target: t},
 		tests:       ts,
 		failovers:   &failovers{secondary: here, source: src, peers: p, board: rs.board},
 		runners:     &runners{t},
 		branches:    b,
-		links:       &links{source: src, target: t},
+		links:       &links{both},
 		relays:      rs,
-		receipts:    &receipts{node: n, source: src, target: t, peers: p},
-		comparisons: &comparisons{source: src, target: t, peers: p, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
+		comparisons: &comparisons{roles: both, roots: rootJobs{by: map[redoubt.GroupID]*rootJob{}}},
 		nodes:       &nodes{here},
 		enrolment:   &enrolment{t},
 		plans:       &plans{node: n, target: t, peers: p, scripts: sc},
@@ -169,11 +175,11 @@ func (s *Service) DrivePlans(lease time.Duration) {
 
 // Close ends what runs in the background. No call may be under way, or follow.
 func (s *Service) Close() error {
-	var err error
-	if s.plans.driver != nil {
-		err = s.plans.driver.Close()
+	defer s.comparisons.roots.close()
+	if s.plans.driver == nil {
+		return nil
 	}
-	return errors.Join(err, s.comparisons.roots.close())
+	return s.plans.driver.Close()
 }
 
 var _ Source = (*source.Host)(nil)
@@ -199,6 +205,14 @@ func stamp(t time.Time) *timestamppb.Timestamp {
 		return nil
 	}
 	return admin.FromNanos(t.UnixNano())
+}
+
+// errorText returns the text of err, or "" for nil.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
 }
 
 // nbdURI returns how NBD clients name an export on a unix socket.

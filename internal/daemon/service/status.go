@@ -44,7 +44,7 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
 	for _, g := range out.Groups {
 		if want != "" && g.Role == states.RoleTarget && g.Reverse == nil {
-			g.Reverse = s.reverseElsewhere(ctx, g.Id)
+			g.Reverse = s.reverseAtWriter(ctx, g.Id, g.Id)[g.Id]
 		}
 		beside := s.health.beside(g, out.Node.Health)
 		beside.Site = slices.Concat(admin.WayHealth(g, out.Relays).Reasons, beside.Site)
@@ -66,9 +66,9 @@ func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (
 	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), s.secondary.exports(want))}, nil
 }
 
-// reverseElsewhere returns how far the reverse replication of a group is that another
-// node ships, nil if none does or it does not answer.
-func (s *status) reverseElsewhere(ctx context.Context, group string) *adminv1.Reverse {
+// reverseAtWriter asks the other node that serves a group's production disks for the progress of
+// reverse replication, by group: of the group named only, or of all if only is empty.
+func (s *status) reverseAtWriter(ctx context.Context, group, only string) map[string]*adminv1.Reverse {
 	c, err := s.peers.writer(ctx, redoubt.GroupID(group))
 	if c == nil || err != nil {
 		return nil
@@ -76,16 +76,17 @@ func (s *status) reverseElsewhere(ctx context.Context, group string) *adminv1.Re
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, writerPatience)
 	defer cancel()
-	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: group})
+	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: only})
 	if err != nil {
 		s.node.Logger.Debug("cannot get the progress of reverse replication from the node that serves the production disks", "group", group, "err", err)
 	}
+	out := map[string]*adminv1.Reverse{}
 	for _, g := range r.GetGroups() {
 		if g.GetReverse() != nil {
-			return g.Reverse
+			out[g.Id] = g.Reverse
 		}
 	}
-	return nil
+	return out
 }
 
 // writerPatience bounds a question to the node that has production, for a status.

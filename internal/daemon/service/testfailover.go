@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,13 +39,16 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 // testOf opens what a request for a test failover names.
 func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*export.Instance, error) {
 	id := redoubt.GroupID(r.GetGroup())
-	if r.GetLabel() != "" {
-		return s.openTest(ctx, r)
+	at, pointErr := admin.ToPoint(r.GetPoint())
+	if label := r.GetLabel(); label != "" { // a run opens one test failover, however often it asks
+		if _, _, err := catalog.ParseRunID(label); err != nil || pointErr != nil {
+			return nil, cmp.Or(err, pointErr)
+		}
+		return s.target.Exports.LabelledTest(ctx, id, at, r.GetHydrate(), label)
 	}
 	if r.GetBranch() == "" {
-		at, err := admin.ToPoint(r.GetPoint())
-		if err != nil {
-			return nil, err
+		if pointErr != nil {
+			return nil, pointErr
 		}
 		return s.target.Exports.Test(ctx, id, at, r.GetHydrate())
 	}
@@ -56,18 +60,6 @@ func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*ex
 		return nil, err
 	}
 	return s.target.Exports.TestBranch(ctx, id, t, r.GetHydrate())
-}
-
-// openTest opens a test failover of this node, once for each label.
-func (s *tests) openTest(ctx context.Context, r *adminv1.TestFailoverRequest) (*export.Instance, error) {
-	if _, _, err := catalog.ParseRunID(r.GetLabel()); err != nil {
-		return nil, err
-	}
-	at, err := admin.ToPoint(r.GetPoint())
-	if err != nil {
-		return nil, err
-	}
-	return s.target.Exports.LabelledTest(ctx, redoubt.GroupID(r.GetGroup()), at, r.GetHydrate(), r.GetLabel())
 }
 
 // CleanupTest ends a test failover.

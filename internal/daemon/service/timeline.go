@@ -84,7 +84,7 @@ func timelineEvent(e history.Event) *adminv1.TimelineEvent {
 func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointRequest) (*adminv1.ResolvePointResponse, error) {
 	ctx, read := cluster.ReadOnly(ctx)
 	id, c := redoubt.GroupID(r.GetGroup()), s.target.Node.Catalog()
-	pos, at, err := s.resolve(ctx, id, r.GetPoint())
+	pos, at, err := s.target.resolve(ctx, id, r.GetPoint())
 	if err != nil {
 		return nil, err
 	}
@@ -104,12 +104,12 @@ func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointReques
 }
 
 // resolve finds a point that is written as --at takes it.
-func (s *points) resolve(ctx context.Context, id redoubt.GroupID, at string) (redoubt.Position, time.Time, error) {
+func (t *Target) resolve(ctx context.Context, id redoubt.GroupID, at string) (redoubt.Position, time.Time, error) {
 	spec, err := timeline.ParsePoint(at)
 	if err != nil {
 		return redoubt.Position{}, time.Time{}, err
 	}
-	return s.target.Store.History().Resolve(ctx, id, spec)
+	return t.Store.History().Resolve(ctx, id, spec)
 }
 
 // sharedWrites returns the last LSN that two histories have in common.

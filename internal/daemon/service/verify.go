@@ -16,10 +16,8 @@ import (
 // comparisons compares the disks of both sites, at the source, and computes the root hash
 // of a recovery point, at a master target.
 type comparisons struct {
-	source Source  // nil without the role
-	target *Target // nil without the role
-	peers  *peers
-	roots  rootJobs
+	*roles
+	roots rootJobs
 }
 
 // Verify begins to compare the sites, at the source, or to compute the root
@@ -68,12 +66,7 @@ func (s *comparisons) GetVerify(ctx context.Context, r *adminv1.GetVerifyRequest
 		out.Status = verifyStatus(g)
 		return out, nil
 	}
-	c, err := s.peers.source(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	there, err := c.GetVerify(ctx, r)
+	there, err := callHost(ctx, s.peers, 0, client.GetVerify, r)
 	if err != nil {
 		return nil, err
 	}
@@ -86,12 +79,8 @@ func verifyStatus(g *source.Group) *adminv1.VerifyStatus {
 	out := &adminv1.VerifyStatus{Running: st.Running, Started: stamp(st.Started), DoneBlocks: st.Done, AllBlocks: st.All,
 		Background: st.Background, FullFinished: stamp(st.Full), OverdueAt: stamp(st.Overdue), Overdue: !st.Overdue.IsZero() && time.Now().After(st.Overdue),
 		Suspicion: st.Suspicion, RepairedBytes: st.Repaired.Bytes, RepairBranch: st.Repaired.Branch}
-	if st.Obstacle != nil {
-		out.Obstacle = st.Obstacle.Error()
-	}
-	if st.Err != nil {
-		out.Error, out.Hint = st.Err.Error(), redoubt.Hint(st.Err)
-	}
+	out.Obstacle = errorText(st.Obstacle)
+	out.Error, out.Hint = errorText(st.Err), redoubt.Hint(st.Err)
 	if st.Last != nil {
 		now := g.Status()
 		out.Last = verification(*st.Last, slices.Concat(now.Disks, now.Gone))

@@ -5,10 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/target"
-	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // rootJob computes the root hash of a point.
@@ -29,28 +30,18 @@ type rootJobs struct {
 }
 
 // close ends the jobs.
-func (j *rootJobs) close() error {
+func (j *rootJobs) close() {
 	j.mu.Lock()
 	for _, job := range j.by {
 		job.end()
 	}
 	j.mu.Unlock()
 	j.wg.Wait()
-	return nil
-}
-
-func (s *comparisons) resolvePoint(ctx context.Context, id redoubt.GroupID, at string) (redoubt.Position, error) {
-	spec, err := timeline.ParsePoint(at)
-	if err != nil {
-		return redoubt.Position{}, err
-	}
-	pos, _, err := s.target.Store.History().Resolve(ctx, id, spec)
-	return pos, err
 }
 
 // verifyPoint begins, or gives up, the computation of a root hash.
 func (s *comparisons) verifyPoint(ctx context.Context, id redoubt.GroupID, r *adminv1.VerifyRequest) (*adminv1.VerifyStatus, error) {
-	at, err := s.resolvePoint(ctx, id, r.GetAt())
+	at, _, err := s.target.resolve(ctx, id, r.GetAt())
 	if err != nil {
 		return nil, err
 	}
@@ -111,13 +102,12 @@ func (j *rootJob) status(at redoubt.Position) *adminv1.VerifyStatus {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return &adminv1.VerifyStatus{Running: j.st.Running, Started: j.st.Started, DoneBlocks: j.st.DoneBlocks, AllBlocks: j.st.AllBlocks,
-		Last: j.st.Last, Error: j.st.Error, Hint: j.st.Hint, EarlierRoot: j.st.EarlierRoot}
+	return proto.CloneOf(j.st)
 }
 
 // pointStatus tells how far the computation for a point is.
 func (s *comparisons) pointStatus(ctx context.Context, id redoubt.GroupID, at string) (*adminv1.VerifyStatus, error) {
-	p, err := s.resolvePoint(ctx, id, at)
+	p, _, err := s.target.resolve(ctx, id, at)
 	if err != nil {
 		return nil, err
 	}

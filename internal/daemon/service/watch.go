@@ -112,7 +112,7 @@ func (w *watch) reverse(g *adminv1.Group) *adminv1.Reverse {
 	if !r.asking {
 		r.asking = true
 		go func() {
-			reverse := w.askWriter(redoubt.GroupID(g.Id))
+			reverse := w.status.reverseAtWriter(w.life, g.Id, "")
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			*r = remoteWriter{heard: time.Now(), reverse: reverse}
@@ -122,25 +122,6 @@ func (w *watch) reverse(g *adminv1.Group) *adminv1.Reverse {
 		return nil
 	}
 	return r.reverse[g.Id]
-}
-
-// askWriter returns the reverse replications of the node that writes a group.
-func (w *watch) askWriter(id redoubt.GroupID) map[string]*adminv1.Reverse {
-	ctx, cancel := context.WithTimeout(w.life, writerPatience)
-	defer cancel()
-	c, err := w.status.peers.writer(ctx, id)
-	if c == nil || err != nil {
-		return nil
-	}
-	defer c.Close()
-	st, _ := c.GetStatus(ctx, &adminv1.GetStatusRequest{}) // the group's health tells of a silent writer
-	out := map[string]*adminv1.Reverse{}
-	for _, g := range st.GetGroups() {
-		if g.Reverse != nil {
-			out[g.Id] = g.Reverse
-		}
-	}
-	return out
 }
 
 // topics fingerprints what the stream does not carry.

@@ -23,9 +23,7 @@ func (s *primary) way(st source.Status, g *adminv1.Group) *adminv1.Way {
 	}
 	for _, x := range r.Relays {
 		use := &adminv1.RelayUse{Name: x.Name, InUse: x.InUse, Full: x.Connected && x.Full, Lost: x.Connected && x.Lost}
-		if x.Err != nil {
-			use.Error = x.Err.Error()
-		}
+		use.Error = errorText(x.Err)
 		if out.Relays = append(out.Relays, use); x.InUse && out.Legs == nil {
 			out.Legs = []*adminv1.Leg{{From: g.Source, To: x.Name, Connected: x.Connected, LagSeconds: legLag(r.HeldAt)}}
 		}

@@ -1,8 +1,15 @@
-package service
+// Package receipt computes the loss receipt: the list of writes that an unplanned failover lost.
+//
+// The lost writes are those of the old epoch after the promoted recovery point. The first of them
+// may be in the secondary site's history, and only the host's journal has the rest. Until the host
+// is back, the secondary site can therefore give only a lower bound. Afterwards it lists its own
+// part up to where the host's list begins, so that no write is counted twice.
+package receipt
 
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -16,22 +23,14 @@ import (
 	"github.com/redoubt-dr/redoubt/source"
 )
 
-// receipts says which writes a failover has lost.
-type receipts struct {
-	node   Node
-	source Source  // nil without the role
-	target *Target // nil without the role
-	peers  *peers
-}
-
-// GetLossReceipt answers at the old source with what its journal has, and at
-// the secondary with a bound until the source is back, and then with everything.
-func (s *receipts) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
-	id, limit := redoubt.GroupID(r.GetGroup()), listedWrites(r.GetMaxWrites())
-	if g := protectedHere(s.source, id); g != nil {
-		return sourceReceipt(g, limit)
-	}
-	return s.targetReceipt(ctx, id, limit)
+// Site is what a node of the secondary site computes a receipt from.
+type Site struct {
+	Catalog *catalog.Catalog
+	// Writes calls fn with the stored writes of a stretch of a group's history.
+	Writes func(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch, fn func(*ship.Entry) bool) error
+	// AskHost gets the receipt of the group's protected host.
+	AskHost func(context.Context, *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error)
+	Logger  *slog.Logger
 }
 
 // defaultLostWrites is how many writes a receipt lists unless more are asked for.
@@ -46,7 +45,9 @@ func listedWrites(want uint32) int {
 	return int(min(want, source.MaxLostWrites))
 }
 
-func sourceReceipt(g *source.Group, limit int) (*adminv1.GetLossReceiptResponse, error) {
+// AtHost returns the receipt from the journal of a fenced host. It lists up to maxWrites writes.
+func AtHost(g *source.Group, maxWrites uint32) (*adminv1.GetLossReceiptResponse, error) {
+	limit := listedWrites(maxWrites)
 	r, ok := g.Receipt()
 	st := g.Status()
 	if !ok {
@@ -62,31 +63,26 @@ func sourceReceipt(g *source.Group, limit int) (*adminv1.GetLossReceiptResponse,
 		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp,
 	}
 	if r.Records > 0 {
-		out.FirstTime, out.LastTime, out.OldHeadTime = stamp(r.First), stamp(r.Last), stamp(r.Last)
+		out.FirstTime, out.LastTime, out.OldHeadTime = admin.FromNanos(r.First.UnixNano()), admin.FromNanos(r.Last.UnixNano()), admin.FromNanos(r.Last.UnixNano())
 	}
 	for _, w := range r.Writes[:min(limit, len(r.Writes))] {
-		out.Writes = append(out.Writes, &adminv1.LostWrite{Lsn: uint64(w.LSN), Time: stamp(time.Unix(0, w.Time)), Disk: uint32(w.Disk), Kind: w.Kind.String(), Extent: admin.FromExtent(w.Extent)})
+		out.Writes = append(out.Writes, &adminv1.LostWrite{Lsn: uint64(w.LSN), Time: admin.FromNanos(w.Time), Disk: uint32(w.Disk), Kind: w.Kind.String(), Extent: admin.FromExtent(w.Extent)})
 	}
-	out.Disks = diskExtents(slices.Concat(st.Disks, st.Gone), r.Extents)
+	out.Disks = DiskExtents(slices.Concat(st.Disks, st.Gone), r.Extents)
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil
 }
 
-// targetReceipt is the bound that the secondary can give until the old source
-// has returned, and then the exact list: what was behind the promoted point in
-// the history here, and what only the source had.
-func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit int) (*adminv1.GetLossReceiptResponse, error) {
-	g, ok := s.target.Node.Catalog().Group(id)
-	if !ok {
-		return nil, noGroup(id)
-	}
+// Receipt returns a lower bound until the host is back, and then the exact list.
+func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*adminv1.GetLossReceiptResponse, error) {
+	id, limit := g.ID, listedWrites(maxWrites)
 	if g.PromotedAt == 0 {
 		return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the group was never failed over"}
 	}
-	if r := g.Receipt; r != nil && !atHome(g) && r.Epoch < g.Written(g.Promoted).Epoch {
-		g.Receipt = nil // of an earlier failover: this one took over from a master target
+	if r := g.Receipt; r != nil && !hostWrites(g) && r.Epoch < g.Written(g.Promoted).Epoch {
+		g.Receipt = nil // of an earlier failover: this one took over from another node
 	}
-	if r := g.Receipt; r != nil && atHome(g) && r.Epoch < g.Promoted.Epoch {
-		g.Promoted = parting(g, r.Epoch) // not the failback's point, which lost nothing
+	if r := g.Receipt; r != nil && hostWrites(g) && r.Epoch < g.Promoted.Epoch {
+		g.Promoted = forkPoint(g, r.Epoch) // not the failback's point, which lost nothing
 	}
 	out := &adminv1.LossReceipt{
 		Group: string(id), Fork: admin.FromPosition(g.Promoted),
@@ -101,18 +97,18 @@ func (s *receipts) targetReceipt(ctx context.Context, id redoubt.GroupID, limit 
 		out.FirstTime, out.LastTime = admin.FromNanos(r.FirstTime), admin.FromNanos(r.LastTime)
 	}
 	if err := s.listLost(ctx, g, out, limit); err != nil {
-		s.node.Logger.Warn("cannot list the lost writes for the loss receipt", "group", string(id), "err", err, "hint", redoubt.Hint(err))
+		s.Logger.Warn("cannot list the lost writes for the loss receipt", "group", string(id), "err", err, "hint", redoubt.Hint(err))
 		out.Truncated = true
 	}
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil
 }
 
-// atHome reports whether the group's source writes.
-func atHome(g catalog.Group) bool { return g.Writer == catalog.SourceWriter(g.Source) }
+// hostWrites reports whether the group's writer is its protected host.
+func hostWrites(g catalog.Group) bool { return g.Writer == catalog.SourceWriter(g.Source) }
 
-// parting returns the last write that the promoted point shares with the history of epoch e.
-func parting(g catalog.Group, e redoubt.Epoch) redoubt.Position {
+// forkPoint returns the last write that the promoted point shares with the history of epoch e.
+func forkPoint(g catalog.Group, e redoubt.Epoch) redoubt.Position {
 	at, _ := g.Lineage.PartsFrom(e)
 	for _, st := range g.Lineage.Path(g.Promoted) {
 		if st.From < at && at <= st.To {
@@ -134,23 +130,23 @@ func oldHeadTime(g catalog.Group, head uint64) *timestamppb.Timestamp {
 }
 
 // listLost adds the list of writes to a receipt.
-func (s *receipts) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossReceipt, limit int) error {
-	c := s.target.Node.Catalog()
+func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossReceipt, limit int) error {
+	c := s.Catalog
 	l := lossList{out: out, limit: limit, disks: c.DisksEver(g.ID), leaves: map[redoubt.LSN]redoubt.DiskID{}}
-	there, err := s.receiptAtSource(ctx, g, limit)
+	atHost, err := s.hostReceipt(ctx, g, limit)
 	if err != nil {
 		return err
 	}
 	old := redoubt.Position{Epoch: redoubt.Epoch(out.OldHead.Epoch)}
 	old.LSN, _ = c.Head(g.ID, old.Epoch)
 	until := old.LSN
-	if there != nil && !there.Complete { // a replica does not know how much of what it has trimmed was stored
-		there.KeptElsewhere = min(there.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
-		there.GivenUp -= there.KeptElsewhere
-		out.Complete, out.Fork, out.FirstTime, out.LastTime = false, there.Fork, there.FirstTime, there.LastTime
+	if atHost != nil && !atHost.Complete { // a replica does not know how much of what it has trimmed was stored
+		atHost.KeptElsewhere = min(atHost.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
+		atHost.GivenUp -= atHost.KeptElsewhere
+		out.Complete, out.Fork, out.FirstTime, out.LastTime = false, atHost.Fork, atHost.FirstTime, atHost.LastTime
 	}
-	if there != nil { // the source lists the rest, which may overlap with what is here
-		until = min(until, g.Promoted.LSN+redoubt.LSN(there.KeptElsewhere))
+	if atHost != nil { // the source lists the rest, which may overlap with what is here
+		until = min(until, g.Promoted.LSN+redoubt.LSN(atHost.KeptElsewhere))
 	}
 	for _, st := range slices.Backward(g.Lineage.Path(old)) { // the point may be of an earlier epoch
 		st.From, st.To = max(st.From, g.Promoted.LSN), min(st.To, until)
@@ -160,53 +156,44 @@ func (s *receipts) listLost(ctx context.Context, g catalog.Group, out *adminv1.L
 				l.leaves[v.LSN] = v.Disk.ID
 			}
 		}
-		if err := s.target.Store.History().Writes(ctx, g.ID, st, l.add); err != nil {
+		if err := s.Writes(ctx, g.ID, st, l.add); err != nil {
 			return err
 		}
 	}
-	l.finish(there)
+	l.finish(atHost)
 	return nil
 }
 
-// replicaPatience bounds the question for a receipt that the source has not announced.
-const replicaPatience = 2 * time.Second
+// replicaTimeout limits the request for a receipt that the host has not announced.
+const replicaTimeout = 2 * time.Second
 
-// receiptAtSource returns what the source says, or nil if it adds nothing to the bound.
-func (s *receipts) receiptAtSource(ctx context.Context, g catalog.Group, limit int) (*adminv1.LossReceipt, error) {
+// hostReceipt returns the host's receipt, or nil if it adds nothing to the bound.
+func (s Site) hostReceipt(ctx context.Context, g catalog.Group, limit int) (*adminv1.LossReceipt, error) {
+	request := &adminv1.GetLossReceiptRequest{Group: string(g.ID), MaxWrites: uint32(limit)}
 	if g.Receipt != nil {
-		return s.askSource(ctx, g, limit)
+		answer, err := s.AskHost(ctx, request)
+		return answer.GetReceipt(), err
 	}
 	if g.Epoch <= 2 { // there was no replica yet
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, replicaPatience)
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 	defer cancel()
-	r, _ := s.askSource(ctx, g, limit) // the bound stands without an answer
+	answer, _ := s.AskHost(ctx, request) // without an answer, the lower bound is returned
+	r := answer.GetReceipt()
 	further := r.GetFork().GetLsn() == uint64(g.Promoted.LSN) && r.GetOldHead().GetLsn() >= uint64(g.KnownHead)
-	if r.GetComplete() || !further && !atHome(g) {
+	if r.GetComplete() || !further && !hostWrites(g) {
 		return nil, nil
 	}
 	return r, nil
-}
-
-func (s *receipts) askSource(ctx context.Context, g catalog.Group, limit int) (*adminv1.LossReceipt, error) {
-	c, err := s.peers.source(ctx, g.ID)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, sourcePatience)
-	defer cancel()
-	r, err := c.GetLossReceipt(ctx, &adminv1.GetLossReceiptRequest{Group: string(g.ID), MaxWrites: uint32(limit)})
-	return r.GetReceipt(), err
 }
 
 // lossList gathers lost writes for a receipt.
 type lossList struct {
 	out     *adminv1.LossReceipt
 	limit   int
-	disks   []redoubt.Disk                 // all that there ever were
-	leaves  map[redoubt.LSN]redoubt.DiskID // writes by which disks left: no client made them
+	disks   []redoubt.Disk                 // every disk that the group ever had
+	leaves  map[redoubt.LSN]redoubt.DiskID // the trims that remove a disk, which no client wrote
 	records uint64                         // in the history here
 	bytes   uint64
 	extents extentsByDisk
@@ -214,7 +201,7 @@ type lossList struct {
 	last    *ship.Entry
 }
 
-// add takes a write of the history.
+// add records a write from the history.
 func (l *lossList) add(e *ship.Entry) bool {
 	if e.Kind != redoubt.KindWrite && !e.Kind.Zeroes() || l.leaves[e.LSN] == e.Disk && e.Kind.Zeroes() {
 		return true
@@ -231,19 +218,19 @@ func (l *lossList) add(e *ship.Entry) bool {
 	return true
 }
 
-// finish adds what the source lists, nil if it is not back, and the sums.
-func (l *lossList) finish(there *adminv1.LossReceipt) {
+// finish adds the host's receipt, which is nil until the host is back, and the totals.
+func (l *lossList) finish(atHost *adminv1.LossReceipt) {
 	out := l.out
 	out.Records, out.Bytes = max(l.records, out.Records), l.bytes
-	if there != nil {
-		out.Records, out.Bytes = l.records+there.Records, l.bytes+there.Bytes
-		out.Branch, out.OldHead, out.GivenUp = there.Branch, there.OldHead, there.GivenUp
-		for _, w := range there.Writes {
+	if atHost != nil {
+		out.Records, out.Bytes = l.records+atHost.Records, l.bytes+atHost.Bytes
+		out.Branch, out.OldHead, out.GivenUp = atHost.Branch, atHost.OldHead, atHost.GivenUp
+		for _, w := range atHost.Writes {
 			if len(out.Writes) < l.limit {
 				out.Writes = append(out.Writes, w)
 			}
 		}
-		for _, d := range there.Disks {
+		for _, d := range atHost.Disks {
 			if !slices.ContainsFunc(l.disks, func(k redoubt.Disk) bool { return k.ID == redoubt.DiskID(d.Disk) }) {
 				l.disks = append(l.disks, redoubt.Disk{ID: redoubt.DiskID(d.Disk), Name: d.Name}) // it never joined
 			}
@@ -255,18 +242,19 @@ func (l *lossList) finish(there *adminv1.LossReceipt) {
 	}
 	if l.first != nil {
 		out.FirstTime = admin.FromNanos(l.first.Time)
-		if there == nil || there.Records == 0 {
+		if atHost == nil || atHost.Records == 0 {
 			out.LastTime = admin.FromNanos(l.last.Time)
 		}
 	}
-	out.Disks = diskExtents(l.disks, l.extents.merged())
-	out.Truncated = out.Truncated || uint64(len(out.Writes)) < out.Records && there != nil
+	out.Disks = DiskExtents(l.disks, l.extents.merged())
+	out.Truncated = out.Truncated || uint64(len(out.Writes)) < out.Records && atHost != nil
 }
 
 // maxListedExtents bounds the extents of one disk in an answer.
 const maxListedExtents = 10_000
 
-func diskExtents(disks []redoubt.Disk, extents map[redoubt.DiskID][]redoubt.Extent) []*adminv1.DiskExtents {
+// DiskExtents converts the extents of each disk to the form of the RPC.
+func DiskExtents(disks []redoubt.Disk, extents map[redoubt.DiskID][]redoubt.Extent) []*adminv1.DiskExtents {
 	var out []*adminv1.DiskExtents
 	for _, d := range disks {
 		es := extents[d.ID]
