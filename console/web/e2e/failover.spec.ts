@@ -24,7 +24,7 @@ test("test failover, planned failover, commit and failback", async ({ page, site
   await page.getByRole("radio", { name: /^Planned/ }).check();
   await page.getByLabel("Open the disks on").selectOption("t2");
   await expect(button(page, "Start planned failover")).toBeEnabled(); // press does not wait for that
-  await expect(card(page, "Start a failover")).toContainText(/checks passed.*s1 replicates/);
+  await expect(card(page, "Start a failover")).toContainText(/checks passed.*s1 is replicating/);
   await button(page, "Start planned failover").press("Enter");
   await expect(page.getByLabel("Type orders to confirm")).toBeFocused();
   await page.keyboard.type("order\n"); // not its name
@@ -43,7 +43,7 @@ test("test failover, planned failover, commit and failback", async ({ page, site
 
   await act(page, "Commit", "orders");
   await page.reload();
-  await expect(card(page, "The way home")).toContainText("s1 is in sync");
+  await expect(card(page, "Return to the primary site")).toContainText("s1 is in sync");
   await expect(page.getByText(/^RPO [\d.]+ m?s$/)).toBeVisible();
   await button(page, "Fail back").click();
   await expect(page.getByRole("dialog")).toContainText(/checks passed.*can connect to s1/);
@@ -62,7 +62,7 @@ test("an unplanned failover loses what the page has said", async ({ page, site }
   await site.write("ledger", 10);
   const head = Number((await status(site, "s1", "ledger")).head.lsn);
   await page.goto(`/#/groups/ledger/failover?at=1:${head - 7}`);
-  await expect(card(page, "Start a failover")).toContainText("s1 still answers");
+  await expect(card(page, "Start a failover")).toContainText("s1 is still online");
 
   await site.kill("s1");
   await button(page, "Start unplanned failover").click();
@@ -75,7 +75,7 @@ test("an unplanned failover loses what the page has said", async ({ page, site }
 
   await expect(page).toHaveURL(/failover$/);
   await page.goto(`/#/groups/ledger/failover?at=1:${head - 3}`);
-  await expect(page.getByText(`Production has point 1:${head - 7} already`)).toBeVisible();
+  await expect(page.getByText(`The failover has already opened point 1:${head - 7}`)).toBeVisible();
   await act(page, "Change point", "ledger");
   await expect(card(page, "Check the disks, then decide")).toContainText(`Point 1:${head - 3} becomes final`);
   await expect(card(page, "Loss receipt")).toContainText("At least 3 writes lost");
@@ -86,7 +86,7 @@ test("an unplanned failover loses what the page has said", async ({ page, site }
   await page.getByText("List the writes").click();
   await expect(card(page, "Loss receipt").locator("td:first-child")).toHaveText([head - 2, head - 1, head].map(String));
   await act(page, "Replicate back", "ledger");
-  await expect(card(page, "The way home")).toContainText("s1 is in sync");
+  await expect(card(page, "Return to the primary site")).toContainText("s1 is in sync");
   await presentable(page);
 });
 
@@ -105,7 +105,7 @@ test("production is taken from a node that is lost", async ({ page, site }) => {
     expect(cluster.find(({ leader }) => leader)?.id).toMatch(/t[12]/);
   }).toPass();
   await act(page, "Start unplanned failover", "tickets");
-  await expect(card(page, "The way home")).toContainText("Production is on t1");
+  await expect(card(page, "Return to the primary site")).toContainText("Production is on t1");
 
   await page.getByRole("link", { name: "Site", exact: true }).click();
   await expect(card(page, "Node t3")).toContainText("Down");

@@ -57,7 +57,7 @@ test("a viewer sees the past, and none of its data", async ({ page, site }) => {
   await page.goto("/#/groups/shop");
   await expect(page.getByRole("button", { name: "Open as a test" })).toBeDisabled();
   await page.getByRole("link", { name: "Files", exact: true }).click();
-  await expect(page.getByText("To see them needs the role operator")).toBeVisible();
+  await expect(page.getByText("browsing them requires the role operator")).toBeVisible();
   await page.context().clearCookies();
   expect(await ask()).toEqual([401, 401, 401]);
 });

@@ -5,7 +5,7 @@ import { act, button, card, confirm, presentable } from "./operator";
 const showsScreen = (within: Locator) => expect(within.getByRole("img")).not.toHaveJSProperty("naturalWidth", 0);
 
 test("a machine shows its boot check, its test and its failover", async ({ page, site }) => {
-  await expect(page.getByRole("row", { name: "vm1" })).toContainText("machine off");
+  await expect(page.getByRole("row", { name: "vm1" })).toContainText("VM off");
 
   await site.run("t1", "check", "run", "vm1", "--boot");
   await page.goto("/#/groups/vm1/failover");
@@ -14,7 +14,7 @@ test("a machine shows its boot check, its test and its failover", async ({ page,
   await expect(card(page, "Open tests")).toBeHidden();
   await button(page, "Start test failover").click();
   await expect(card(page, "Open tests")).toContainText("nbd+unix");
-  const tested = page.getByRole("region", { name: "Machine of test" }).last();
+  const tested = page.getByRole("region", { name: "VM of test" }).last();
   await expect(tested).toContainText("ReadyRunnert1");
   await showsScreen(tested);
   await expect(card(page, "Open tests")).toContainText(/vda, 16.0 MiB, [1-9] client/);
@@ -24,11 +24,11 @@ test("a machine shows its boot check, its test and its failover", async ({ page,
   await expect(tested).toBeHidden();
 
   await page.getByRole("radio", { name: "Unplanned" }).check();
-  await page.getByLabel("Start the machine").uncheck();
+  await page.getByLabel("Start the VM").uncheck();
   await act(page, "Start unplanned failover", "vm1");
   await button(page, "Change point").click();
-  await expect(page.getByLabel("Start the machine")).not.toBeChecked();
-  await page.getByLabel("Start the machine").check();
+  await expect(page.getByLabel("Start the VM")).not.toBeChecked();
+  await page.getByLabel("Start the VM").check();
   await confirm(page, "Change point", "vm1");
-  await expect(card(page, "Machine")).toContainText("ReadyRunnert1Domainvm1");
+  await expect(card(page, "Virtual machine")).toContainText("ReadyRunnert1Domainvm1");
 });

@@ -38,7 +38,7 @@ test("a plan is written, run, confirmed from a phone and printed", async ({ page
   await presentable(page);
   await text.fill(plan("webshop", "wiki"));
   await button(page, "Save").click();
-  await expect(card(page, "Text").getByRole("alert")).toContainText("There is a plan webshop already");
+  await expect(card(page, "Definition").getByRole("alert")).toContainText("A plan named webshop already exists");
   await text.fill(plan("drill", "wiki"));
   await button(page, "Save").click();
 
@@ -60,7 +60,7 @@ test("a plan is written, run, confirmed from a phone and printed", async ({ page
   await page.emulateMedia({ media: "print" });
   await expect(page.getByText(/Confirmed by .*alice/)).toBeVisible();
   await expect(page.getByRole("main")).toContainText("DoneTest failover");
-  await expect(card(page, "Stage database")).toContainText(/Disk data in the state of .* UTC \(recovery point 1:/);
+  await expect(card(page, "Stage database")).toContainText(/Disk data as of .* UTC \(recovery point 1:/);
   await expect(page.getByText("Printed by alice")).toBeVisible();
   await expect(page.getByRole("button")).toHaveCount(0);
 });
@@ -107,7 +107,7 @@ test("a planned run warns of a client, records a skipped step, and commits all g
 
   await page.getByRole("link", { name: "pair", exact: true }).click();
   await page.getByRole("radio", { name: /^Failback/ }).check();
-  await expect(card(page, "Start a run")).toContainText("front: its failover is not committed");
+  await expect(card(page, "Start a run")).toContainText("front: the group's failover is not committed");
   await expect(card(page, "Start a run")).not.toContainText("measured in");
   await presentable(page);
   await page.goBack();
@@ -135,7 +135,7 @@ test("an edit does not overwrite that of another operator", async ({ page, site 
   await put("mail");
   await expect(page.getByText("Version 2")).toBeVisible();
   await button(page, "Save").click();
-  await expect(card(page, "Text").getByRole("alert")).toContainText("version");
+  await expect(card(page, "Definition").getByRole("alert")).toContainText("version");
   await expect(text).toHaveValue(plan("both", "shop"));
   await button(page, "Discard changes").click();
   await expect(card(page, "Start a run")).toContainText("Group mail");

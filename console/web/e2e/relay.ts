@@ -7,7 +7,7 @@ test("the way is drawn through the relay, and past it when it has died", async (
   await expect(card(page, "Relays").getByRole("row", { name: "relay1" })).toContainText(/1 host.*lag .*B\/s/);
 
   await page.goto("/#/groups/shop");
-  const way = card(page, "Way of the writes").getByRole("listitem");
+  const way = card(page, "Replication path").getByRole("listitem");
   await expect(way).toHaveText([/s1/, /lag .*B\/s/, /relay1/, /lag .*B\/s/, /t\d/]);
   await presentable(page);
 

@@ -11,7 +11,7 @@ test("a viewer is offered no action, and the node refuses one", async ({ page, s
   await page.goto("/#/groups/wiki/failover");
   await expect(page.getByText("Your role is viewer")).toBeVisible();
   await expect(page.getByRole("button", { name: "Start test failover" })).toBeDisabled();
-  expect(await (await call(page, "UnplannedFailover", { group: "wiki" })).text()).toContain("viewer changes nothing");
+  expect(await (await call(page, "UnplannedFailover", { group: "wiki" })).text()).toContain("viewer is read-only");
   expect((await page.request.get("/download/disk?group=wiki&disk=data&at=latest")).status()).toBe(403);
   expect(readFileSync(`${site.dir}/t1/log`, "utf8")).toMatch(/UnplannedFailover peer=viewer\/vera .*reason=denied/);
 });
@@ -34,7 +34,7 @@ test("only the operator whom a plan names confirms", async ({ page, site }) => {
     await page.getByRole("button", { name: "Confirm", exact: true }).click();
   };
   await confirm();
-  await expect(page.getByText("alice is none of those who may")).toBeVisible();
+  await expect(page.getByText("alice is not one of the operators who may")).toBeVisible();
   await site.signIn(page, "bob", "operator");
   await confirm();
   await expect(page.getByText(/Confirmed by .*bob/)).toBeVisible();

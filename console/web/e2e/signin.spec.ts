@@ -21,7 +21,7 @@ test("a link signs in once, and signing out ends the session", async ({ page, co
   await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
 
   await page.goto(link);
-  await expect(page.getByRole("alert")).toContainText("used already");
+  await expect(page.getByRole("alert")).toContainText("already been used");
   await accessible(page);
 });
 
@@ -32,7 +32,7 @@ test("a page at another port cannot act with the session", async ({ context, pag
   try {
     await tab.goto(`http://127.0.0.1:${(other.address() as AddressInfo).port}/`);
     await tab.evaluate((url) => location.assign(url), `${baseURL}/session`);
-    await expect(tab.getByText("A page of another site")).toBeVisible();
+    await expect(tab.getByText("came from another website")).toBeVisible();
   } finally {
     other.close();
   }

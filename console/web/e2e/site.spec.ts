@@ -7,10 +7,10 @@ test("the site's page follows nodes, links and policies", async ({ page, site })
   await expect(card(page, "Policies")).toContainText(/gold.*1 of 1 group/);
   await expect(card(page, "Certificates")).toContainText(/Authorityin [\d,]+ days/);
   await button(card(page, "Node t2"), "Scrub now").click();
-  await expect(card(page, "Node t2")).toContainText(/Repair.*Asked/);
+  await expect(card(page, "Node t2")).toContainText(/Repair.*Updated/);
 
   await site.run("t2", "link", "set", "wan", "100MiB");
-  await expect(card(page, "Link use")).toContainText(/100MiB[1-9][\d.]* \w*B\/s of 100 MiB\/s/);
+  await expect(card(page, "Link usage")).toContainText(/100MiB[1-9][\d.]* \w*B\/s of 100 MiB\/s/);
   await presentable(page);
   await site.run("t2", "link", "delete", "wan");
 });

@@ -6,7 +6,7 @@ import { GetTimelineResponseSchema, ResolvePointResponseSchema } from "../src/ge
 import { expect, test } from "./bed";
 import { button, card, confirm, presentable } from "./operator";
 
-const chosen = (page: Page) => page.getByText("The state of").first();
+const chosen = (page: Page) => page.getByText("The disks as of").first();
 const event = (page: Page, text: string) => page.getByRole("row").filter({ hasText: text });
 
 async function goTo(page: Page, at: string) {
@@ -25,7 +25,7 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
 
   await event(page, "sound").getByRole("button").click(); // it came without a reload
   await expect(chosen(page)).toContainText(`(recovery point ${at})`);
-  await expect(page.getByText("It lacks 3 later writes")).toBeVisible();
+  await expect(page.getByText("It excludes 3 later writes")).toBeVisible();
   await button(page, "Second").click();
   await expect(page.getByText(/recovery points? in 1 s from/)).toBeVisible();
   await expect(page.getByTitle(at, { exact: true })).toBeVisible();
@@ -128,16 +128,16 @@ test("only the point that was chosen is acted on, also at a slow node and on the
   await goTo(page, "2026-02-30 14:03:07");
   await expect(page.getByRole("alert")).toContainText("2026-02-30");
   await button(page, "Newest").click();
-  await expect(button(page, "Fail over to it")).toBeEnabled();
+  await expect(button(page, "Fail over to this point")).toBeEnabled();
 
   let answer!: () => void;
   const delay = new Promise<void>((resolve) => (answer = resolve));
   await page.route("**/ResolvePoint", (request) => delay.then(() => request.fallback()));
   await goTo(page, "bookmark:before-upgrade");
-  await expect(button(page, "Fail over to it")).toBeDisabled();
+  await expect(button(page, "Fail over to this point")).toBeDisabled();
   await expect(page.getByText("Download data")).not.toHaveAttribute("href");
   answer();
-  await expect(button(page, "Fail over to it")).toBeEnabled();
+  await expect(button(page, "Fail over to this point")).toBeEnabled();
 
   await page.getByRole("link", { name: "Files", exact: true }).click();
   await expect(card(page, "Files").getByRole("link", { name: point, exact: true })).toBeVisible();

@@ -19,7 +19,7 @@ test("a killed daemon is shown, and the page mends itself with its session", asy
 });
 
 test("a lost host comes first, and leads to the plan with what it would lose", async ({ page, site }) => {
-  const banner = card(page, "Silent hosts");
+  const banner = card(page, "Unreachable hosts");
   const wiki = page.getByRole("row", { name: /^wiki/ });
   await site.run("t1", "group", "pause", "wiki");
   await expect(async () => {
@@ -29,7 +29,7 @@ test("a lost host comes first, and leads to the plan with what it would lose", a
   await expect(banner).toBeHidden();
 
   await site.kill("s1");
-  await expect(banner).toContainText(/No contact with host s1.*Last heard/);
+  await expect(banner).toContainText(/No contact with host s1.*Last contact/);
   await expect(page.getByRole("row", { name: /^billing/ })).toContainText("No contact ·");
   await expect(wiki.getByRole("link", { name: "Fail over" })).toBeVisible();
   await presentable(page);
@@ -46,7 +46,7 @@ test("a lost host comes first, and leads to the plan with what it would lose", a
   await expect(card(page, "Start a run")).toContainText("billing, back to");
   await presentable(page);
   await button(page, "Start unplanned run").click();
-  await expect(page.getByRole("dialog")).toContainText(/billing.*since its last contact, \d.*Cut it off/);
+  await expect(page.getByRole("dialog")).toContainText(/billing.*since its last contact, \d.*Isolate it/);
   await presentable(page);
 
   await site.start("s1");
@@ -63,7 +63,7 @@ test("without a majority no failover is offered, and nothing waits silently", as
   await button(page, "Start unplanned failover").click();
   await dialog.getByLabel("Type wiki to confirm").fill("wiki");
   await button(dialog, "Start unplanned failover").click();
-  await expect(dialog).toContainText("The site has not finished yet");
+  await expect(dialog).toContainText("The operation has not finished yet");
   const withdrawn = page.waitForEvent("requestfailed", (request) => request.url().endsWith("UnplannedFailover"));
   await button(dialog, "Stop waiting").click();
   await withdrawn;
@@ -71,15 +71,15 @@ test("without a majority no failover is offered, and nothing waits silently", as
 
   await site.kill("t2");
   await site.kill("t3");
-  await expect(dialog).toContainText("Most nodes of this site are missing");
+  await expect(dialog).toContainText("The secondary site has no quorum");
   await expect(button(dialog, "Start unplanned failover")).toBeDisabled();
   await presentable(page);
   await button(dialog, "Back").click();
   await expect(button(page, "Start unplanned failover")).toBeDisabled();
   await page.getByRole("link", { name: "Site", exact: true }).click();
-  await expect(card(page, "Policies")).toContainText("most nodes of this site are missing");
+  await expect(card(page, "Policies")).toContainText("while the secondary site has no quorum");
   await expect(page.getByText("Loading…")).toHaveCount(0);
-  await expect(card(page, "Silent hosts")).toBeHidden();
+  await expect(card(page, "Unreachable hosts")).toBeHidden();
   await page.unrouteAll({ behavior: "ignoreErrors" });
   await Promise.all([site.start("t2"), site.start("t3")]);
 });

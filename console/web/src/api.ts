@@ -7,10 +7,7 @@ import { readSession } from "./session";
 
 async function send(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
   const response = await fetch(input, init).catch(() => {
-    throw new ConnectError(
-      "The node does not answer. What you asked for may or may not have reached it.",
-      Code.Unavailable,
-    );
+    throw new ConnectError("The node does not respond. Your request may or may not have reached it.", Code.Unavailable);
   });
   if (response.status === 401) void readSession();
   return response;
@@ -33,7 +30,7 @@ const stoppable: Interceptor = (next) => async (request) => {
   } catch (error) {
     if (!signal.aborted) throw error;
     throw new ConnectError(
-      "You stopped waiting. If the site had begun already, it goes on: look at the page before you try again.",
+      "You stopped waiting. If the operation had already started, it continues: check the page before you try again.",
       Code.Canceled,
     );
   }

@@ -3,8 +3,9 @@ import { computed } from "@preact/signals";
 import type { Group } from "./gen/admin/v1/admin_pb";
 import { atSecondary, stateName, suffers } from "./group";
 import { groups, noMajority } from "./live";
+import { GroupState } from "./states";
 
-const atPrimary = (group: Group) => !atSecondary(group) && group.state !== "Unprotected";
+const atPrimary = (group: Group) => !atSecondary(group) && group.state !== GroupState.unprotected;
 
 /**
  * The hosts that should be replicating and are not heard, each with the groups whose production it
@@ -26,5 +27,5 @@ export const unheard = (group: Group) =>
 /** The state for a heading or a row: a group is not called protected while its host is silent. */
 export function condition(group: Group): string {
   if (!unheard(group)) return stateName(group);
-  return group.state === "Protected" ? "No contact" : `${stateName(group)}, no contact`;
+  return group.state === GroupState.protected ? "No contact" : `${stateName(group)}, no contact`;
 }

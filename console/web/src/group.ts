@@ -1,12 +1,13 @@
 // What the status of a group means.
 import { duration } from "./format";
 import type { Group } from "./gen/admin/v1/admin_pb";
+import { GroupState } from "./states";
 
 const states: Record<string, string> = {
   InitialSync: "First copy",
   ResyncRequired: "Needs resync",
-  FailingOver: "Moving",
-  FailoverCommitPending: "Awaits commit",
+  FailingOver: "Failover in progress",
+  FailoverCommitPending: "Awaiting commit",
   FailedOver: "Failed over",
   ReverseReplicating: "Replicating back",
 };
@@ -21,7 +22,7 @@ export const atSecondary = (group: Group) => group.writer.startsWith("target/");
 export function atOneSite(group: Group): boolean {
   const { reverse } = group;
   if (!atSecondary(group)) return false;
-  if (group.state !== "ReverseReplicating") return true;
+  if (group.state !== GroupState.reverseReplicating) return true;
   return !!reverse && (!reverse.connected || reverse.bytesCopied < reverse.bytesToCopy);
 }
 
@@ -46,4 +47,10 @@ export function redundancy({ redundancy: r }: Group): string {
   if (r?.lostSegments) return "Segments lost";
   if (r?.bareSegments || !r?.parity) return "None";
   return r.degradedSegments ? "Degraded" : "Full";
+}
+
+/** What the page of a group passes to each of its tabs. */
+export interface GroupProps {
+  group: Group;
+  query: URLSearchParams;
 }

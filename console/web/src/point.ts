@@ -28,7 +28,7 @@ export function pointSpec(at: string): PointSpec {
   const ms = timeOf(at);
   if (ms) return create(PointSpecSchema, { at: { case: "time", value: timestampFromMs(ms) } });
   throw new Error(
-    `"${at}" names no recovery point. Write a time such as 2026-03-01 14:03:07, or a position such as 1:48211.`,
+    `"${at}" is not a recovery point. Enter a time such as 2026-03-01 14:03:07, or a position such as 1:48211.`,
   );
 }
 

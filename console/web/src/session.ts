@@ -18,7 +18,7 @@ interface Refusal {
 const words = ({ message, hint }: Refusal) =>
   message && hint ? `${message}${message.endsWith(".") ? "" : ";"} ${hint}` : message;
 
-const unreachable = "The node does not answer. Try again, or open the console of another node.";
+const unreachable = "The node does not respond. Try again, or open the console of another node.";
 
 export async function readSession(problem?: string): Promise<void> {
   const before = session.value;

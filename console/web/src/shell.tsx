@@ -56,9 +56,7 @@ export function Shell({ person }: { person: Person }) {
         {lost.value && <Lost />}
         {!may("operate") && (
           <div class="screen-only">
-            <Notice tone="plain">
-              Your role is {person.role}. Actions that need the role operator are switched off.
-            </Notice>
+            <Notice tone="plain">Your role is {person.role}. Actions that need the role operator are disabled.</Notice>
           </div>
         )}
         {noMajority.value && sections[path[0] ?? ""] === "Plans" && <NoMajority />}
@@ -92,7 +90,7 @@ function Lost() {
           This page shows the site as of <Time at={heard.value} />.{" "}
         </>
       )}
-      The console keeps trying. If this node stays down, open the console of another one.
+      The console keeps trying. If this node stays down, open the console of another node.
     </div>
   );
 }

@@ -2,6 +2,7 @@
 import { api } from "../api";
 import { bytes, sentence } from "../format";
 import type { FileEntry, ListFilesResponse } from "../gen/admin/v1/files_pb";
+import type { GroupProps } from "../group";
 import { useLoad } from "../load";
 import { go, href } from "../router";
 import { may } from "../session";
@@ -9,7 +10,6 @@ import { Card, Table } from "../ui/layout";
 import { Answer, Empty, Notice } from "../ui/notice";
 import { StateOf } from "../ui/point";
 import { Time } from "../ui/time";
-import type { GroupProps } from "./group";
 import { GoTo } from "./timeline/point";
 
 const encode = (name: Uint8Array) =>
@@ -24,7 +24,7 @@ export function Files(props: GroupProps) {
   if (may("operate")) return <Browser {...props} />;
   return (
     <Card title="Files">
-      <Empty>Files are the protected data itself. To see them needs the role operator.</Empty>
+      <Empty>Files contain the protected data, so browsing them requires the role operator.</Empty>
     </Card>
   );
 }
@@ -51,7 +51,7 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
       return (
         <>
           {shown}
-          <small>{sentence(entry.problem)}. Open the point as a test to mount it.</small>
+          <small>{sentence(entry.problem)}. To mount the disk, open the recovery point as a test.</small>
         </>
       );
     if (entry.kind === "link")

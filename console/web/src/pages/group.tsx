@@ -6,6 +6,7 @@ import type { Group } from "../gen/admin/v1/admin_pb";
 import { allows, atOneSite, atSecondary, rpo, writer } from "../group";
 import { groups } from "../live";
 import { href, route } from "../router";
+import { GroupState } from "../states";
 import { Action } from "../ui/action";
 import { Heading, Tabs } from "../ui/layout";
 import { Notice } from "../ui/notice";
@@ -18,11 +19,6 @@ import { mend } from "./remedy";
 import { SilentHosts } from "./silent";
 import { Timeline } from "./timeline";
 import { Way } from "./way";
-
-export interface GroupProps {
-  group: Group;
-  query: URLSearchParams;
-}
 
 const pages = { Timeline, Failover, Files };
 
@@ -51,7 +47,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         <State of={group.health?.level} />
         <span>
           {condition(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site
-          {group.machine && ` · machine ${group.machine.state}`}
+          {group.machine && ` · VM ${group.machine.state}`}
         </span>
         {atOneSite(group) ? (
           <strong class="tinted warn">New writes are at one site only</strong>
@@ -80,7 +76,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
 
 /** Who has stopped the replication, and why. */
 function Standing({ group: { state, standing } }: { group: Group }) {
-  if (!standing?.by || (state !== "Paused" && state !== "Unprotected")) return null;
+  if (!standing?.by || (state !== GroupState.paused && state !== GroupState.unprotected)) return null;
   return (
     <Notice tone="plain">
       {state} by {who(standing.by)}, <Ago at={standing.since} />
@@ -100,7 +96,7 @@ function Pause({ group }: { group: Group }) {
       name={group.id}
       run={(fields) => api.pauseGroup({ group: group.id, reason: fields.get("reason") as string })}
     >
-      <p>Until you resume, new writes do not reach the other site: a disaster would lose them.</p>
+      <p>Until you resume, new writes are not replicated, and a disaster would lose them.</p>
       <label class="field">
         Reason
         <input name="reason" />

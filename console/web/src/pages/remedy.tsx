@@ -5,6 +5,7 @@ import type { Group } from "../gen/admin/v1/admin_pb";
 import { allows, suffers } from "../group";
 import { noMajority } from "../live";
 import { href } from "../router";
+import { GroupState } from "../states";
 import { Action } from "../ui/action";
 
 const siteTroubles = ["no-majority", "node-away", "no-room", "redundancy", "certificate"];
@@ -15,28 +16,28 @@ export function mend(group: Group) {
   if (allows(group, "Resume"))
     return (
       <Action key="resume" label="Resume" title={`Resume ${id}`} run={() => api.resumeGroup({ group: id })}>
-        <p>Replication goes on where the pause began.</p>
+        <p>Replication continues from where it was paused.</p>
       </Action>
     );
   if (allows(group, "Protect"))
     return (
       <Action key="protect" label="Protect" title={`Protect ${id}`} run={() => api.protectGroup({ group: id })}>
-        <p>All disks of the group are copied from {source} again. Recovery points that were kept stay.</p>
+        <p>All disks of the group are copied from {source} again. Existing recovery points are kept.</p>
       </Action>
     );
   if (allows(group, "Resynchronise") && (suffers(group, "resync-required") || suffers(group, "differs")))
     return [
-      suffers(group, "differs") && group.state === "Protected" && (
+      suffers(group, "differs") && group.state === GroupState.protected && (
         <Action
           key="repair"
-          label="Repair source"
+          label="Repair host"
           title={`Repair ${id} on ${source}`}
           name={id}
           run={() => api.verify({ group: id, repair: true })}
         >
           <p>
-            The secondary counts as right. The blocks of {source} that differ are rewritten. Their present content is
-            saved on {source} first.
+            The secondary site's data is treated as correct. Blocks on {source} that differ are saved on that host and
+            then overwritten.
           </p>
         </Action>
       ),
@@ -48,8 +49,8 @@ export function mend(group: Group) {
         run={() => api.resynchronise({ group: id })}
       >
         <p>
-          The disks of {source} count as right. They are read in full, and what differs is shipped. Older recovery
-          points stay.
+          The disks of {source} are treated as correct. They are read in full, and blocks that differ are sent to this
+          site. Older recovery points are kept.
         </p>
       </Action>,
     ];
@@ -62,11 +63,11 @@ const mayBeLost = (group: Group) => (unheard(group) || suffers(group, "silent"))
 function nextPage(group: Group): [label: string, address: string] | undefined {
   const failover = ["groups", group.id, "failover"];
   if (noMajority.value) return ["See the nodes", "#/site"];
-  if (group.job) return ["Follow", href(failover)];
+  if (group.job) return ["Show progress", href(failover)];
   if (allows(group, "Commit")) return ["Commit or cancel", href(failover)];
   if (suffers(group, "writer-down") || mayBeLost(group)) return ["Fail over", href(failover, { kind: "unplanned" })];
   if (allows(group, "ReverseReplicate")) return ["Replicate back", href(failover)];
-  if (group.state === "ReverseReplicating") return ["Fail back", href(failover)];
+  if (group.state === GroupState.reverseReplicating) return ["Fail back", href(failover)];
   const worst = group.health?.reasons[0];
   if (!worst) return undefined;
   return siteTroubles.includes(worst.code)

@@ -33,7 +33,7 @@ function Banner({ hosts, groups }: { hosts: string[]; groups: Group[] }) {
   const [last] = groups.flatMap(({ link }) => link?.lastContact ?? []).toSorted((a, b) => millis(b) - millis(a));
   const one = hosts.length === 1;
   return (
-    <section class="notice bad stack banner" aria-label="Silent hosts">
+    <section class="notice bad stack banner" aria-label="Unreachable hosts">
       <h2>
         <strong role="alert">
           No contact with {one ? "host" : "hosts"} {list(hosts)}
@@ -42,14 +42,14 @@ function Banner({ hosts, groups }: { hosts: string[]; groups: Group[] }) {
       <p>
         {last && (
           <>
-            Last heard <Ago at={last} />, at <Time at={last} />.{" "}
+            Last contact <Ago at={last} />, at <Time at={last} />.{" "}
           </>
         )}
         Nothing is replicated for {plural(groups.length, "group")}: {list(names(groups))}.
       </p>
       <p>
-        If only the network is down, replication catches up by itself. If {one ? "the host is" : "the hosts are"} lost,
-        fail over. The next page shows what would be lost.
+        If only the network is down, replication catches up automatically. If {one ? "the host is" : "the hosts are"}{" "}
+        lost, fail over. The next page shows what would be lost.
       </p>
       <div class="row">
         {plans.map(({ name }, i) => (
@@ -62,7 +62,7 @@ function Banner({ hosts, groups }: { hosts: string[]; groups: Group[] }) {
             Fail over {name}
           </a>
         ))}
-        {others.length > few && <span>and {others.length - few} more, each from its row in the overview</span>}
+        {others.length > few && <span>and {others.length - few} more: use their rows in the overview</span>}
       </div>
     </section>
   );

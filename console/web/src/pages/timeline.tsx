@@ -4,13 +4,13 @@ import { api } from "../api";
 import { now } from "../clock";
 import { dateTime, duration, plural, zone } from "../format";
 import type { GetTimelineResponse } from "../gen/admin/v1/timeline_pb";
+import type { GroupProps } from "../group";
 import { every } from "../live";
 import { useLoad } from "../load";
 import { timeOf } from "../point";
 import { href, replace } from "../router";
 import { Card } from "../ui/layout";
 import { Answer, Empty, Notice } from "../ui/notice";
-import type { GroupProps } from "./group";
 import { Chart } from "./timeline/chart";
 import { Events } from "./timeline/events";
 import { focus } from "./timeline/gestures";
@@ -76,7 +76,7 @@ export function Timeline({ group, query }: GroupProps) {
   if (past.value && !past.value.earliest)
     return (
       <Card title="Timeline">
-        <Empty>There is no recovery point. The first comes when the disks have been copied.</Empty>
+        <Empty>There are no recovery points yet. They appear when the first copy has finished.</Empty>
       </Card>
     );
 

@@ -41,7 +41,7 @@ export function Way({ group: { way } }: { group: Group }) {
   const used = way.relays.filter(({ inUse }) => inUse).map(({ name }) => name);
   const { entrusted } = way;
   return (
-    <Card title="Way of the writes">
+    <Card title="Replication path">
       <ol class="way">
         <Station kind="Host" name={first.from} />
         {first !== last && (
@@ -55,7 +55,7 @@ export function Way({ group: { way } }: { group: Group }) {
       </ol>
       {entrusted && (
         <p>
-          <strong>Would be lost with {used.length > 1 ? "both relays" : "the relay"}:</strong> the recovery points of{" "}
+          <strong>Held only by {used.length > 1 ? "the relays" : "the relay"}:</strong> the recovery points of{" "}
           {plural(entrusted.writes, "write")}
           {entrusted.since && (
             <>
@@ -63,7 +63,7 @@ export function Way({ group: { way } }: { group: Group }) {
               since <Time at={entrusted.since} />
             </>
           )}
-          . The host's disks have their result.
+          . The host's disks contain the latest data.
         </p>
       )}
     </Card>
@@ -80,15 +80,15 @@ export function Backlogs({ group: { id, way }, named }: { group: Group; named: b
           <Notice key={relay} tone="warn">
             <strong>
               Relay {relay} {writes > 0n ? `holds ${plural(writes, "write")}` : "may hold writes"}
-              {named && ` of ${id}`} that this site lacks.
+              {named && ` of ${id}`} that this site has not stored.
             </strong>{" "}
-            {silent ? "It is silent" : "It delivers them without the host"}
+            {silent ? "The relay does not respond" : "The relay delivers them even without the host"}
             {heard && (
               <>
                 , and last reported <Ago at={heard} />
               </>
             )}
-            . To have them in the newest point, wait until this notice is gone.
+            . To include these writes in the failover, wait until this notice disappears.
           </Notice>
         ))}
     </>

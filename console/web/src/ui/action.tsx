@@ -38,7 +38,7 @@ export function Action(props: Props) {
         disabled={!allowed || blocked || props.disabled || busy}
         aria-busy={busy}
         title={
-          !allowed ? "This needs the role operator." : blocked ? "Most nodes of this site are missing." : undefined
+          !allowed ? "This action needs the role operator." : blocked ? "The secondary site has no quorum." : undefined
         }
         onClick={click}
       >
@@ -54,8 +54,8 @@ export function Action(props: Props) {
 export function NoMajority() {
   return (
     <Notice tone="bad">
-      <strong>Most nodes of this site are missing.</strong> No failover or other change is possible until they are back.{" "}
-      <a href="#/site">See the nodes</a>
+      <strong>The secondary site has no quorum.</strong> No failover or other change is possible until more than half of
+      its nodes are up. <a href="#/site">See the nodes</a>
     </Notice>
   );
 }
@@ -65,7 +65,7 @@ function StillWaiting({ button }: { button?: boolean }) {
   if (!useSlow()) return null;
   return (
     <div class="notice info row" role="status">
-      The site has not finished yet.
+      The operation has not finished yet.
       {button && (
         <button type="button" onClick={stopWaiting}>
           Stop waiting

@@ -1,5 +1,6 @@
 // The checks that precede a failover or a failback.
 import { plural } from "../format";
+import { CheckResult } from "../states";
 import { Hint, Notice } from "./notice";
 
 export interface Check {
@@ -20,12 +21,12 @@ const aboutLoss = ["loss", "silent"];
 /** Failures come first, then warnings. Checks that passed are folded away. */
 export function Checks({ of }: { of: Check[] }) {
   const having = (result: string) => of.filter((check) => check.result === result && !aboutLoss.includes(check.name));
-  const passed = having("ok");
+  const passed = having(CheckResult.ok);
   return (
     <>
-      {[...having("failed"), ...having("warning")].map((check, i) => (
-        <Notice key={i} tone={check.result === "failed" ? "bad" : "warn"}>
-          <strong>{check.result === "failed" ? "Check failed:" : "Warning:"}</strong> {words(check)}
+      {[...having(CheckResult.failed), ...having(CheckResult.warning)].map((check, i) => (
+        <Notice key={i} tone={check.result === CheckResult.failed ? "bad" : "warn"}>
+          <strong>{check.result === CheckResult.failed ? "Check failed:" : "Warning:"}</strong> {words(check)}
           <Hint text={check.hint} />
         </Notice>
       ))}

@@ -44,8 +44,8 @@ export function Loading({ what = "Loading…" }: { what?: string }) {
   return (
     <Notice tone="warn">
       {noMajority.value
-        ? "This cannot be shown while most nodes of this site are missing. It appears when they are back."
-        : "The node has not answered yet. The console keeps waiting."}
+        ? "This cannot be shown while the secondary site has no quorum. It appears when enough nodes are back."
+        : "The node has not responded yet. The console keeps waiting."}
     </Notice>
   );
 }

@@ -5,12 +5,12 @@ import { count } from "../format";
 import { Notice } from "./notice";
 import { Time } from "./time";
 
-/** "The state of TIME (recovery point 1:6940)". Children replace the plain ID, for example by a link. */
+/** "The disks as of TIME (recovery point 1:6940)". Children replace the plain ID, for example by a link. */
 export function StateOf({ time, point, children }: { time?: Timestamp; point: string; children?: ComponentChildren }) {
   const [epoch, lsn] = point.split(":");
   return (
     <>
-      The state of{" "}
+      The disks as of{" "}
       <strong>
         <Time at={time} exact />
       </strong>{" "}

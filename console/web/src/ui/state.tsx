@@ -19,12 +19,12 @@ export function State({ of = "unknown" }: { of?: string }) {
 
 /** The site's hints name commands. These replace them where the console has a button for the command. */
 const hints: Record<string, string> = {
-  paused: "Resume it with the button above.",
-  unprotected: "Protect it with the button above.",
-  "commit-pending": "Commit or cancel it on the tab Failover.",
-  "failed-over": "Start reverse replication on the tab Failover.",
+  paused: "Resume replication with the button above.",
+  unprotected: "Protect the group with the button above.",
+  "commit-pending": "Commit or cancel the failover on the Failover tab.",
+  "failed-over": "Start reverse replication on the Failover tab.",
   "resync-required":
-    "If the host's disks are right, resynchronise with the button above. If they are lost, start an unplanned failover.",
+    "If the host's disks are intact, resynchronise with the button above. If they are lost, start an unplanned failover.",
 };
 
 export function Reasons({ of = [] }: { of?: HealthReason[] }) {

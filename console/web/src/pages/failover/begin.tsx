@@ -2,41 +2,41 @@
 import { useState } from "preact/hooks";
 import { api } from "../../api";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { allows, atSecondary, stateName, writer } from "../../group";
+import { allows, atSecondary, type GroupProps, stateName, writer } from "../../group";
 import { noMajority, site } from "../../live";
 import { useLoad } from "../../load";
 import { pointSpec, pointText } from "../../point";
+import { NodeState } from "../../states";
 import { Action, NoMajority } from "../../ui/action";
 import { Choice } from "../../ui/choice";
 import { Card } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
-import type { GroupProps } from "../group";
 import { Course, type Kind, Loss } from "./outlook";
 import { PointPicker } from "./picker";
 import { Preflight, usePreflight } from "./preflight";
 
 const kinds = {
-  test: { title: "Test", text: "Open a point alongside production. Nothing else changes.", operation: "TestFailover" },
+  test: { title: "Test", text: "Open a disposable copy. Production is not affected.", operation: "TestFailover" },
   planned: {
     title: "Planned",
-    text: "Both sites are up. Production moves without the loss of a write.",
+    text: "Both sites are up. Production moves and no writes are lost.",
     operation: "PlannedFailover",
   },
   unplanned: {
     title: "Unplanned",
-    text: "The primary is lost, or its data is bad. A point becomes production.",
+    text: "The host is lost or its data is bad. Production restarts from a recovery point.",
     operation: "UnplannedFailover",
   },
 };
 
 /** Why a failover of this kind cannot begin; nothing if it can. */
 function obstacle(group: Group, kind: Kind): string | undefined {
-  if (atSecondary(group)) return kind === "planned" ? "Production is at the secondary site already." : undefined;
-  if (!allows(group, kinds[kind].operation))
-    return `The group's state, ${stateName(group)}, allows no ${kind} failover.`;
+  if (atSecondary(group))
+    return kind === "planned" ? "The group has already failed over to the secondary site." : undefined;
+  if (!allows(group, kinds[kind].operation)) return `No ${kind} failover is possible in the state ${stateName(group)}.`;
   if (kind === "planned" && !group.link?.connected)
-    return `A planned failover needs ${writer(group)}, which does not answer. If it is lost, choose Unplanned.`;
+    return `A planned failover needs ${writer(group)}, which does not respond. If that host is lost, choose Unplanned.`;
   return undefined;
 }
 
@@ -53,7 +53,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
     [group.committed?.lsn],
   );
   const here = site.value?.node?.name ?? "";
-  const others = site.value?.cluster.filter(({ self, state }) => !self && state === "active") ?? [];
+  const others = site.value?.cluster.filter(({ self, state }) => !self && state === NodeState.active) ?? [];
   const refusal = obstacle(group, kind);
   // The very write that the operator was shown; but the newest is that of the last moment.
   const exact = kind === "planned" || at === "latest" ? "latest" : point.value?.point;
@@ -114,7 +114,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
           {group.machine && (
             <label>
               <input type="checkbox" checked={boot} onChange={(event) => setBoot(event.currentTarget.checked)} /> Start
-              the machine
+              the VM
             </label>
           )}
         </div>

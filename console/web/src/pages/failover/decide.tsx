@@ -19,33 +19,34 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
   const point = position(promotion?.position);
   const opened = useLoad((o) => api.resolvePoint({ group: id, point }, o), [id, point]).value;
   const [other, setOther] = useState(at ?? "latest");
-  const commit = <p>Point {point} becomes final: no other can be chosen, and the way home is a failback.</p>;
-  const off = placed(group) && " The machine at the secondary site is switched off.";
+  const commit = <p>Point {point} becomes final: you cannot choose another, and only a failback undoes this.</p>;
+  const off = placed(group) && " The VM at the secondary site will be powered off.";
   const change = (
     <p>
-      Another point opens instead. Production loses all that {source} wrote after that point, and what was written on{" "}
-      {writer(group)} since the failover.{off}
+      Another recovery point is opened instead. Production loses everything that {source} wrote after that point, and
+      everything written on {writer(group)} since the failover.{off}
     </p>
   );
   const cancel = (
     <p>
-      {source} goes on where it was. What was written on {writer(group)} leaves production. It is kept, and can be
-      opened from the timeline.{off}
+      {source} continues with its own data. Writes made on {writer(group)} are removed from production, but are kept and
+      can be opened from the timeline.{off}
     </p>
   );
   return (
     <Card title="Check the disks, then decide">
       {at && at !== point && (
         <Notice tone="warn">
-          <strong>Production has point {point} already.</strong> To open {at}, use Change point before you commit.
+          <strong>The failover has already opened point {point}.</strong> To open {at}, use Change point before you
+          commit.
         </Notice>
       )}
       <Facts
         of={{
           "Production on": writer(group),
           "Recovery point": point,
-          "State of": <Time at={opened?.time} exact />,
-          Lost: planned && "No write that had reached the disks",
+          "Disks as of": <Time at={opened?.time} exact />,
+          "Lost writes": planned && "None that had reached the disks",
         }}
       />
       <Warnings of={opened?.warnings ?? []} />
@@ -79,7 +80,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
           <PointPicker group={id} at={other} onChange={setOther} />
           {group.machine && (
             <label>
-              <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the machine from that point
+              <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the VM from that point
             </label>
           )}
         </Action>

@@ -6,7 +6,7 @@ export function Disks({ disks = [], node }: { disks?: Disk[]; node: string }) {
   if (!disks.some((disk) => disk.uri))
     return (
       <small>
-        <code>redoubt disk list</code> on {node} shows the addresses of the disks.
+        Run <code>redoubt disk list</code> on {node} to see the addresses of the disks.
       </small>
     );
   return (

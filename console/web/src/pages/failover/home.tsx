@@ -12,12 +12,12 @@ import { Preflight, usePreflight } from "./preflight";
 export function Home({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
   const { id, source } = group;
   return (
-    <Card title="The way home">
+    <Card title="Return to the primary site">
       <p>Production is on {writer(group)}, at the secondary site.</p>
       <Disks disks={group.disks} node={writer(group)} />
       {allows(group, "ReverseReplicate") ? (
         <Notice tone="warn">
-          <strong>No other site has the new writes.</strong> Replicate back as soon as {source} runs.
+          <strong>New writes exist only at this site.</strong> Replicate back as soon as {source} is running.
         </Notice>
       ) : (
         <CatchingUp source={source} reverse={group.reverse} />
@@ -27,7 +27,7 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
           <Action label="Replicate back" kind="primary" name={id} run={() => api.reverseReplicate({ group: id })}>
             <p>
               The disks of {source} are overwritten where they differ from production. Writes that only {source} has are
-              saved there first, so they can still be recovered.
+              first saved on that host, so they can still be recovered.
             </p>
           </Action>
         )}
@@ -40,13 +40,13 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
           run={async () => warn((await api.failback({ group: id })).warnings)}
         >
           <p>
-            When {source} has caught up, the disks on {writer(group)} close and {source} takes writes again. No write is
-            lost.
+            When {source} has caught up, the disks on {writer(group)} close and {source} accepts writes again. No writes
+            are lost.
           </p>
           <Notice tone="warn">
             {placed(group)
-              ? `A machine that runs is shut down first, and starts again on ${source}.`
-              : `First stop or unmount what uses the disks on ${writer(group)}: what it has not written out stays behind.`}
+              ? `If the VM is running, it is shut down first and started again on ${source}.`
+              : `First stop the applications on ${writer(group)} and unmount the disks: data not yet flushed is lost.`}
           </Notice>
           <FailbackChecks group={group} />
         </Action>
@@ -70,27 +70,27 @@ function CatchingUp({ source, reverse }: { source: string; reverse?: Reverse }) 
   if (reverse.inSync)
     return (
       <Notice tone="good">
-        <strong>{source} is in sync.</strong> Its content is proven equal, and a failback will be short.
+        <strong>{source} is in sync.</strong> Its disks are verified, so a failback will be quick.
       </Notice>
     );
   const { proof } = reverse;
   if (proof?.error)
     return (
       <Notice tone="warn">
-        <strong>{source} is not proven equal to production.</strong>
+        <strong>The disks of {source} could not be verified against production.</strong>
         <Hint text={proof.error} />
       </Notice>
     );
   if (proof?.allBlocks)
     return (
       <div>
-        Proving that {source} equals production.
-        <Progress label="Proof of content" done={proof.doneBlocks} total={proof.allBlocks} />
+        Verifying that the disks of {source} match production.
+        <Progress label="Verification" done={proof.doneBlocks} total={proof.allBlocks} />
       </div>
     );
   return (
     <div>
-      {source} has {bytes(reverse.bytesCopied)} of the {bytes(reverse.bytesToCopy)} that differed.
+      {source} has received {bytes(reverse.bytesCopied)} of the {bytes(reverse.bytesToCopy)} that differed.
       <Progress label="Reverse replication" done={reverse.bytesCopied} total={reverse.bytesToCopy} />
     </div>
   );

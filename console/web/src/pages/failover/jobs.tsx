@@ -2,6 +2,7 @@
 import { api } from "../../api";
 import { duration, sentence, who } from "../../format";
 import type { Job } from "../../gen/admin/v1/job_pb";
+import { WorkState } from "../../states";
 import { Action } from "../../ui/action";
 import { Card, Progress, Table } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
@@ -9,21 +10,21 @@ import { State, Step } from "../../ui/state";
 import { Ago, Time, took } from "../../ui/time";
 
 const titles: Record<string, string> = {
-  ship: "Catch up with the primary",
-  quiesce: "Stop the writers",
+  ship: "Catch up with the host",
+  quiesce: "Stop writes on the host",
   drain: "Store the last writes",
   compare: "Compare both sites",
-  promote: "Move the right to write",
+  promote: "Make this site the writer",
   export: "Open the disks",
-  commit: "Make the point final",
-  cancel: "Give production back",
-  close: "Close the disks at the secondary",
-  reverse: "Turn replication round",
-  connect: "Reach the primary",
-  "catch-up": "Let the primary catch up",
-  switch: "Ship the last writes and switch",
-  writer: "Open the disks at the primary",
-  resume: "Let the primary write again",
+  commit: "Make the recovery point final",
+  cancel: "Return production to the host",
+  close: "Close the disks at the secondary site",
+  reverse: "Start reverse replication",
+  connect: "Connect to the host",
+  "catch-up": "Let the host catch up",
+  switch: "Send the last writes and switch over",
+  writer: "Open the disks on the host",
+  resume: "Resume writes on the host",
 };
 
 const kindName = ({ kind }: Job) => (kind === "reverse" ? "Reverse replication" : sentence(kind.replace("-", " ")));
@@ -31,8 +32,11 @@ const kindName = ({ kind }: Job) => (kind === "reverse" ? "Reverse replication" 
 export function JobSteps({ job }: { job: Job }) {
   const done = new Map(job.steps.map((step) => [step.step, step.note]));
   const steps = [...new Set([...job.plan, ...done.keys(), job.step])].filter(Boolean);
-  const stateOf = (step: string) =>
-    done.has(step) ? "done" : step === job.step ? "running" : job.ended ? "skipped" : "pending";
+  function stateOf(step: string): string {
+    if (done.has(step)) return WorkState.done;
+    if (step === job.step) return WorkState.running;
+    return job.ended ? WorkState.skipped : WorkState.pending;
+  }
   return (
     <Card
       title={kindName(job)}
@@ -43,7 +47,7 @@ export function JobSteps({ job }: { job: Job }) {
       }
     >
       <p class="muted">
-        Begun <Ago at={job.began} />
+        Started <Ago at={job.began} />
         {job.by && ` by ${who(job.by)}`}.
         {job.pausedMs > 0n && ` Write downtime: ${duration(Number(job.pausedMs) / 1000)}.`}
       </p>
@@ -61,15 +65,15 @@ export function JobSteps({ job }: { job: Job }) {
           <Hint text={job.hint} />
         </Notice>
       )}
-      {job.state === "running" && (
+      {job.state === WorkState.running && (
         <div class="row">
           <Action
             key={String(job.id)}
-            label="Call off"
+            label="Cancel job"
             name={job.group}
             run={() => api.cancelJob({ group: job.group, id: job.id })}
           >
-            <p>The job ends. If production has not moved yet, it stays where it is.</p>
+            <p>The job is cancelled. If production has not moved yet, it stays where it is.</p>
           </Action>
         </div>
       )}
@@ -91,9 +95,9 @@ export function History({ jobs }: { jobs: Job[] }) {
               <small>{job.error}</small>
             </>
           ),
-          By: (job) => who(job.by) || "The site itself",
-          Begun: (job) => <Time at={job.began} />,
-          Took: (job) => took(job.began, job.ended),
+          By: (job) => who(job.by) || "Automatic",
+          Started: (job) => <Time at={job.began} />,
+          Duration: (job) => took(job.began, job.ended),
         }}
       />
     </Card>

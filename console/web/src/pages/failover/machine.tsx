@@ -20,7 +20,7 @@ export function Machine({ group, placement }: { group: string; placement: Placem
   const { state, proof, readyAfter, problem } = placement;
   const test = placement.kind === "test" ? placement.export : "";
   return (
-    <Card title={test ? `Machine of ${test}` : "Machine"} actions={<State of={state} />}>
+    <Card title={test ? `VM of ${test}` : "Virtual machine"} actions={<State of={state} />}>
       {problem && (
         <Notice tone="warn">
           <strong>{sentence(problem)}</strong>
@@ -33,21 +33,21 @@ export function Machine({ group, placement }: { group: string; placement: Placem
             of={{
               Runner: placement.runner,
               Domain: placement.domain,
-              "Proof of boot": proof,
+              "Readiness test": proof,
               "Ready after": readyAfter && duration(seconds(readyAfter)),
               "Isolated network": placement.network,
-              "Left out": placement.leftOut.join(", "),
+              "Omitted from the VM": placement.leftOut.join(", "),
             }}
           />
           {startable.includes(state) && (
             <div class="row">
               <Action
-                label="Start machine"
+                label="Start VM"
                 kind="primary"
                 name={test ? undefined : group}
                 run={() => api.startMachine({ group, export: test })}
               >
-                <p>It boots from its disks as they are now.</p>
+                <p>The VM boots from the current state of its disks.</p>
               </Action>
             </div>
           )}
@@ -60,7 +60,7 @@ export function Machine({ group, placement }: { group: string; placement: Placem
 
 function LiveScreen({ group, test }: { group: string; test: string }) {
   const shot = useLoad((o) => api.getScreenshot({ group, export: test }, o), [group, test], [every(3)]);
-  return <Screen shot={shot} label="The machine's screen now" />;
+  return <Screen shot={shot} label="Current screen of the VM" />;
 }
 
 /** The newest recovery check that started the machine. */
@@ -82,7 +82,7 @@ export function BootProof({ group: { id: group, lastCheck } }: { group: Group })
               Checked: <Time at={check.time} />,
               Point: position(check),
               Runner: runner,
-              "Proof of boot": proof,
+              "Readiness test": proof,
               "Ready after": readyAfter && duration(seconds(readyAfter)),
             }}
           />
@@ -95,7 +95,7 @@ export function BootProof({ group: { id: group, lastCheck } }: { group: Group })
 
 function CheckedScreen({ group, check }: { group: string; check: string }) {
   const shot = useLoad((o) => api.getScreenshot({ group, check }, o), [group, check]);
-  return <Screen shot={shot} label="The machine's screen as the check saw it" />;
+  return <Screen shot={shot} label="Screen of the VM during the check" />;
 }
 
 function Screen({ shot, label }: { shot: Loaded<{ png: Uint8Array }>; label: string }) {

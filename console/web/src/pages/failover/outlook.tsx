@@ -3,6 +3,7 @@ import { list, plural } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
 import { atSecondary, writer } from "../../group";
+import { GroupState } from "../../states";
 import { Notice } from "../../ui/notice";
 import { Ago, Time } from "../../ui/time";
 import { Backlogs } from "../way";
@@ -11,22 +12,22 @@ export type Kind = "test" | "planned" | "unplanned";
 
 export function Course({ group, kind, node, boots }: { group: Group; kind: Kind; node: string; boots: boolean }) {
   const from = writer(group);
-  const there = boots ? `${node}, and the machine starts` : node;
+  const there = boots ? `${node}, and the VM starts` : node;
   const steps = {
     test: [
-      `The point opens as writable disks on ${node}.`,
-      boots ? "The machine starts on an isolated network." : "You look at them, or start applications on them.",
-      "You end the test, and what it wrote is thrown away.",
+      `The recovery point opens as writable disks on ${node}.`,
+      boots ? "The VM starts on an isolated network." : "You inspect the disks or run applications on them.",
+      "You end the test, and its writes are discarded.",
     ],
     planned: [
-      `${from} ${group.machine ? "shuts the machine down" : "stops taking writes"}, and ships the rest.`,
+      `${from} ${group.machine ? "shuts the VM down" : "stops accepting writes"} and sends its last writes.`,
       `The disks open as production on ${there}.`,
-      `You commit, or cancel and go on at ${from}.`,
+      `You commit, or cancel and continue on ${from}.`,
     ],
     unplanned: [
-      `${from} loses the right to write.`,
-      `The point opens as production on ${there}.`,
-      atSecondary(group) ? "That is final: no other point can be chosen." : "You commit, try another point, or cancel.",
+      `${from} is fenced: its disks become read-only.`,
+      `The recovery point opens as production on ${there}.`,
+      atSecondary(group) ? "You cannot choose another point afterwards." : "You commit, try another point, or cancel.",
     ],
   };
   return (
@@ -43,16 +44,16 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
   if (kind === "test")
     return (
       <Notice tone="good">
-        <strong>Nothing is lost.</strong> Production and replication go on.
+        <strong>Nothing is lost.</strong> Production and replication continue.
       </Notice>
     );
   if (kind === "planned")
     return (
       <Notice tone="info">
-        <strong>No write is lost, or the failover is called off.</strong>{" "}
+        <strong>No writes are lost: if any would be, the failover is cancelled.</strong>{" "}
         {group.machine
-          ? "The machine is down from its shutdown until it has booted at the secondary site."
-          : `First stop or unmount what uses the disks on ${from}, unless a hook freezes it: what it has not written out stays behind, and it is disconnected.`}
+          ? "The VM is down from its shutdown until it has booted at the secondary site."
+          : `First stop the applications on ${from} and unmount the disks, unless a hook freezes them. They are disconnected, and data not yet flushed is lost.`}
       </Notice>
     );
   if (!point) return null;
@@ -72,7 +73,7 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
   const from = writer(group);
   const { head, committed, link, machine } = group;
   const unreplicated = (head?.lsn ?? 0n) - (committed?.lsn ?? 0n);
-  const uncounted = !head || group.gap || ["ResyncRequired", "Unprotected"].includes(group.state);
+  const uncounted = !head || group.gap || [GroupState.resyncRequired, GroupState.unprotected].includes(group.state);
   return (
     <ul>
       {point?.onBranch && <li>Everything since the earlier failover that left this point behind.</li>}
@@ -84,20 +85,19 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
       )}
       {machine?.critical && (
         <li>
-          Data that the points may lack, as {machine.host} last reported: {machine.problem}.
+          Data that may be missing from the recovery points. {machine.host} last reported: {machine.problem}.
         </li>
       )}
       {uncounted && (
         <li>
-          All else that {from} has written after {point ? <Time at={point.time} /> : "the point"}: this site cannot
-          count it.
+          All other writes by {from} after {point ? <Time at={point.time} /> : "the recovery point"} (number unknown).
         </li>
       )}
       {link?.connected ? (
-        <li>Whatever {from} writes until it hears of the failover.</li>
+        <li>Anything that {from} writes until it learns of the failover.</li>
       ) : (
         <li>
-          Whatever {from} has written since its last contact
+          Anything that {from} has written since its last contact
           {link?.lastContact && (
             <>
               , <Time at={link.lastContact} /> (<Ago at={link.lastContact} />)
@@ -129,15 +129,15 @@ export function Cautions({ groups }: { groups: Group[] }) {
       {answering.length > 0 && (
         <Notice tone="warn">
           <strong>
-            {list(answering)} still {answering.length > 1 ? "answer" : "answers"}.
+            {list(answering)} {answering.length > 1 ? "are" : "is"} still online.
           </strong>{" "}
-          This takes the disks from running applications. A planned failover loses nothing.
+          An unplanned failover takes the disks away from running applications. A planned failover loses nothing.
         </Notice>
       )}
       {silent.length > 0 && (
         <Notice tone="warn">
-          <strong>{list(silent)} may still be running.</strong> Cut {silent.length > 1 ? "them" : "it"} off before users
-          work at the secondary site.
+          <strong>{list(silent)} may still be running.</strong> Isolate {silent.length > 1 ? "them" : "it"} before users
+          start working at the secondary site.
         </Notice>
       )}
     </>

@@ -6,13 +6,13 @@ import { api } from "../../api";
 import { sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { Job } from "../../gen/admin/v1/job_pb";
-import { allows, atSecondary, suffers } from "../../group";
+import { allows, atSecondary, type GroupProps, suffers } from "../../group";
 import { changed } from "../../live";
 import { useLoad } from "../../load";
 import { href, replace } from "../../router";
+import { GroupState, WorkState } from "../../states";
 import { Notice, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
-import type { GroupProps } from "../group";
 import { Begin } from "./begin";
 import { Decide } from "./decide";
 import { Home } from "./home";
@@ -26,14 +26,14 @@ const stages = ["Choose", "Fail over", "Commit", "Replicate back", "Fail back"] 
 function stageOf(group: Group): (typeof stages)[number] {
   if (allows(group, "Commit")) return "Commit";
   if (group.job?.kind.endsWith("failover")) return "Fail over";
-  if (group.job?.kind === "failback" || group.state === "ReverseReplicating") return "Fail back";
+  if (group.job?.kind === "failback" || group.state === GroupState.reverseReplicating) return "Fail back";
   return atSecondary(group) ? "Replicate back" : "Choose";
 }
 
 /** Whether a job has given production a point, or is about to. One that failed later has, too. */
 const promotes = ({ kind, state, steps }: Job) =>
   /failover|change/.test(kind) &&
-  (state === "done" || state === "running" || steps.some(({ step }) => step === "promote"));
+  (state === WorkState.done || state === WorkState.running || steps.some(({ step }) => step === "promote"));
 
 export function Failover({ group, query }: GroupProps) {
   const [warnings, warn] = useState<string[]>([]);
@@ -44,7 +44,7 @@ export function Failover({ group, query }: GroupProps) {
   const committed = stage === "Replicate back" || stage === "Fail back";
   const productionLost = committed && (suffers(group, "writer-down") || suffers(group, "failed"));
   const planned = jobs.concat(group.job ?? []).findLast(promotes)?.kind === "planned-failover";
-  const cancelled = jobs.findLast(({ state }) => state === "done")?.kind === "cancel";
+  const cancelled = jobs.findLast(({ state }) => state === WorkState.done)?.kind === "cancel";
   const opened = useRef(group.epoch);
   useLayoutEffect(() => {
     // Production has moved: the point of this failover must not be offered for the next.

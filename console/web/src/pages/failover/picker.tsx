@@ -10,8 +10,8 @@ export function PointPicker({ group, at, onChange }: { group: string; at: string
   const [typing, setTyping] = useState(false);
   const bookmarks = useLoad((o) => api.listBookmarks({ group }, o), [group], [every(5)]).value?.bookmarks ?? [];
   const known = new Map([
-    ["latest", "The newest"],
-    ["latest-app", "The newest that is application-consistent"],
+    ["latest", "Latest"],
+    ["latest-app", "Latest application-consistent"],
   ]);
   for (const { name, epoch, lsn, time } of bookmarks)
     known.set(`${epoch}:${lsn}`, `Bookmark ${name}${time ? `, ${dateTime(millis(time))}` : ""}`);
@@ -32,7 +32,7 @@ export function PointPicker({ group, at, onChange }: { group: string; at: string
               {text}
             </option>
           ))}
-          <option value="">Another time or write…</option>
+          <option value="">Another time or position…</option>
         </select>
       </label>
       {other && (

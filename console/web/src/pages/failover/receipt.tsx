@@ -33,18 +33,18 @@ function Lost({ receipt }: { receipt: LossReceipt }) {
       ) : (
         <Notice tone="warn">
           <strong>{records ? `At least ${plural(records, "write")} lost.` : "No loss is known so far."}</strong> The
-          rest is known when the old primary is back.
+          exact number is known once the protected host is back.
         </Notice>
       )}
       <Facts
         of={{
           "Failed over to point": position(receipt.fork),
-          "Newest point at the primary": position(receipt.oldHead),
-          "Lost from": receipt.firstTime && <Time at={receipt.firstTime} exact />,
-          "Lost until": receipt.lastTime && <Time at={receipt.lastTime} exact />,
-          "Nothing is known since": receipt.unknownSince && <Time at={receipt.unknownSince} exact />,
+          "Last known write on the host": position(receipt.oldHead),
+          "First lost write": receipt.firstTime && <Time at={receipt.firstTime} exact />,
+          "Last lost write": receipt.lastTime && <Time at={receipt.lastTime} exact />,
+          "Writes unknown since": receipt.unknownSince && <Time at={receipt.unknownSince} exact />,
           Disks: disks.map((disk) => `${disk.name}: ${bytes(disk.bytes)}`).join(", "),
-          "Kept at the primary in": receipt.branch,
+          "Saved on the host as branch": receipt.branch,
         }}
       />
       {writes.length > 0 && (
@@ -64,7 +64,7 @@ function Lost({ receipt }: { receipt: LossReceipt }) {
           />
           {receipt.truncated && (
             <p class="muted">
-              These are the first: <code>redoubt failover receipt {receipt.group}</code> lists more.
+              Only the first writes are shown. Run <code>redoubt failover receipt {receipt.group}</code> to see more.
             </p>
           )}
         </details>

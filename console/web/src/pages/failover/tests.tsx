@@ -39,7 +39,7 @@ export function Tests({ group: { id: group, retention } }: { group: Group }) {
           Action: (test) => (
             <Action label="End test" local run={() => api.cleanupTest({ group, id: test.name })}>
               <p>
-                The disks of {test.name} close, and what was written to them is thrown away. Production is not touched.
+                The disks of {test.name} are closed, and all writes to them are discarded. Production is not affected.
               </p>
             </Action>
           ),

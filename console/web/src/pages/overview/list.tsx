@@ -84,7 +84,7 @@ function Row({ group, index, lags = [], step }: { group: Group; index: number; l
         </a>
         <small>
           {condition(group)} ·{" "}
-          {machine ? `machine ${machine.state}` : bytes(group.disks.reduce((sum, disk) => sum + disk.size, 0n))}
+          {machine ? `VM ${machine.state}` : bytes(group.disks.reduce((sum, disk) => sum + disk.size, 0n))}
         </small>
       </td>
       <td>

@@ -7,6 +7,7 @@ import { bytes, count, list, plural } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { atOneSite, atSecondary, lag, rpo, writer } from "../../group";
 import { groups, site } from "../../live";
+import { Health, NodeState } from "../../states";
 import { Card, Heading } from "../../ui/layout";
 import { Empty, type Tone } from "../../ui/notice";
 import { Reasons, toneOf } from "../../ui/state";
@@ -15,7 +16,7 @@ import { GroupList } from "./list";
 import { Waiting } from "./waiting";
 
 const names = new Intl.Collator("en", { numeric: true });
-const rank = (group: Group) => ["Critical", "Warning", "Normal"].indexOf(group.health?.level ?? "");
+const rank = (group: Group) => [Health.critical, Health.warning, Health.normal].indexOf(group.health?.level ?? "");
 
 // Not by RPO: rows would change places under the pointer.
 const worstFirst = (a: Group, b: Group) => rank(a) - rank(b) || names.compare(a.id, b.id);
@@ -85,19 +86,19 @@ function Summary({ all }: { all: Group[] }) {
   const at = (level: string) => all.filter((group) => group.health?.level === level).length;
   const silent = all.filter(unheard).length;
   const disks = all.flatMap((group) => group.disks);
-  const nodes = site.value?.cluster.filter((node) => node.state !== "removed") ?? [];
+  const nodes = site.value?.cluster.filter((node) => node.state !== NodeState.removed) ?? [];
   const up = nodes.filter((node) => node.alive).length;
   return (
     <dl class="tiles">
       <Tile
         name="Healthy groups"
         tone={silent ? "bad" : toneOf(all[0]?.health?.level)}
-        value={`${count(at("Normal"))} of ${count(all.length)}`}
+        value={`${count(at(Health.normal))} of ${count(all.length)}`}
       >
         {[
           silent && `${count(silent)} without contact`,
-          at("Critical") && `${count(at("Critical"))} critical`,
-          at("Warning") && `${count(at("Warning"))} with a warning`,
+          at(Health.critical) && `${count(at(Health.critical))} critical`,
+          at(Health.warning) && `${count(at(Health.warning))} with a warning`,
         ]
           .filter(Boolean)
           .join(", ") || "no warnings"}

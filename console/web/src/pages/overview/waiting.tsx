@@ -3,6 +3,7 @@ import { api } from "../../api";
 import { plural } from "../../format";
 import { changed } from "../../live";
 import { useLoad } from "../../load";
+import { HostState, WorkState } from "../../states";
 import { Notice } from "../../ui/notice";
 import { runAddress, runState } from "../plans/run";
 
@@ -10,20 +11,25 @@ export function Waiting() {
   const plans = useLoad((o) => api.listPlans({}, o), [], [changed.plans.value]).value?.plans ?? [];
   const hosts = useLoad((o) => api.listHosts({}, o), [], [changed.hosts.value]).value?.hosts ?? [];
   const runs = plans.flatMap((plan) => plan.runs);
-  const pending = hosts.filter((host) => host.state === "pending").length;
+  const pending = hosts.filter((host) => host.state === HostState.pending).length;
   return (
     <>
       {runs
-        .filter((run) => runState(run) === "waiting")
-        .map((run) => (
-          <Call key={run.id} text={`Run ${run.id} waits for a confirmation`} label="Answer" address={runAddress(run)} />
-        ))}
-      {runs
-        .filter((run) => run.state === "stopped")
+        .filter((run) => runState(run) === WorkState.waiting)
         .map((run) => (
           <Call
             key={run.id}
-            text={`Run ${run.id} has stopped at an error`}
+            text={`Run ${run.id} is waiting for confirmation`}
+            label="Answer"
+            address={runAddress(run)}
+          />
+        ))}
+      {runs
+        .filter((run) => run.state === WorkState.stopped)
+        .map((run) => (
+          <Call
+            key={run.id}
+            text={`Run ${run.id} has stopped after an error`}
             label="Resume or cancel"
             address={runAddress(run)}
           />

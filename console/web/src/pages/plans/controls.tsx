@@ -16,14 +16,14 @@ export function Controls({ run }: { run: PlanRun }) {
     <>
       {next.includes("resume") && (
         <Action label="Resume" kind="primary" name={stake(run)} run={() => api.resumePlanRun({ id })}>
-          <p>The steps that failed are carried out again, and the run goes on.</p>
+          <p>The steps that failed are retried, and the run continues.</p>
         </Action>
       )}
       {next.includes("cleanup") && (
         <Action label="Clean up" kind="primary" run={() => api.cleanupPlanRun({ id })}>
           <p>
-            The cleanup scripts run, the disks of the test close, and what was written to them is thrown away. The
-            record stays.
+            The cleanup scripts run, the test disks are closed, and all writes to them are discarded. The record of the
+            run is kept.
           </p>
         </Action>
       )}
@@ -36,12 +36,12 @@ export function Controls({ run }: { run: PlanRun }) {
           <p>
             {run.kind === "test"
               ? "The test ends, and is cleaned up."
-              : "The run ends where it is. Groups that have moved stay where they are."}
+              : "The run stops at its current step. Groups that have already moved are not moved back."}
           </p>
           {run.kind !== "test" && run.direction === "failover" && (
             <label>
-              <input type="checkbox" name="undo" /> Instead, give the groups that are not committed back to their
-              primaries, without what was written since
+              <input type="checkbox" name="undo" /> Also move uncommitted groups back to their hosts, without the writes
+              made since the failover
             </label>
           )}
         </Action>
@@ -64,7 +64,7 @@ export function Question({ run, step }: { run: PlanRun; step: PlanStep }) {
       <div class="row">
         <Action label="Confirm" kind="primary" run={() => answer(false)} />
         <Action label="Refuse" run={() => answer(true)}>
-          <p>The step fails, with your name. The plan says whether the run stops or goes on.</p>
+          <p>The step is recorded as refused by you. The plan determines whether the run continues.</p>
         </Action>
       </div>
     </section>
@@ -75,7 +75,7 @@ export function Skip({ run, step }: { run: PlanRun; step: PlanStep }) {
   return (
     <div class="row">
       <Action label="Skip and resume" name={stake(run)} run={() => api.resumePlanRun({ id: run.id, skip: step.key })}>
-        <p>The run goes on without {step.key}. The record names you.</p>
+        <p>The run continues without step {step.key}, which is recorded as skipped by you.</p>
       </Action>
     </div>
   );
@@ -113,8 +113,8 @@ export function Uncommitted({ run }: { run: PlanRun }) {
             run={() => commitAll(names)}
           >
             <p>
-              The failover of <strong>{names.join(", ")}</strong> becomes final: no other point can be chosen, the run
-              cannot be undone, and the way home is a failback.
+              The failover of <strong>{names.join(", ")}</strong> becomes final: you cannot choose another recovery
+              point or undo the run. Only a failback moves the groups back.
             </p>
           </Action>
         </div>

@@ -41,7 +41,7 @@ export function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: str
 
   async function save() {
     if (name !== draft.name && (await api.listPlans({})).plans.some((plan) => plan.name === name))
-      throw new Error(`There is a plan ${name} already. Choose another name, or edit that one.`);
+      throw new Error(`A plan named ${name} already exists. Choose another name, or edit that plan.`);
     await api.putPlan({ text: encode(text), replaces: name === draft.name ? draft.version : undefined });
     onClose(name);
   }
@@ -49,12 +49,12 @@ export function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: str
   const verdict = !checked ? (
     <Badge tone="plain">Not checked yet</Badge>
   ) : faults.length ? (
-    <Badge tone="bad">{plural(faults.length, "fault")}</Badge>
+    <Badge tone="bad">{plural(faults.length, "error")}</Badge>
   ) : (
     <Badge tone="good">Valid</Badge>
   );
   return (
-    <Card title="Text" actions={<span aria-live="polite">{verdict}</span>}>
+    <Card title="Definition" actions={<span aria-live="polite">{verdict}</span>}>
       <Lines text={text} faults={faults} onInput={setText} />
       {unknown.map((what) => (
         <Notice key={what} tone="warn">

@@ -25,7 +25,7 @@ export function Plans() {
           )
         }
       >
-        Many groups in order, with scripts and confirmations
+        A recovery plan fails over several groups in order, with scripts and confirmations
       </Heading>
       <Card title="Stored at this site">
         <Answer of={answer}>
@@ -43,7 +43,7 @@ export function Plans() {
                     <small>{plan.description}</small>
                   </>
                 ),
-                Moves: (plan) => plural(plan.groups.length, "group"),
+                Size: (plan) => plural(plan.groups.length, "group"),
                 "Last run": ({ runs: [run] }) =>
                   run ? (
                     <>

@@ -31,7 +31,7 @@ export function Plan({ name }: { name: string }) {
         type="button"
         onClick={() => setDraft({ name, version: plan.version, text: new TextDecoder().decode(plan.text) })}
       >
-        {may("operate") ? "Edit" : "Show text"}
+        {may("operate") ? "Edit" : "Show definition"}
       </button>
       <Action
         label="Delete"
@@ -81,7 +81,7 @@ stages:
       - name: "${group}"
     post:
       - name: check
-        confirm: Does the application answer?
+        confirm: Does the application respond?
 `;
   return (
     <>
@@ -97,14 +97,14 @@ function Runs({ runs }: { runs: PlanRun[] }) {
       <Table
         rows={runs}
         id={(run) => run.id}
-        empty="This plan has never run. A test leaves production alone."
+        empty="This plan has never run. A test run does not affect production."
         columns={{
           Run: (run) => <a href={runAddress(run)}>{run.id}</a>,
           Kind: runKind,
           Result: (run) => <RunState run={run} />,
           By: (run) => who(run.by),
-          Begun: (run) => <Time at={run.started} />,
-          Took: (run) => took(run.started, run.ended),
+          Started: (run) => <Time at={run.started} />,
+          Duration: (run) => took(run.started, run.ended),
         }}
       />
     </Card>

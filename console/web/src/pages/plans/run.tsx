@@ -7,6 +7,7 @@ import { changed, heard, site } from "../../live";
 import { useLoad } from "../../load";
 import { href } from "../../router";
 import { session } from "../../session";
+import { WorkState } from "../../states";
 import { Card, Facts, Heading, Progress } from "../../ui/layout";
 import { Answer, Badge, Hint, Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
@@ -20,15 +21,15 @@ export const runKind = (run: PlanRun) => sentence(`${run.kind} ${run.direction}`
 
 /** Of a test that was cleaned up, an auditor wants to know how it went. */
 export function runState(run: PlanRun): string {
-  if (run.next.includes("confirm")) return "waiting";
-  if (run.kind !== "test" || run.state !== "undone") return run.state;
-  return run.failed ? "failed" : run.done + run.skipped < run.total ? "cancelled" : "done";
+  if (run.next.includes("confirm")) return WorkState.waiting;
+  if (run.kind !== "test" || run.state !== WorkState.undone) return run.state;
+  return run.failed ? WorkState.failed : run.done + run.skipped < run.total ? WorkState.cancelled : WorkState.done;
 }
 
 /** A run is not plainly done if an operator has skipped steps of it. */
 export function RunState({ run }: { run: PlanRun }) {
   const state = runState(run);
-  if (state !== "done" || !run.skipped) return <State of={state} />;
+  if (state !== WorkState.done || !run.skipped) return <State of={state} />;
   return <Badge tone="warn">Ended, {plural(run.skipped, "step")} skipped</Badge>;
 }
 
@@ -69,13 +70,13 @@ export function Run({ id }: { id: string }) {
 }
 
 function RunRecord({ run }: { run: PlanRun }) {
-  const steps = run.steps.filter((step) => !isCleanup(step) || step.state !== "pending");
+  const steps = run.steps.filter((step) => !isCleanup(step) || step.state !== WorkState.pending);
   const warnings = steps.flatMap((step) => step.warnings).length;
   return (
     <>
       {run.next.includes("confirm") &&
         steps
-          .filter((step) => step.state === "waiting")
+          .filter((step) => step.state === WorkState.waiting)
           .map((step) => <Question key={step.key} run={run} step={step} />)}
       <Uncommitted run={run} />
       <Card title="Record">
@@ -86,12 +87,12 @@ function RunRecord({ run }: { run: PlanRun }) {
                 <a href={href(["plans", run.plan])}>{run.plan}</a>, version {String(run.version)}
               </>
             ),
-            "Begun by": who(run.by),
-            Begun: <Time at={run.started} />,
+            "Started by": who(run.by),
+            Started: <Time at={run.started} />,
             Ended: run.ended && <Time at={run.ended} />,
-            Took: took(run.started, run.ended),
+            Duration: took(run.started, run.ended),
             "Recovery point": <Moment text={run.point} />,
-            "Carried out on": run.node,
+            "Run on node": run.node,
             Steps: `${run.done} of ${run.total} done, ${run.failed} failed${run.skipped ? `, ${run.skipped} skipped after failing` : ""}`,
             Warnings: warnings > 0 && <span class="tinted warn">{warnings}, see the steps below</span>,
           }}
@@ -113,7 +114,7 @@ function RunRecord({ run }: { run: PlanRun }) {
 }
 
 function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
-  const verb = step.state === "skipped" ? "Skipped" : step.state === "failed" ? "Refused" : "Confirmed";
+  const verb = step.state === WorkState.skipped ? "Skipped" : step.state === WorkState.failed ? "Refused" : "Confirmed";
   return (
     <Step title={stepTitle(step)} state={step.state}>
       {step.question && <p>{step.question}</p>}
@@ -121,7 +122,7 @@ function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
         <p>
           {verb} by {who(step.by)}
           {/* A skipped step keeps the time at which it failed. */}
-          {step.ended && step.state !== "skipped" && (
+          {step.ended && step.state !== WorkState.skipped && (
             <>
               , <Time at={step.ended} />
             </>
@@ -150,10 +151,10 @@ function StepRecord({ run, step }: { run: PlanRun; step: PlanStep }) {
         ))}
       {step.outputSha256 && step.outputBytes > 0n && (
         <small>
-          All output: {bytes(step.outputBytes)}, SHA-256 {step.outputSha256}
+          Complete output: {bytes(step.outputBytes)}, SHA-256 {step.outputSha256}
         </small>
       )}
-      {step.state === "failed" && run.next.includes("resume") && <Skip run={run} step={step} />}
+      {step.state === WorkState.failed && run.next.includes("resume") && <Skip run={run} step={step} />}
     </Step>
   );
 }
@@ -172,7 +173,7 @@ function Opened({ exports }: { exports: string }) {
           {time !== "-" && (
             <>
               {" "}
-              in the state of <Moment text={time} />
+              as of <Moment text={time} />
             </>
           )}
           {position !== "-" && ` (recovery point ${position})`}
@@ -193,7 +194,7 @@ function Imprint() {
   const node = site.value?.node;
   return (
     <small class="imprint">
-      As node {node?.name} (Redoubt {node?.version}) had it at <Time at={heard.value} />. Printed by{" "}
+      As reported by node {node?.name} (Redoubt {node?.version}) at <Time at={heard.value} />. Printed by{" "}
       {session.value?.person?.name}.
     </small>
   );

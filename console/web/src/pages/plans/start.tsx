@@ -23,25 +23,25 @@ const ways = {
     kind: "test",
     direction: "failover",
     title: "Test",
-    text: "All groups open at one instant, alongside production.",
+    text: "Open copies of all groups as of one instant. Production is not affected.",
   },
   planned: {
     kind: "planned",
     direction: "failover",
     title: "Planned",
-    text: "Production moves to the secondary site. No write is lost.",
+    text: "Production moves to the secondary site. No writes are lost.",
   },
   unplanned: {
     kind: "unplanned",
     direction: "failover",
     title: "Unplanned",
-    text: "A point becomes production. Later writes are lost.",
+    text: "Production restarts from a recovery point. Later writes are lost.",
   },
   failback: {
     kind: "planned",
     direction: "failback",
     title: "Failback",
-    text: "Production moves home to the primary site. No write is lost.",
+    text: "Production moves back to the primary site. No writes are lost.",
   },
 };
 
@@ -79,7 +79,7 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
           Recovery point: a time, a bookmark or latest-app
           <input
             value={typed}
-            placeholder="The newest"
+            placeholder="Latest"
             spellcheck={false}
             onInput={(event) => setTyped(event.currentTarget.value)}
           />
@@ -173,8 +173,8 @@ function Prediction({ of }: { of: PredictPlanResponse }) {
       </div>
       <Facts
         of={{
-          "Expected, without confirmations": duration(seconds(of.expected)),
-          "At worst": duration(seconds(of.worst)),
+          "Expected duration, without confirmations": duration(seconds(of.expected)),
+          "Worst case": duration(seconds(of.worst)),
         }}
       />
     </>

@@ -6,13 +6,14 @@ import type { Certificate } from "../../gen/admin/v1/admin_pb";
 import type { Host } from "../../gen/admin/v1/enrol_pb";
 import { changed } from "../../live";
 import { useLoad } from "../../load";
+import { HostState } from "../../states";
 import { Action } from "../../ui/action";
 import { Card, Facts, Table } from "../../ui/layout";
 import { Answer, Badge, Notice } from "../../ui/notice";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
 
-const waits = (host: Host) => host.state === "pending";
+const waits = (host: Host) => host.state === HostState.pending;
 const holder = (host: Host) => `${host.role}/${host.name}`;
 
 export function Hosts() {
@@ -22,8 +23,8 @@ export function Hosts() {
     <Card title="Hosts">
       {!!authority?.rotationStep && (
         <Notice tone="info">
-          The site's authority is being replaced: step {authority.rotationStep} of 3
-          {authority.waitsFor.length > 0 && ` waits for ${authority.waitsFor.join(", ")}`}.
+          The site's certificate authority is being replaced: step {authority.rotationStep} of 3
+          {authority.waitsFor.length > 0 && ` is waiting for ${authority.waitsFor.join(", ")}`}.
         </Notice>
       )}
       <Answer of={answer}>
@@ -32,7 +33,7 @@ export function Hosts() {
             rows={hosts.toSorted((a, b) => Number(waits(b)) - Number(waits(a)))}
             limit={20}
             id={(host) => holder(host) + host.key}
-            empty="No host has joined by a token."
+            empty="No host has joined with a token."
             columns={{
               Host: (host) => (
                 <>
@@ -42,8 +43,8 @@ export function Hosts() {
               ),
               Role: (host) => sentence(host.role),
               Groups: (host) => host.groups.length > 0 && count(host.groups.length),
-              "Certificate ends": (host) =>
-                host.expires ? <Ago at={host.expires} /> : !host.key && <span class="muted">Issued by hand</span>,
+              "Certificate expires": (host) =>
+                host.expires ? <Ago at={host.expires} /> : !host.key && <span class="muted">Issued manually</span>,
               State: (host) => (waits(host) ? <Approval host={host} /> : <Standing host={host} />),
             }}
           />
@@ -54,7 +55,7 @@ export function Hosts() {
 }
 
 function Standing({ host }: { host: Host }) {
-  const silent = host.role === "source" && host.state === "approved" && silentHosts.value.has(host.name);
+  const silent = host.role === "source" && host.state === HostState.approved && silentHosts.value.has(host.name);
   return silent ? <Badge tone="bad">No contact</Badge> : <State of={host.state} />;
 }
 
@@ -65,19 +66,19 @@ function Approval({ host }: { host: Host }) {
       <State of="waiting" />
       <Action label="Approve" title={`Approve ${host.name}`} kind="primary" run={() => api.approveHost({ name })}>
         <p>
-          It gets a certificate of the role {host.role}. Compare the key with the one that <code>redoubt join</code> has
-          printed there.
+          The host gets a certificate with the role {host.role}. Check that the key matches the one that{" "}
+          <code>redoubt join</code> printed on the host.
         </p>
         <Facts
           of={{
             Key: <code>{host.key}</code>,
             "Joined from": host.joinedFrom,
-            "Asks for the addresses": host.addresses.join(", "),
+            "Requested addresses": host.addresses.join(", "),
           }}
         />
       </Action>
       <Action label="Deny" title={`Deny ${host.name}`} run={() => api.denyHost({ name })}>
-        <p>It gets no certificate.</p>
+        <p>The host does not get a certificate.</p>
       </Action>
     </div>
   );
@@ -91,7 +92,7 @@ export function Certificates({ certificates }: { certificates: Certificate[] }) 
         rows={certificates.toSorted((a, b) => end(a) - end(b))}
         limit={10}
         id={(c) => `${c.kind} ${c.holder} ${end(c)}`}
-        columns={{ Holder: (c) => c.holder, Kind: (c) => sentence(c.kind), Ends: (c) => <Ago at={c.expires} /> }}
+        columns={{ Holder: (c) => c.holder, Kind: (c) => sentence(c.kind), Expires: (c) => <Ago at={c.expires} /> }}
       />
     </Card>
   );

@@ -38,12 +38,12 @@ export function Links() {
   const rate = (...names: string[]) => names.reduce((sum, name) => sum + (rates?.get(name) ?? 0), 0);
   const use = (...names: string[]) => (rates ? `${bytes(rate(...names))}/s` : "…");
   return (
-    <Card title="Link use">
+    <Card title="Link usage">
       <Table
         rows={hosts.toSorted((a, b) => rate(b) - rate(a))}
         limit={10}
         id={(host) => host}
-        columns={{ Host: (host) => host, Sends: (host) => use(host) }}
+        columns={{ Host: (host) => host, "Sending rate": (host) => use(host) }}
       />
       <Answer of={answer}>
         {({ links }) => (
@@ -75,7 +75,7 @@ export function Links() {
         )}
       </Answer>
       <small>
-        Estimated from the growth of the history; repair and pruning distort it. Limits are set by{" "}
+        Rates are estimated from the growth of stored data, so repair and pruning distort them. Set limits with{" "}
         <code>redoubt link set</code>.
       </small>
     </Card>

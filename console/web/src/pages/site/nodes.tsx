@@ -5,6 +5,7 @@ import { api } from "../../api";
 import { bytes, duration, plural, sentence } from "../../format";
 import type { ClusterNode, Repair, Scrub, ScrubResponse } from "../../gen/admin/v1/admin_pb";
 import { heard, site } from "../../live";
+import { NodeState } from "../../states";
 import { Action } from "../../ui/action";
 import { Card, Facts, Progress } from "../../ui/layout";
 import { Badge, Hint, Notice } from "../../ui/notice";
@@ -33,7 +34,7 @@ function NodeCard({ node }: { node: ClusterNode }) {
       actions={
         <>
           {node.leader && <Badge tone="info">Leader</Badge>}
-          <State of={node.failed ? "failed" : node.alive || node.state === "invited" ? node.state : "down"} />
+          <State of={node.failed ? "failed" : node.alive || node.state === NodeState.invited ? node.state : "down"} />
         </>
       }
     >
@@ -56,7 +57,7 @@ function NodeCard({ node }: { node: ClusterNode }) {
             </>
           ),
           Stores: `${bytes(node.shardBytes)} in ${plural(node.shards, "shard")}, receives ${plural(node.groups.length, "group")}`,
-          Moving:
+          "Shards moving":
             node.shardsComing + node.shardsGoing > 0n &&
             `${plural(node.shardsComing, "shard")} in, ${node.shardsGoing} out`,
           Repair: repair && <Repairing repair={repair} />,
@@ -65,10 +66,12 @@ function NodeCard({ node }: { node: ClusterNode }) {
       />
       <div class="row">
         <Action label="Scrub now" local disabled={!node.alive} run={() => ask(true)} />
-        {!node.self && <Action label="Show repair and scrub" local disabled={!node.alive} run={() => ask(false)} />}
+        {!node.self && (
+          <Action label="Show repair and scrub status" local disabled={!node.alive} run={() => ask(false)} />
+        )}
         {!node.self && remote && (
           <small>
-            Asked <Ago at={remote.at} />
+            Updated <Ago at={remote.at} />
           </small>
         )}
       </div>
@@ -93,16 +96,16 @@ function Scrubbing({ scrub }: { scrub: Scrub }) {
   if (scrub.running)
     return (
       <>
-        Pass {String(scrub.pass)} under way: {findings}
+        Pass {String(scrub.pass)} in progress: {findings}
         <Progress label="Scrub" done={scrub.doneBytes} total={scrub.totalBytes} />
       </>
     );
-  if (!scrub.rate) return <>Switched off</>;
+  if (!scrub.rate) return <>Disabled</>;
   return scrub.finished ? (
     <>
-      Pass {String(scrub.pass)} ended <Ago at={scrub.finished} />: {findings}
+      Pass {String(scrub.pass)} finished <Ago at={scrub.finished} />: {findings}
     </>
   ) : (
-    <>No pass yet</>
+    <>Not run yet</>
   );
 }

@@ -1,6 +1,7 @@
 // The secondary site itself.
 import { silentHosts } from "../../contact";
 import { site } from "../../live";
+import { Health, NodeState } from "../../states";
 import { Heading } from "../../ui/layout";
 import { Reasons, State } from "../../ui/state";
 import { Ago } from "../../ui/time";
@@ -17,14 +18,14 @@ export function Site() {
   return (
     <>
       <Heading title="Site">
-        <State of={level === "Normal" && silentHosts.value.size ? "Warning" : level} />
+        <State of={level === Health.normal && silentHosts.value.size ? Health.warning : level} />
         <p>
-          As {node?.name} sees it · started <Ago at={node?.started} /> · Redoubt {node?.version}
+          Reported by {node?.name} · started <Ago at={node?.started} /> · Redoubt {node?.version}
         </p>
       </Heading>
       <SilentHosts />
       <Reasons of={node?.health?.reasons} />
-      <Nodes nodes={cluster.filter(({ state }) => state !== "removed")} />
+      <Nodes nodes={cluster.filter(({ state }) => state !== NodeState.removed)} />
       <Relays relays={relays} />
       <Hosts />
       <div class="columns">

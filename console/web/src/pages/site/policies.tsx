@@ -21,7 +21,7 @@ export function Policies() {
               id={(policy) => policy.name}
               empty={
                 <>
-                  There is no policy. <code>redoubt policy put</code> stores one.
+                  There are no policies yet. Add one with <code>redoubt policy put</code>.
                 </>
               }
               columns={{
@@ -34,8 +34,8 @@ export function Policies() {
                 Priority: (policy) => policy.priority,
                 Hosts: (policy) => labels(policy.hostLabels) || "All",
                 Groups: (policy) => labels(policy.groupLabels) || "All",
-                "In force": (policy) => `${count(policy.applied)} of ${plural(policy.groups, "group")}`,
-                Text: (policy) => <PolicyText policy={policy} />,
+                "Applied to": (policy) => `${count(policy.applied)} of ${plural(policy.groups, "group")}`,
+                Definition: (policy) => <PolicyText policy={policy} />,
               }}
             />
             <Exceptions settings={exceptions} />
@@ -63,15 +63,15 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
       limit={10}
       id={({ group, key }) => `${group} ${key}`}
       columns={{
-        "Not in force for": ({ group }) => group,
+        "Not applied to": ({ group }) => group,
         Setting: ({ key, policy }) => (
           <>
             {key}
             <small>{policy}</small>
           </>
         ),
-        Wanted: ({ wanted }) => wanted || "The default",
-        Why: ({ state, note }) => (
+        "Policy value": ({ wanted }) => wanted || "The default",
+        Reason: ({ state, note }) => (
           <>
             <State of={state} />
             <small>{note}</small>
@@ -86,7 +86,7 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
               name={group}
               run={() => api.acceptPolicy({ groups: [group] })}
             >
-              <p>Recovery points that {wanted || "the default"} does not keep are deleted for good.</p>
+              <p>Recovery points outside the new retention ({wanted || "the default"}) are deleted permanently.</p>
             </Action>
           ),
       }}

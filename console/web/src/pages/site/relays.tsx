@@ -26,10 +26,10 @@ export function Relays({ relays }: { relays: Relay[] }) {
             </>
           ),
           Health: ({ health }) => <State of={health?.level} />,
-          Room: ({ usedBytes, roomBytes }) => (
+          "Spool space": ({ usedBytes, roomBytes }) => (
             <>
               {bytes(usedBytes)} of {bytes(roomBytes)}
-              <Progress label="Room in use" done={usedBytes} total={roomBytes} />
+              <Progress label="Spool space in use" done={usedBytes} total={roomBytes} />
             </>
           ),
           Forecast: forecast,
@@ -42,7 +42,7 @@ export function Relays({ relays }: { relays: Relay[] }) {
           Sent: ({ sentBytes, offeredBytes }) => (
             <>
               {bytes(sentBytes)}
-              <small>for {bytes(offeredBytes)} from the hosts</small>
+              <small>for {bytes(offeredBytes)} received from hosts</small>
             </>
           ),
         }}

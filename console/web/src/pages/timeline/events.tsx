@@ -61,7 +61,7 @@ export function Events({
       <Table
         rows={events.slice(all ? 0 : -few).toReversed()}
         id={identity}
-        empty="No bookmark, check, hold, gap or failover."
+        empty="No bookmarks, checks, holds, gaps or failovers in this range."
         columns={{
           Time: (e) => <Time at={e.time} />,
           Event: (e) => <Badge tone={look(e).tone}>{look(e).title}</Badge>,
@@ -74,7 +74,7 @@ export function Events({
               {e.kind === "pin" && (
                 <Action label="Unpin" run={() => api.unpinPoint({ group, name: e.name })}>
                   <p>
-                    Without the pin {e.name}, retention may delete the point {e.point}.
+                    Without the pin {e.name}, recovery point {e.point} may be pruned.
                   </p>
                 </Action>
               )}
@@ -88,7 +88,7 @@ export function Events({
 
 const meanings: Record<string, string> = {
   branch: "Writes that a failover left behind",
-  overlay: "A disk had an external snapshot. Points of this time may hold a state that the guest never had.",
+  overlay: "A disk had an external snapshot. Recovery points from this period may be inconsistent.",
 };
 
 function Details({ event: { kind, name, by, until, more } }: { event: TimelineEvent }) {

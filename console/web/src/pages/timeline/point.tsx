@@ -33,7 +33,7 @@ export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) 
   );
 }
 
-const nameRule = "Up to 64 letters, digits, dots, hyphens and underscores, without spaces: before-the-upgrade";
+const nameRule = "Up to 64 letters, digits, dots, hyphens and underscores, such as before-the-upgrade";
 
 interface Props {
   group: string;
@@ -69,8 +69,8 @@ export function Point({ group, at, point, wanted, choose }: Props) {
       <div aria-live={at === "latest" ? "off" : "polite"}>{state}</div>
       <div class="row muted">
         <span>
-          {asked && `This is the last point up to ${dateTime(asked, true)}. `}
-          {laterWrites ? `It lacks ${plural(laterWrites, "later write")}` : "The site has no later write"}.
+          {asked && `This is the last recovery point at or before ${dateTime(asked, true)}. `}
+          {laterWrites ? `It excludes ${plural(laterWrites, "later write")}` : "No later writes are stored"}.
         </span>
         {!point.warnings.length && (
           <Badge tone={bookmark?.appConsistent ? "good" : "plain"}>
@@ -98,16 +98,16 @@ export function Point({ group, at, point, wanted, choose }: Props) {
         >
           {state}
           <Warnings of={point.warnings} />
-          <p>It opens as writable disks at the secondary site. Production and replication go on.</p>
+          <p>The recovery point opens as writable disks at the secondary site. Production is not affected.</p>
         </Action>
-        <Action label="Fail over to it" disabled={stale} run={async () => go(page("failover"))} />
+        <Action label="Fail over to this point" disabled={stale} run={async () => go(page("failover"))} />
         <Action
           label="Pin"
           disabled={stale}
           run={(fields) => api.pinPoint({ ...request, name: fields.get("name") as string })}
         >
           {state}
-          <p>Retention keeps it until it is unpinned.</p>
+          <p>The recovery point is kept until you unpin it.</p>
           {name}
         </Action>
         <Action
@@ -125,7 +125,8 @@ export function Point({ group, at, point, wanted, choose }: Props) {
         >
           {state}
           <p>
-            It is kept through the day that you choose. <strong>No one can end or shorten a hold.</strong>
+            The recovery point is kept until the end of the day you choose.{" "}
+            <strong>No one can remove or shorten a hold.</strong>
           </p>
           {name}
           <label class="field">
