@@ -48,7 +48,7 @@ func TestLongNamesAreRefusedAndDownloadsLogged(t *testing.T) {
 		"name":     refusal(c.CreateGroup(ctx, &adminv1.CreateGroupRequest{Disks: []*adminv1.ConfiguredDisk{{Name: long}}})),
 		"settings": refusal(c.CreateGroup(ctx, &adminv1.CreateGroupRequest{Settings: map[string]string{"k": long}})),
 	} {
-		if !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(err.Error(), field+": it has") || len(err.Error()) > 200 {
+		if !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(err.Error(), field+": the value has") || len(err.Error()) > 200 {
 			t.Errorf("%s: %.200v", field, err)
 		}
 	}

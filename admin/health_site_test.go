@@ -29,22 +29,22 @@ func TestSiteHealth(t *testing.T) {
 		site Site
 		want string // level, code, and what the text says
 	}{
-		"a founder waits":           {Site{Founding: "t2 is silent"}, "Critical not-founded none has a log: t2 is silent"},
+		"a founder waits":           {Site{Founding: "t2 is silent"}, "Critical not-founded none has an existing Raft log: t2 is silent"},
 		"well":                      {Site{Nodes: node("", "active")}, "Normal"},
-		"nearly full":               {Site{Nodes: node("low", "active")}, "Warning no-room master target t2: its disk is nearly full: 5 MiB of 9 are free"},
-		"full":                      {Site{Nodes: node("none", "active")}, "Critical no-room master target t2: its disk is full, no more shards fit: 5 MiB of 9 are free"},
+		"nearly full":               {Site{Nodes: node("low", "active")}, "Warning no-room the disk of node t2 is nearly full: 5 MiB of 9 MiB are free"},
+		"full":                      {Site{Nodes: node("none", "active")}, "Critical no-room the disk of node t2 is full and cannot store more shards: 5 MiB of 9 MiB are free"},
 		"a node restarts":           {silent("active", 14*time.Second), "Normal"},
-		"a node is away":            {silent("active", time.Minute), "Warning node-away master target t3 has not answered since 2026-12-31T23:59:00Z"},
-		"a needed node leaves":      {Site{Nodes: []*adminv1.ClusterNode{{Id: "t3", State: "draining", NeededSegments: 2}}}, "Critical node-away cannot leave: 2 segments cannot be read or rebuilt"},
+		"a node is away":            {silent("active", time.Minute), "Warning node-away node t3 has not responded since 2026-12-31T23:59:00Z"},
+		"a needed node leaves":      {Site{Nodes: []*adminv1.ClusterNode{{Id: "t3", State: "draining", NeededSegments: 2}}}, "Critical node-away cannot be removed: 2 segments cannot be read or rebuilt"},
 		"a removed node is away":    {silent("removed", time.Minute), "Normal"},
 		"full and gone":             {Site{Nodes: node("none", "removed")}, "Normal"},
-		"alone":                     {Site{NoMajority: 2 * time.Minute, Silent: []string{"t2", "t3"}}, "Critical no-majority have had no leader for 2m0s (t2, t3 silent)"},
+		"alone":                     {Site{NoMajority: 2 * time.Minute, Silent: []string{"t2", "t3"}}, "Critical no-majority has had no quorum for 2m0s (no response from t2, t3)"},
 		"a certificate for long":    {certified("node", 31*24*time.Hour), "Normal"},
-		"a certificate for a month": {certified("node", 30*24*time.Hour-time.Minute), "Warning certificate the certificate of target/t1 ends on 2027-01-30, in 29 days"},
-		"for a week":                {certified("peer", 7*24*time.Hour-time.Minute), "Critical certificate the certificate of target/t1 ends on 2027-01-07, in 6 days"},
-		"ended":                     {certified("authority", -time.Minute), "Critical certificate the certificate of the authority target/t1 has ended on 2026-12-31"},
-		"a key for everybody":       {Site{OpenKey: "/etc/node.key"}, "Warning open-key every user of the host may read the private key of this node"},
-		"alone among others":        {Site{NoMajority: time.Minute}, "Critical no-majority have had no leader for 1m0s:"},
+		"a certificate for a month": {certified("node", 30*24*time.Hour-time.Minute), "Warning certificate the certificate of target/t1 expires on 2027-01-30, in 29 days"},
+		"for a week":                {certified("peer", 7*24*time.Hour-time.Minute), "Critical certificate the certificate of target/t1 expires on 2027-01-07, in 6 days"},
+		"ended":                     {certified("authority", -time.Minute), "Critical certificate the certificate of the CA target/t1 expired on 2026-12-31"},
+		"a key for everybody":       {Site{OpenKey: "/etc/node.key"}, "Warning open-key every local user can read this daemon's private key"},
+		"alone among others":        {Site{NoMajority: time.Minute}, "Critical no-majority has had no quorum for 1m0s:"},
 	} {
 		h := SiteHealth(c.site)
 		got := h.Level

@@ -87,7 +87,7 @@ func TestHealth(t *testing.T) {
 func TestHealthOfProductionThatIsGone(t *testing.T) {
 	for state, elsewhere := range map[string]bool{"FailoverCommitPending": true, "FailedOver": false, "ReverseReplicating": false} {
 		h := Health(&adminv1.Group{Id: "db", State: state}, Beside{WriterDown: "t1"})
-		if h.Level != HealthCritical || h.Reasons[0].Code != "writer-down" || !strings.Contains(h.Reasons[0].Text, "master target t1") ||
+		if h.Level != HealthCritical || h.Reasons[0].Code != "writer-down" || !strings.Contains(h.Reasons[0].Text, "node t1") ||
 			strings.Contains(h.Reasons[0].Hint, "redoubt failover change db") != elsewhere || strings.Contains(h.Reasons[0].Hint, "redoubt failover commit db") != elsewhere ||
 			!strings.Contains(h.Reasons[0].Hint, "redoubt failover unplanned db") {
 			t.Errorf("%s: %v", state, h)

@@ -229,9 +229,9 @@ func TestNoContact(t *testing.T) {
 		hint               string
 	}{
 		{"no socket", "unix:" + s.socket + "x", "", redoubt.ErrUnavailable, "redoubt site init"},
-		{"nothing listens", "https://" + free.Addr().String(), s.cred("operator"), redoubt.ErrUnavailable, "nothing listens there"},
+		{"nothing listens", "https://" + free.Addr().String(), s.cred("operator"), redoubt.ErrUnavailable, "nothing is listening"},
 		{"another authority", s.tls, filepath.Join(other, "op"), redoubt.ErrDenied, "authority"},
-		{"plain text", "https://" + plain.Addr().String(), s.cred("operator"), redoubt.ErrUnavailable, "plain-text"},
+		{"plain text", "https://" + plain.Addr().String(), s.cred("operator"), redoubt.ErrUnavailable, "uses plain HTTP"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var cred *pki.Credentials

@@ -78,7 +78,7 @@ func TestRolesComeFromTheProvidersGroups(t *testing.T) {
 		`"name":"test-user2","role":"keeper"`: {inToken: claims{"groups": "legal"}},
 		`"name":"test-user2","role":"viewer"`: {inUserInfo: claims{"groups": []string{"staff"}}},
 		"test-user2 is in no group":           {inToken: claims{"groups": []any{"DR", []string{"dr"}}}},
-		`has [\"/dr\"]`:                       {inToken: claims{"groups": []string{"/dr"}}},
+		`contains [\"/dr\"]`:                       {inToken: claims{"groups": []string{"/dr"}}},
 		"sent no claim groups, only":          {inToken: claims{"roles": "dr"}},
 		"assign app roles":                    {inToken: claims{"_claim_names": claims{"groups": "src1"}, "_claim_sources": claims{"src1": claims{}}}},
 		"printable characters":                {inToken: claims{"preferred_username": "a\nb", "groups": "dr"}},
@@ -101,11 +101,11 @@ func TestFailedSignInSaysWhy(t *testing.T) {
 		b.contains(v.want(401, "GET /session", ""), why)
 	}
 	v := b.visitor()
-	refused(b.visitor(), v.logIn(nil), "not begun in this browser")
-	refused(v, v.logIn(url.Values{"state": {"other"}}), "not begun in this browser")
-	refused(v, v.logIn(url.Values{"nonce": {"other"}}), "of another sign-in")
+	refused(b.visitor(), v.logIn(nil), "started in another browser")
+	refused(v, v.logIn(url.Values{"state": {"other"}}), "started in another browser")
+	refused(v, v.logIn(url.Values{"nonce": {"other"}}), "belongs to another sign-in")
 	refused(v, v.logIn(url.Values{"code_challenge": {"other"}}), "invalid_grant")
-	refused(v, v.logIn(nil)+"&error=access_denied", "says: access_denied")
+	refused(v, v.logIn(nil)+"&error=access_denied", "reported: access_denied")
 	b.ahead.Store(int64(24 * time.Hour))
 	refused(v, v.logIn(nil), "expired")
 	must(0, os.WriteFile(b.options.OIDC.ClientSecretFile, []byte("old"), 0o600))

@@ -137,7 +137,7 @@ func TestRolesAreThoseOfTheAdminService(t *testing.T) {
 		for _, method := range []string{"HoldPoint", "ConfirmClock", "UnplannedFailover"} {
 			want := "permission_denied"
 			if strings.Contains(allowed, method) {
-				want = "this node does not serve it"
+				want = "this server does not support the request"
 			}
 			_, text := v.send("POST "+rpcPath+method, "{}")
 			b.contains(text, want)

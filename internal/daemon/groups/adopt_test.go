@@ -88,7 +88,7 @@ func TestRestoreWarnsOfDoubtfulDisks(t *testing.T) {
 	rec := record{Spec: Spec{Name: "g"}}.with(Change{Spec: b.spec("g")})
 	w := &groupspec.Waiting{Name: "g", Reported: true, Spec: groupspec.Spec{Disks: []groupspec.Disk{{Name: "logs", Path: rec.Disks[0].Path}}}}
 	_, notes := b.r.restore(rec, w, Adoption{})
-	for _, want := range []string{"a resync would make these disks the newest", "it was disk logs"} {
+	for _, want := range []string{"a resynchronisation would make these disks the newest", "it was disk logs"} {
 		if !strings.Contains(strings.Join(notes, "\n"), want) {
 			t.Errorf("notes %q lack %q", notes, want)
 		}

@@ -46,7 +46,7 @@ func TestARefusalLeavesNothingBehind(t *testing.T) {
 		"no such file":       {Disks: []Disk{{Path: b.dir + "/typo"}}},
 		"is relative":        {Disks: []Disk{{Path: "x.img"}}},
 		"qemu-img convert":   {Disks: []Disk{qcow}},
-		"own files":          {Disks: []Disk{inside}},
+		"that redoubtd manages":          {Disks: []Disk{inside}},
 		"belongs to group a": {Disks: []Disk{{Name: "x", Path: b.dir + "/link"}}},
 		"labels.a b":         {Labels: pairs("a b=c")},
 		"did you mean":       {Settings: pairs("memry=1GiB")},

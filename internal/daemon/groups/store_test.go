@@ -31,11 +31,11 @@ func TestALostListIsMissed(t *testing.T) {
 	b := newBed(t)
 	b.must(b.r.Trouble())
 	b.must(os.WriteFile(b.dir+"/fstab", []byte("UUID=1 "+b.dir+"/data ext4 nofail 0 2\n"), 0o600))
-	b.says(b.r.Trouble(), "none is mounted")
+	b.says(b.r.Trouble(), "it is not mounted")
 	b.must(os.Remove(b.dir + "/fstab"))
 	s := b.create("a")
 	b.must(os.Remove(b.r.store.spare))
-	for content, why := range map[string]string{"rubbish": "backup", "redoubt-groups 2 0\n": "newer redoubtd"} {
+	for content, why := range map[string]string{"rubbish": "backup", "redoubt-groups 2 0\n": "newer version of redoubtd"} {
 		b.must(os.WriteFile(b.r.store.main, []byte(content), 0o600))
 		b.restart()
 		_, err := b.r.Create(t.Context(), Adoption{}, s)

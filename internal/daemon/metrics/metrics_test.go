@@ -2,6 +2,8 @@ package metrics
 
 import (
 	"context"
+	"flag"
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -55,31 +57,78 @@ func described(c prometheus.Collector) []string {
 	return names
 }
 
-// Every metric has a row in the reference, and every row a metric.
+//go:generate go test -run ^TestMetricsAreDocumented$ -args -write
+
+var write = flag.Bool("write", false, "write the tables of docs/reference/metrics.md instead of comparing them")
+
+// sections divide the reference by the prefixes of the metrics' names.
+var sections = []struct{ title, prefixes, intro string }{
+	{"Groups", "group", "Reported at both sites."},
+	{"Health", "health", "See the [health codes](../emergency/troubleshooting.md#health-codes)."},
+	{"Certificates", "certificate", "`kind` is `node` for the daemon's own certificate, `authority` for its CA, or `peer`."},
+	{"Replication streams", "ship", "Reported by the sender. `stream` is `forward` or `reverse`."},
+	{"Disks", "disk", "Reported by the host or node that serves the disk."},
+	{"Images", "apply", "Writes go to the journal first and to the disk images later."},
+	{"Journal", "journal", "Reported by the host or node that serves the disks."},
+	{"Bookmarks", "bookmark", "Reported by the protected host."},
+	{"Recovery checks", "check", "Reported by every node."},
+	{"Nodes", "node", "Reported by every node about all nodes."},
+	{"Repair and scrub", "repair repaired ingest scrub", "Reported by each node about its own shards."},
+	{"Relays", "relay", "Reported by the relay, its hosts and every node. An unreachable relay has only `alive` and `health`."},
+	{"Spools", "spool", "Reported by the relay."},
+	{"Replication paths", "way", "Reported at both sites for hosts that are configured with a relay."},
+	{"Legs of a replication path", "leg", "`leg` is `relay` from the host to the relay, or `link` to the secondary site."},
+}
+
+// The tables of the reference are generated from the metrics' help.
 func TestMetricsAreDocumented(t *testing.T) {
-	b, err := os.ReadFile("../../../docs/reference/metrics.md")
+	const path, marker = "../../../docs/reference/metrics.md", "-->\n"
+	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var documented []string
-	for _, m := range regexp.MustCompile("(?m)^\\| `(redoubt_[a-z0-9_]+)`").FindAllStringSubmatch(string(b), -1) {
-		documented = append(documented, m[1])
-	}
-	slices.Sort(documented)
-	exported := described(newCollector(fixedStatus{}))
-	for _, n := range exported {
-		if !slices.Contains(documented, n) {
-			t.Errorf("docs/reference/metrics.md has no row for %s", n)
+	head, _, _ := strings.Cut(string(page), marker)
+	want := head + marker + tables(t)
+	if *write {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
 		}
+	} else if string(page) != want {
+		t.Error("docs/reference/metrics.md is out of date: run go generate ./internal/daemon/metrics")
 	}
-	for _, n := range documented {
-		if !slices.Contains(exported, n) {
-			t.Errorf("docs/reference/metrics.md has a row for %s, which is not exported", n)
+}
+
+func tables(t *testing.T) string {
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(newCollector(fixedStatus{}))
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	rows := 0
+	for _, s := range sections {
+		var table, labels string
+		for _, f := range families {
+			if !slices.Contains(strings.Fields(s.prefixes), strings.Split(f.GetName(), "_")[1]) {
+				continue
+			}
+			var names []string
+			for _, l := range f.GetMetric()[0].GetLabel() {
+				names = append(names, l.GetName())
+			}
+			if labels = ""; len(names) > 0 { // of the last metric, because codec_info has one more
+				labels = " Labels: `" + strings.Join(names, "`, `") + "`."
+			}
+			table += fmt.Sprintf("| `%s` | %s | %s |\n", f.GetName(), strings.ToLower(f.GetType().String()), f.GetHelp())
+			rows++
 		}
+		fmt.Fprintf(&out, "\n## %s\n\n%s%s\n\n| Metric | Type | Meaning |\n|---|---|---|\n%s", s.title, s.intro, labels, table)
 	}
-	if len(slices.Compact(documented)) != len(exported) || len(exported) < 50 {
-		t.Errorf("%d rows, %d metrics", len(documented), len(exported))
+	if all := len(described(newCollector(fixedStatus{}))); rows != all {
+		t.Errorf("the sections have %d of %d metrics", rows, all)
 	}
+	return out.String()
 }
 
 // What is described is exported where it is known, is consistent, and follows

@@ -87,14 +87,14 @@ func TestRefusalsOfAnotherRole(t *testing.T) {
 		is      error
 		says    string
 	}{
-		{"AddBookmark", &adminv1.AddBookmarkRequest{Group: "shop", Name: "b"}, redoubt.ErrState, "add bookmark shop: this node is not a source"},
-		{"CancelFailover", &adminv1.CancelFailoverRequest{Group: "shop"}, redoubt.ErrState, "cancel failover shop: this node is not a master target"},
-		{"CancelFailover", &adminv1.CancelFailoverRequest{Group: "shop", Force: true}, redoubt.ErrState, "force writes to group shop: this node is not a source"},
-		{"UnprotectGroup", &adminv1.UnprotectGroupRequest{Group: "shop", DeletePoints: true}, redoubt.ErrDenied, "delete the points of group shop: a protected host"},
-		{"Verify", &adminv1.VerifyRequest{Group: "shop"}, redoubt.ErrNotFound, "verify group shop: this host does not protect it"},
-		{"Verify", &adminv1.VerifyRequest{Group: "shop", At: "latest"}, redoubt.ErrState, "verify point of shop: this node is not a master target"},
-		{"GetLossReceipt", &adminv1.GetLossReceiptRequest{Group: "shop"}, redoubt.ErrState, "loss receipt shop: this host does not protect the group"},
-		{"ReplaceNode", &adminv1.ReplaceNodeRequest{Old: "t1", With: "t2"}, redoubt.ErrState, "replace node t1: this node is not a master target"},
+		{"AddBookmark", &adminv1.AddBookmarkRequest{Group: "shop", Name: "b"}, redoubt.ErrState, "add a bookmark to shop: this daemon does not run on a protected host"},
+		{"CancelFailover", &adminv1.CancelFailoverRequest{Group: "shop"}, redoubt.ErrState, "cancel the failover of shop: this daemon is not a node of the secondary site"},
+		{"CancelFailover", &adminv1.CancelFailoverRequest{Group: "shop", Force: true}, redoubt.ErrState, "re-enable writes to group shop: this daemon does not run on a protected host"},
+		{"UnprotectGroup", &adminv1.UnprotectGroupRequest{Group: "shop", DeletePoints: true}, redoubt.ErrDenied, "delete the recovery points of group shop: a protected host"},
+		{"Verify", &adminv1.VerifyRequest{Group: "shop"}, redoubt.ErrNotFound, "verify group shop: this host does not protect the group"},
+		{"Verify", &adminv1.VerifyRequest{Group: "shop", At: "latest"}, redoubt.ErrState, "verify a recovery point of shop: this daemon is not a node of the secondary site"},
+		{"GetLossReceipt", &adminv1.GetLossReceiptRequest{Group: "shop"}, redoubt.ErrState, "get the loss receipt of shop: this host does not protect the group"},
+		{"ReplaceNode", &adminv1.ReplaceNodeRequest{Old: "t1", With: "t2"}, redoubt.ErrState, "replace node t1: this daemon is not a node of the secondary site"},
 	} {
 		if _, err := r.elsewhere(t.Context(), c.method, c.request); !errors.Is(err, c.is) || !strings.HasPrefix(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %s", c.method, err, c.says)
@@ -126,12 +126,12 @@ func TestRefusalsReachTheClient(t *testing.T) {
 	defer c.Close()
 	refused := func(method string, err error) {
 		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), method+" shop: this node is not a master target") {
+		if err == nil || !strings.Contains(err.Error(), method+" shop: this daemon is not a node of the secondary site") {
 			t.Errorf("%v", err)
 		}
 	}
 	_, err = c.ListPoints(t.Context(), &adminv1.ListPointsRequest{Group: "shop"})
-	refused("list points", err)
+	refused("list the recovery points of", err)
 	st, err := c.ReadPoint(t.Context(), &adminv1.ReadPointRequest{Group: "shop"})
 	if err != nil {
 		t.Fatal(err)
@@ -140,7 +140,7 @@ func TestRefusalsReachTheClient(t *testing.T) {
 	if st.Receive() {
 		t.Error("a node without recovery points streams one")
 	}
-	refused("read point", st.Err())
+	refused("read a recovery point of", st.Err())
 	if out, err := c.GetStatus(t.Context(), &adminv1.GetStatusRequest{}); err != nil || out.GetNode().GetName() != "n" {
 		t.Errorf("%v, %v", out, err)
 	}
