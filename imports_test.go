@@ -84,6 +84,7 @@ var importTable = []importRule{
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
 	{"internal/simulator", []string{".", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/states"}},
+	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
 	{"demo", []string{".", "internal/oracle", "admin", "internal/states"}},

@@ -106,7 +106,7 @@ func TestListsOfDisksThatCameAndWent(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			at := []string{"--at", s.at.String()}
 			if want, ok := s.disks[name]; !ok {
-				b.refusal(tgt, "does not have it", append([]string{"export", "--to", filepath.Join(b.dir, "no"), groupName + "/" + name}, at...)...)
+				b.refusal(tgt, "does not contain this disk", append([]string{"export", "--to", filepath.Join(b.dir, "no"), groupName + "/" + name}, at...)...)
 			} else if got := b.exports(tgt, name, at...); got != want {
 				t.Errorf("disk %s as a file of %s differs", name, s.at)
 			}
@@ -181,7 +181,7 @@ func TestListsOfDisksThatCameAndWent(t *testing.T) {
 			t.Errorf("disk %s as a file of the branch differs", name)
 		}
 	}
-	b.refusal(tgt, "does not have it", "export", "--to", filepath.Join(b.dir, "no"), groupName+"/c", "--branch", id)
+	b.refusal(tgt, "does not contain this disk", "export", "--to", filepath.Join(b.dir, "no"), groupName+"/c", "--branch", id)
 	if _, err := os.Stat(filepath.Join(b.dir, "no")); err == nil {
 		t.Error("a file of a disk that is not there")
 	}

@@ -103,7 +103,7 @@ func TestEnrolment(t *testing.T) {
 	plan := filepath.Join(b.dir, "plan.yaml")
 	b.must(os.WriteFile(plan, []byte("version: 1\nname: p\nstages: [{name: s, groups: [{name: g}], pre: [{name: ask, confirm: sure, operators: [carol]}]}]\n"), 0o600))
 	b.must(b.site.Call(b.ctx, t1, nil, "plan", "put", "--force", plan))
-	b.failsWith("plan p names it")(alice(t1, "token", "create", "--role", "operator", "--name", "carol"))
+	b.failsWith("plan p lists an operator of that name")(alice(t1, "token", "create", "--role", "operator", "--name", "carol"))
 	_, err := alice(t1, "token", "create", "--role", "operator", "--name", "dave")
 	b.must(err)
 
@@ -115,7 +115,7 @@ func TestEnrolment(t *testing.T) {
 	t1.Kill()
 	b.must(os.RemoveAll(t1.Dir + "/data"))
 	_ = t1.Start()
-	b.until(func() bool { return strings.Contains(t1.LogTail(5), "it has founded a site") })
+	b.until(func() bool { return strings.Contains(t1.LogTail(5), "has already created a secondary site") })
 	b.until(func() bool { return b.site.Call(b.ctx, t2, nil, "host", "revoke", "alice") == nil })
 	b.until(func() bool {
 		_, err := alice(host, "status")

@@ -52,8 +52,8 @@ func TestFilesOfAMountedFileSystem(t *testing.T) {
 	if out, err := b.site.Run(b.ctx, "--socket", n.AdminSocket(), "files", "ls", groupName, "a"); err != nil || !strings.Contains(out, `"\x1b[2J"`) {
 		t.Errorf("a name that would clear the terminal: %.300q, %v", out, err)
 	}
-	b.refusal(n, "in an earlier point", "files", "get", groupName, "/a/100", "--to", to)
+	b.refusal(n, "choose an earlier recovery point", "files", "get", groupName, "/a/100", "--to", to)
 	b.refusal(n, "already exists", "files", "get", groupName, "/a/200", "--to", to)
 	b.refusal(n, "not a regular file", "files", "get", groupName, "/a/lost+found", "--to", to, "--force")
-	b.refusal(n, "begins with a volume", "files", "ls", groupName, "/etc")
+	b.refusal(n, "must begin with a volume", "files", "ls", groupName, "/etc")
 }

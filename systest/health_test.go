@@ -55,7 +55,7 @@ func TestHealthWithoutAMajority(t *testing.T) {
 	b.healthIs(alive, "Critical", "no-majority")
 	b.healthIs(b.site.Source, "Critical", "no-majority")
 	err = b.site.Call(b.ctx, alive, nil, "--timeout", "3s", "failover", "unplanned", groupName)
-	if err == nil || !strings.Contains(err.Error(), "have had no leader for") {
+	if err == nil || !strings.Contains(err.Error(), "has had no leader for") {
 		t.Errorf("a failover without a majority: %v; want the reason", err)
 	}
 	// The same for a source that finds no stream: it is told with the refusal.

@@ -123,10 +123,10 @@ func TestProductionLostBeforeTheCommit(t *testing.T) {
 	b := newAbroad(t)
 	want := b.store(5)
 	b.prod.Kill()
-	const advice = "redoubt failover commit g, then redoubt failover unplanned g"
+	const advice = "redoubt failover commit g`, then `redoubt failover unplanned g"
 	b.critical(b.peer, advice)
 	b.must(b.site.Call(b.ctx, b.peer, nil, "failover", "commit", groupName))
-	b.critical(b.peer, "elsewhere: redoubt failover unplanned g")
+	b.critical(b.peer, "is lost, run `redoubt failover unplanned g")
 	b.goesOnAt(b.peer, want)
 }
 
@@ -249,7 +249,7 @@ func TestOlderProductionIsLostToo(t *testing.T) {
 			b.offline(putDataDirBack, b.site.Targets...)
 			want := b.store(again)
 			b.prod.Kill()
-			b.critical(b.peer, "elsewhere: redoubt failover unplanned g")
+			b.critical(b.peer, "is lost, run `redoubt failover unplanned g")
 			b.goesOnAt(b.peer, want)
 			b.must(b.site.Source.Start())
 			b.comesHome(want)

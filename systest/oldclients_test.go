@@ -80,7 +80,7 @@ func TestOldClientsAfterAFailback(t *testing.T) {
 	prod := b.site.Targets[1]
 	r := &adminv1.PlannedFailoverResponse{}
 	b.must(b.site.Call(b.ctx, prod, r, "failover", "planned", groupName, "--node", prod.Name))
-	if said := strings.Join(r.Warnings, "\n"); !strings.Contains(said, "disk a is in use at "+b.site.Source.Name) || !strings.Contains(said, "qemu-io") {
+	if said := strings.Join(r.Warnings, "\n"); !strings.Contains(said, "disk a is in use on "+b.site.Source.Name) || !strings.Contains(said, "qemu-io") {
 		t.Errorf("nobody was told who uses the disk: %q", said)
 	}
 	if old.writes() {
@@ -93,7 +93,7 @@ func TestOldClientsAfterAFailback(t *testing.T) {
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
 	back := &adminv1.FailbackResponse{}
 	b.must(b.site.Call(b.ctx, prod, back, "failback", groupName)) // waits for the way back
-	if said := strings.Join(back.Warnings, "\n"); !strings.Contains(said, "disk a is in use at "+prod.Name) {
+	if said := strings.Join(back.Warnings, "\n"); !strings.Contains(said, "disk a is in use on "+prod.Name) {
 		t.Errorf("nobody was told who uses the disk at the secondary: %q", said)
 	}
 	b.writable(3)
@@ -140,7 +140,7 @@ func TestUnplannedFailoverOfASourceThatAnswers(t *testing.T) {
 			})
 			r := &adminv1.UnplannedFailoverResponse{}
 			b.must(b.site.Call(b.ctx, n, r, "failover", "unplanned", groupName))
-			if said := strings.Join(r.Warnings, "\n"); !strings.Contains(said, b.site.Source.Name+" answers") || !strings.Contains(said, "redoubt failover planned") {
+			if said := strings.Join(r.Warnings, "\n"); !strings.Contains(said, b.site.Source.Name+" is still running") || !strings.Contains(said, "redoubt failover planned") {
 				t.Errorf("warnings: %q", said)
 			}
 		})

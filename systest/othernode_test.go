@@ -59,7 +59,7 @@ func TestProductionsNodeIsDead(t *testing.T) {
 	}
 	dies()
 	err := b.site.Call(b.ctx, other, nil, "reverse", groupName)
-	if err == nil || !strings.Contains(err.Error(), `"reason":"unavailable"`) || !strings.Contains(err.Error(), "master target "+prod.Name+" does not answer") {
+	if err == nil || !strings.Contains(err.Error(), `"reason":"unavailable"`) || !strings.Contains(err.Error(), "node "+prod.Name+" does not respond") {
 		t.Errorf("reverse: %v", err)
 	}
 	b.must(prod.Start())

@@ -370,7 +370,7 @@ func TestPlannedRunAndFailback(t *testing.T) {
 	b.exports(r, "primary g", "primary h")
 	b.prints(`db/group/g: warning: disk a is in use(?s:.*)not committed: g, h`, "plan", "status", r.Id)
 	b.prints(`(?m)^g .* one-site `, "status")
-	b.prints(`db/group/g .* 0 times(?s:.*)g would fail: its failover is not committed`, "plan", "dry-run", "shop", "--kind", "planned", "--direction", "failback")
+	b.prints(`db/group/g .* 0 times(?s:.*)g would fail: the group's failover is not committed`, "plan", "dry-run", "shop", "--kind", "planned", "--direction", "failback")
 	b.prints(`g: committed .*\nh: committed `, "plan", "commit", r.Id)
 	b.prints(`run shop/1 has no failovers left to commit`, "plan", "commit", r.Id)
 	f := strings.Split(strings.TrimSpace(b.step(r, "db/group/g").Output), "\t")
@@ -424,7 +424,7 @@ func (b *planBed) oneSetOfBookmarks() {
 		b.must(b.site.Call(b.ctx, t1, st, "status", "h"))
 		return !st.Groups[0].GetLink().GetConnected()
 	})
-	b.prints(`g: the bookmark night of .* is used(?s:.*)h: s1 was last heard at .* cut it off`, "plan", "dry-run", "night", "--point", "bookmark:night")
+	b.prints(`g: using bookmark night from .* instead of the newer one(?s:.*)h: the last contact with s1 was at .* isolate it`, "plan", "dry-run", "night", "--point", "bookmark:night")
 
 	asked := func(args ...string) *adminv1.PlanRun {
 		r := &adminv1.PlanRun{}

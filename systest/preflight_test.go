@@ -140,7 +140,7 @@ func TestChecksBeforeFailoverAndFailback(t *testing.T) {
 	do("node", "drain", prod.Name, "--no-wait")
 	wall.open.Store(true)
 	b.dryRun(other, "node failed", "failback", groupName)
-	b.refusal(other, "serves production and is draining", "failback", groupName)
+	b.refusal(other, "serves the production disks and is draining", "failback", groupName)
 	do("node", "drain", prod.Name, "--cancel")
 	b.dryRun(other, "", "failback", groupName)
 	do("failback", groupName)

@@ -26,7 +26,7 @@ func TestChecksBeforeAMachineLeaves(t *testing.T) {
 	b.refuses(b.away, "no active network lan", "failover", "planned", vmName)
 	b.must(os.WriteFile(b.dir+"/plan", []byte("{version: 1, name: p, stages: [{name: a, groups: [{name: vm1}]}]}"), 0o600))
 	b.on(b.away, "plan", "put", b.dir+"/plan")
-	b.refuses(b.away, "no runner can start the machine", "plan", "run", "p", "--kind", "planned")
+	b.refuses(b.away, "no runner can start the VM", "plan", "run", "p", "--kind", "planned")
 	b.on(b.away, "plan", "cancel", "p/1")
 	if now := b.home.Virsh("domid", vmName); now != process {
 		t.Fatalf("the machine was stopped: its ID was %s, and is %s", process, now)

@@ -58,7 +58,7 @@ func TestEnrolmentThroughARelay(t *testing.T) {
 	ok(setUp(host, "join", token)) // by its configuration
 	ok(at(host, "renew", via))
 	for _, n := range []*site.Node{t1, host} {
-		b.failsWith("may not use the admin service")(at(relay, "status", "--server", n.Addr))
+		b.failsWith("may not use the admin API")(at(relay, "status", "--server", n.Addr))
 	}
 
 	for _, n := range f.site.Targets[1:] { // which neither relay nor host has listed

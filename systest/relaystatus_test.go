@@ -66,7 +66,7 @@ func TestStatusAndFailoverTellOfTheRelay(t *testing.T) {
 	f.refusal(t1, "nothing was changed", "failover", "unplanned", patient.site.Group, "--wait-for-relay", "100ms")
 	r := &adminv1.UnplannedFailoverResponse{}
 	f.must(f.site.Call(f.ctx, t1, r, "failover", "unplanned", hasty.site.Group))
-	if !strings.Contains(strings.Join(r.Warnings, "\n"), "that the secondary lacks") {
+	if !strings.Contains(strings.Join(r.Warnings, "\n"), "that the secondary site has not stored") {
 		t.Errorf("the warnings are %q", r.Warnings)
 	}
 	f.must(f.site.Call(f.ctx, t1, nil, "failover", "commit", hasty.site.Group))

@@ -111,7 +111,7 @@ func (d *drill) loseProduction() {
 	d.image = stored
 	d.until(func() bool {
 		out, _ := d.try(typed{"t2", "redoubt status shop"})
-		return strings.Contains(out, "production is at master target t1, which does not answer")
+		return strings.Contains(out, "node t1, which serves them, does not respond")
 	})
 	d.follow("The node that has production is lost", 0, nil)
 	d.holds(d.served(d.t2), d.image)
@@ -186,7 +186,7 @@ func (d *drill) leave() {
 	d.must(os.WriteFile(d.dir+"/leave.md", section, 0o600))
 	d.blocks = readBlocks(d.T, d.dir+"/leave.md")
 	forget := typed{"t1", "redoubt group forget shop"}
-	d.refuses(forget, "it is still in use (Protected)")
+	d.refuses(forget, "the group is still in use (Protected)")
 	for _, c := range d.block("", 0) {
 		if c == forget { // the page says to repeat it
 			d.until(func() bool {
@@ -198,7 +198,7 @@ func (d *drill) leave() {
 		}
 		d.run(c)
 		if strings.Contains(c.line, "group delete") {
-			d.refuses(forget, "it still has recovery points")
+			d.refuses(forget, "the group still has recovery points")
 			d.shows(d.run(typed{"t1", "redoubt status"}), "to remove it: redoubt group unprotect shop --delete-points")
 		}
 	}

@@ -74,16 +74,16 @@ func TestReloadWithAnotherConfiguration(t *testing.T) {
 	a, s := b.newSteady("a", 256), b.newSteady("b", 256)
 	s.pause()
 	b.reconfigure("disks:", "diskz:")
-	refused := b.said("restart refused")
+	refused := b.said("reload refused")
 	b.must(signalReload(b))
-	b.until(func() bool { return b.said("restart refused") > refused })
+	b.until(func() bool { return b.said("reload refused") > refused })
 	s.pause() // it goes on
 	b.reconfigure("diskz:", "disks:")
 	typo := "path: " + filepath.Join(b.dir, "a")
 	b.reconfigure(typo, typo+"z") // nothing is there
-	refused = b.said("restart refused")
+	refused = b.said("reload refused")
 	b.must(signalReload(b))
-	b.until(func() bool { return b.said("restart refused") > refused })
+	b.until(func() bool { return b.said("reload refused") > refused })
 	s.pause()
 	b.reconfigure(typo+"z", typo)
 
@@ -196,7 +196,7 @@ func TestReloadWithoutAProgram(t *testing.T) {
 		b.must(p.Process.Signal(reloadSignal))
 		b.until(func() bool { p.runs(); return b.said("redoubtd is ready") == n+2 })
 		s.pause()
-		if got := b.said("the old one goes on"); got != 1 {
+		if got := b.said("the old one continues to run"); got != 1 {
 			t.Fatalf("reload %d: said %d times that the old one goes on", n, got)
 		}
 	}

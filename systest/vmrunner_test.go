@@ -147,7 +147,7 @@ func TestMachineAtRunners(t *testing.T) {
 	b.placed(t4.Name, "ready", "")
 
 	kvm.Virsh("destroy", vmName)
-	b.prints("status --json", "production is switched off at t4")
+	b.prints("status --json", "is powered off on runner t4")
 	b.on(b.away, "vm", "start", vmName)
 	b.placed(t4.Name, "ready", "")
 

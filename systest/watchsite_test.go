@@ -43,7 +43,7 @@ func TestWatchSite(t *testing.T) {
 	b.must(watched.Stop(patience))
 	for stream.Receive() {
 	}
-	if err := stream.Err(); err == nil || !strings.Contains(err.Error(), "the daemon stops") {
+	if err := stream.Err(); err == nil || !strings.Contains(err.Error(), "redoubtd is shutting down") {
 		t.Errorf("the stream ends with %v", err)
 	}
 }

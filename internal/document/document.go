@@ -90,7 +90,7 @@ func (t Table[T]) Decode(d catalog.Document) (*T, error) {
 		return e.Value, nil
 	}
 	return nil, &redoubt.Error{Op: "read catalog document", Object: d.Kind + "/" + d.Name,
-		Err: fmt.Errorf("%v: %w", err, redoubt.ErrCorrupt), Hint: `see "A document of the catalog cannot be read" in docs/guides/nodes.md`}
+		Err: fmt.Errorf("%v: %w", err, redoubt.ErrCorrupt), Hint: `see "A document of the catalog cannot be read" in docs/emergency/troubleshooting.md`}
 }
 
 // formatOf returns the number in a body's "format" member, or 0 if there is none.

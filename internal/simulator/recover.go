@@ -178,7 +178,7 @@ func (s *site) lastResort(node *host) {
 		s.groupDisks = node.group.GetDisks()
 		s.reinstall("same")
 	case s.putBack(source):
-	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "move the folder journal"):
+	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "create the file without-journal"):
 		s.goOnWithoutJournal()
 	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
 		// The source was fenced by a failover that the restored secondary has forgotten.
