@@ -39,7 +39,7 @@ func (c *Client) ReadBranch(ctx context.Context, group redoubt.GroupID, id strin
 	if err := st.Err(); err != nil {
 		return fail(err)
 	}
-	return corruptBranch("it ended too early")
+	return corruptBranch("the stream ended too early")
 }
 
 func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {

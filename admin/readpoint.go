@@ -68,7 +68,7 @@ func receive[R any](ctx context.Context, c *Client, procedure string, call point
 		return fail(err)
 	}
 	if !p.ended {
-		return corruptStream("it ended too early")
+		return corruptStream("the stream ended too early")
 	}
 	return nil
 }

@@ -43,17 +43,17 @@ func TestARefusalLeavesNothingBehind(t *testing.T) {
 	b.must(os.Link(a.Disks[0].Path, b.dir+"/link"))
 	files, groups := b.files(), b.r.InForce()
 	for why, s := range map[string]Spec{
-		"no such file":       {Disks: []Disk{{Path: b.dir + "/typo"}}},
-		"is relative":        {Disks: []Disk{{Path: "x.img"}}},
-		"qemu-img convert":   {Disks: []Disk{qcow}},
-		"that redoubtd manages":          {Disks: []Disk{inside}},
-		"belongs to group a": {Disks: []Disk{{Name: "x", Path: b.dir + "/link"}}},
-		"labels.a b":         {Labels: pairs("a b=c")},
-		"did you mean":       {Settings: pairs("memry=1GiB")},
-		"out of range":       {Settings: pairs("memory=1")},
-		"journal.dir":        {Settings: pairs("journal.dir=" + b.dir + "/spare")},
-		"already in use":     {Settings: pairs("memory=32MiB", "nbd.listen="+port.Addr().String())},
-		"loopback":           {Settings: pairs("nbd.listen=0.0.0.0:0")},
+		"no such file":          {Disks: []Disk{{Path: b.dir + "/typo"}}},
+		"is relative":           {Disks: []Disk{{Path: "x.img"}}},
+		"qemu-img convert":      {Disks: []Disk{qcow}},
+		"that redoubtd manages": {Disks: []Disk{inside}},
+		"belongs to group a":    {Disks: []Disk{{Name: "x", Path: b.dir + "/link"}}},
+		"labels.a b":            {Labels: pairs("a b=c")},
+		"did you mean":          {Settings: pairs("memry=1GiB")},
+		"out of range":          {Settings: pairs("memory=1")},
+		"journal.dir":           {Settings: pairs("journal.dir=" + b.dir + "/spare")},
+		"already in use":        {Settings: pairs("memory=32MiB", "nbd.listen="+port.Addr().String())},
+		"loopback":              {Settings: pairs("nbd.listen=0.0.0.0:0")},
 	} {
 		s.Disks = append([]Disk{good}, s.Disks...)
 		for _, s.Name = range []string{"a", "new"} {

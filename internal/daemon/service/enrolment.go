@@ -97,7 +97,7 @@ func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*ad
 	h, err := s.target.Registrar.Revoke(ctx, r.GetName())
 	out := &adminv1.HostResponse{Host: fromHost(h.Host)}
 	if h.EndedTokens > 0 {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("number of unused tokens created by or for %s that were deleted: %d", h.ID(), h.EndedTokens))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("also deleted the unused tokens created by or for %s (%d in total)", h.ID(), h.EndedTokens))
 	}
 	if len(h.Invited) > 0 {
 		var names []string

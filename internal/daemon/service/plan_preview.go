@@ -88,7 +88,7 @@ func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step
 		v.add("state", states.CheckFailed, "the group's failover is not committed", fmt.Sprintf("first commit the failover with `redoubt plan commit RUN` or `redoubt failover commit %s`", g.ID))
 		return
 	case g.State == catalog.StateFailedOver: // the checks of a failback would refuse what the run does first
-		v.add("state", states.CheckWarning, fmt.Sprintf("reverse replication is off: the run starts it, and waits until %s has caught up", g.Source), "")
+		v.add("state", states.CheckWarning, fmt.Sprintf("reverse replication is not running: the plan will start it and wait until %s has caught up", g.Source), "")
 		return
 	default:
 		request.Kind, request.Node = catalog.JobFailback.String(), ""
