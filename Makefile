@@ -17,60 +17,60 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## bin/redoubtd and bin/redoubt
+build: ## build bin/redoubtd and bin/redoubt
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/redoubtd ./cmd/redoubt
 
 .PHONY: deps
-deps: ## install or name the Debian packages that tests need
+deps: ## install the Debian packages that tests need; without root, list them
 	@bash scripts/deps.sh
 
 .PHONY: demo
-demo: build ## the whole way on loopback: protect, fail over, come back (under 3 minutes)
+demo: build ## demonstrate protection, failover and failback on this computer (under 3 minutes)
 	bin/redoubt demo
 
 .PHONY: demo-relay
-demo-relay: build ## a tour through a relay: killed, back, and holding writes for an absent secondary
+demo-relay: build ## demonstrate a relay, with outages of the relay and of the secondary site
 	bin/redoubt demo --relay
 
 .PHONY: crashtest
-crashtest: build ## the crash contract: SECONDS=60; BROKEN=1 shows that the judge sees broken builds
+crashtest: build ## check that crashes lose no flushed write: SECONDS=60; BROKEN=1 checks that deliberate bugs are detected
 	bin/redoubt crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(filter-out 0,$(BROKEN)),--broken all)
 
 .PHONY: powercut
-powercut: deps ## power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
+powercut: deps ## simulate power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
 .PHONY: test
-test: ## package tests and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+test: ## run package tests and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
 	@$(TESTRUN) unit
 
 .PHONY: test-system
-test-system: ## real NBD clients, namespaces, mounts, crashes; installs its tools (root, 12 minutes)
+test-system: ## run tests with real NBD clients, namespaces, mounts and crashes; installs their tools (root, 12 minutes)
 	@bash scripts/deps.sh --system
 	@$(TESTRUN) system
 	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1; }
 
 .PHONY: test-platform
-test-platform: deps ## libvirt, booted Debian, packages, the browser (root)
+test-platform: deps ## run tests with libvirt, a booted Debian, the packages and a browser (root)
 	@$(TESTRUN) platform
 
 .PHONY: test-share
-test-share: deps ## the platform tests that the change since BASE touches, and this commit's share of the rest (root)
+test-share: deps ## run the platform tests affected by changes since BASE, and a rotating part of the others (root)
 	@$(TESTRUN) share
 
 .PHONY: test-all
-test-all: deps ## before a release: every test at full size, race, all broken builds, fuzzing (root)
+test-all: deps ## before a release, run every test at full size, with race detection, deliberate bugs and fuzzing (root)
 	@$(TESTRUN) all
 	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1 && $(MAKE) fuzz; }
 
 .PHONY: simulate
-simulate: ## random commands and mishaps on a whole site in one process: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
+simulate: ## run random commands and failures on a simulated site: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
 	$(GO) test -trimpath -count=1 -v -timeout 0 ./cmd/redoubt -run '^TestSimulator$$' -args -sim.minutes=$(or $(MINUTES),10) \
 		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m) \
 		-sim.folder=$(abspath bin/simulate)
 
 .PHONY: fsstress
-fsstress: deps ## kill -9 under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in all; as root
+fsstress: deps ## kill -9 redoubtd under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in total (root)
 	REDOUBT_FS_ROUNDS=$(or $(ROUNDS),30) $(GO) test -count=1 -v -timeout 60m -run 'TestFileSystems' ./systest
 
 # The judges of failover and of the cluster; see docs/internals/testing.md.
@@ -79,113 +79,113 @@ SEED_FLAG = -judge.seed=$(or $(SEED),0)
 JUDGE = $(GO) test -count=1 -v ./systest $(if $(filter-out 0,$(BROKEN)),-timeout 30m -run '^TestBroken(?i)$(BROKEN)' -args $(SEED_FLAG),$(1) -args $(SEED_FLAG) $(2))
 
 .PHONY: failovertest
-failovertest: deps ## unplanned failovers in disasters of all kinds, about 6 s each: ROUNDS=50 SEED=n; BROKEN=receipt|orphans (root)
+failovertest: deps ## test unplanned failovers after random failures, about 6 s each: ROUNDS=50 SEED=n; BROKEN=receipt|orphans (root)
 	$(call JUDGE,-timeout 120m -run '^TestUnplannedFailovers$$',-judge.rounds=$(or $(ROUNDS),50))
 
 .PHONY: splitbrain
-splitbrain: deps ## both sites write, then meet again: ROUNDS=20 SEED=n; BROKEN=fence (root)
+splitbrain: deps ## test two sites that both write and then reconnect: ROUNDS=20 SEED=n; BROKEN=fence (root)
 	$(call JUDGE,-timeout 60m -run '^TestSplitBrain$$',-judge.rounds=$(or $(ROUNDS),20))
 
 .PHONY: wirebytes
-wirebytes: deps ## what a failback puts on the wire, counted by the kernel: MIB=16 changed on each side; BROKEN=whole (root)
+wirebytes: deps ## measure the network traffic of a failback: MIB=16 changed at each site; BROKEN=whole (root)
 	$(call JUDGE,-timeout 30m -run '^TestBytesOnTheWire$$',-judge.rounds=$(or $(MIB),16))
 
 .PHONY: linklimit
-linklimit: deps ## limits are met within 5 % over a minute, a seeded disk ships at most 1 %: counted by the kernel (root)
+linklimit: deps ## check that bandwidth limits are met within 5 %, and that a seeded disk sends at most 1 % of its data (root)
 	$(call JUDGE,-timeout 30m -run '^Test(LimitOfA|SeededDisk)',-link.minute)
 
 .PHONY: relaytest
-relaytest: deps ## 20 hosts without a route; their relay is killed, wiped, cut off for 50 hours, full, replaced; every point is hashed; BROKEN=spool (root)
+relaytest: deps ## test 20 hosts whose only relay is killed, wiped, cut off for 50 hours, filled and replaced; BROKEN=spool (root)
 	$(call JUDGE,-timeout 60m -run '^TestRelayFaults$$',-relay.full)
 
 .PHONY: relaybytes
-relaybytes: deps ## bytes on the link with and without a relay, by the kernel: 20 clones of Debian, and steady loads (root, 10 GiB)
+relaybytes: deps ## measure network traffic with and without a relay, for 20 Debian clones and steady loads (root, 10 GiB)
 	$(call JUDGE,-timeout 60m -run '^TestRelayBytes',-relay.full)
 
 .PHONY: databases
-databases: deps ## PostgreSQL and SQLite on a protected disk, checked at ROUNDS=40 points and after planned and unplanned failover: SEED=n; BROKEN=stale|stop (root)
+databases: deps ## check PostgreSQL and SQLite at ROUNDS=40 recovery points and after failovers: SEED=n; BROKEN=stale|stop (root)
 	$(call JUDGE,-timeout 60m -run '^TestDatabases$$',-judge.rounds=$(or $(ROUNDS),40))
 
 .PHONY: chaos
-chaos: deps ## nodes are killed, paused, wiped and cut off for SECONDS=600 under load: SEED=n; BROKEN=stale (root)
+chaos: deps ## kill, pause, wipe and disconnect nodes under load for SECONDS=600: SEED=n; BROKEN=stale (root)
 	$(call JUDGE,-timeout 120m -run '^TestChaos$$',-judge.time=$(or $(SECONDS),600)s)
 
 .PHONY: vmcrash
-vmcrash: deps ## each process is killed at each step of vm protect and vm release; BROKEN=mirror (root)
+vmcrash: deps ## kill each process at each step of vm protect and vm release; BROKEN=mirror (root)
 	$(call JUDGE,-timeout 120m -run '^TestMoveSurvivesKills$$',-move.all)
 
 .PHONY: vmlock
-vmlock: deps ## QEMU and Redoubt never have one image; BROKEN=lock (root)
+vmlock: deps ## check that QEMU and Redoubt never write to the same image at once; BROKEN=lock (root)
 	$(call JUDGE,-run '^TestImageHasOneWriter$$')
 
 .PHONY: corpus
-corpus: deps ## 21 machine definitions go to a runner and back, with three pairs of libvirt versions; MACHINE=REGEXP (root)
+corpus: deps ## fail 21 VM definitions over and back, with three pairs of libvirt versions; MACHINE=REGEXP (root)
 	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestCorpus(|WithBackports|FromNewerHome)$$/$(MACHINE)'
 
 .PHONY: siteyear
-siteyear: deps ## what an administrator's year brings, in random order, 2 minutes each: ROUNDS=10 SEED=n
+siteyear: deps ## run a year's administrative tasks in random order, 2 minutes per round: ROUNDS=10 SEED=n
 	$(call JUDGE,-timeout 120m -run '^TestSiteYear$$',-judge.rounds=$(or $(ROUNDS),10))
 
 .PHONY: groups
-groups: deps ## a thousand small groups on three targets: lag, memory and descriptors; GROUPS=1000 SEED=n (3 minutes)
+groups: deps ## measure lag, memory and file descriptors with GROUPS=1000 small groups on three nodes; SEED=n (3 minutes)
 	$(call JUDGE,-timeout 60m -run '^TestManyGroups$$',-judge.rounds=$(or $(GROUPS),1000))
 
 .PHONY: policies
-policies: deps ## one command changes the policy of GROUPS=1000 groups, a tenth on a host that is off (2 minutes)
+policies: deps ## test a policy change for GROUPS=1000 groups, a tenth of them on an offline host (2 minutes)
 	$(call JUDGE,-timeout 60m -run '^TestPolicyReachesAllGroups$$',-judge.rounds=$(or $(GROUPS),1000))
 
 .PHONY: pushtest
-pushtest: deps ## one command installs HOSTS=20 booted machines through ssh, three of them faulty (root)
+pushtest: deps ## test host install over ssh on HOSTS=20 booted machines, three of them faulty (root)
 	$(call JUDGE,-timeout 60m -run '^TestPushInstallation$$',-judge.rounds=$(or $(HOSTS),20))
 
 .PHONY: guest
-guest: deps ## a QEMU guest attaches disks with its kernel's NBD client, and loses its power
+guest: deps ## test the kernel's NBD client and power cuts in a QEMU guest
 	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest -args -guest.systemd
 
 .PHONY: race
-race: ## the concurrent packages, and a failover and failback, under the race detector
+race: ## run the concurrent packages, a failover and a failback under the race detector
 	@$(TESTRUN) race
 
 .PHONY: fuzz
-fuzz: ## each fuzz target for FUZZTIME (default 10s)
+fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	bash scripts/fuzz.sh $(FUZZTIME)
 
 .PHONY: lint
-lint: ## gofmt, vet, staticcheck, golangci-lint, shellcheck, actionlint, generated code, the console, the API
+lint: ## run all linters, and check generated code, the console and API compatibility
 	bash scripts/lint.sh $(STATICCHECK)
 
 .PHONY: bench
-bench: deps build ## fio against loop devices and NBD servers, about 90 minutes; BENCH=-quick for 20; bench/results
-	@bash scripts/deps.sh nbd-server=nbd-server || echo "bench: goes on without nbd-server"
+bench: deps build ## compare with loop devices and NBD servers using fio, into bench/results (90 minutes; 20 with BENCH=-quick)
+	@bash scripts/deps.sh nbd-server=nbd-server || echo "bench: continuing without nbd-server"
 	$(GO) run ./bench $(BENCH)
 
 .PHONY: bench-compare
-bench-compare: deps ## redoubt of the revision BASE against the working tree, like benchstat; BENCH="-match fsync"
+bench-compare: deps ## compare the speed of revision BASE with the working tree; BENCH="-match fsync"
 	@[ -n "$(BASE)" ] || { echo "usage: make bench-compare BASE=REVISION [BENCH=FLAGS]" >&2; exit 2; }
 	$(GO) run ./bench -compare "$(BASE)" $(BENCH)
 
 .PHONY: rto
-rto: build ## time to the first request on a point: 10^3 to 10^6 segments, disks to 16 TiB; RTO="-history 1000", or RTO="-cost 1,10,100": cost per byte by the length of the history (10 minutes, 5 GiB)
+rto: build ## measure the time to open a recovery point, with 10^3 to 10^6 segments and disks up to 16 TiB: RTO="-history 1000"; RTO="-cost 1,10,100" measures cost per byte by history length (10 minutes, 5 GiB)
 	$(GO) run ./bench/rto $(RTO)
 
 .PHONY: console-year
-console-year: deps build ## time until the console shows a group with a year of history in 10^6 segments; RTO="-history 10000" (5 GiB)
+console-year: deps build ## measure the time to show a group with a year of history (10^6 segments) in the console; RTO="-history 10000" (5 GiB)
 	$(GO) run ./bench/rto -page -history 1000000 -disk-gib 1024 $(RTO)
 
 .PHONY: rto-failover
-rto-failover: build ## RTO of test, planned and unplanned failover, and the writer's pause, over disk sizes and lags; RTO="-disk-gib 1" (6 minutes)
+rto-failover: build ## measure failover times and write downtime for several disk sizes and lags; RTO="-disk-gib 1" (6 minutes)
 	$(GO) run ./bench/failover $(RTO)
 
 .PHONY: bench-relay
-bench-relay: deps build ## lag, and write downtime of a planned failover, with and without a relay (root, 4 minutes)
+bench-relay: deps build ## measure lag and the write downtime of a planned failover, with and without a relay (root, 4 minutes)
 	$(GO) run ./bench/relay $(BENCH)
 
 .PHONY: bench-target
-bench-target: deps build ## ingest of one and eight groups beside nbdcopy, and a point into a file; BENCH="-mib 256 -rounds 1" (5 minutes)
+bench-target: deps build ## measure node throughput for one and eight groups against nbdcopy, and export speed; BENCH="-mib 256 -rounds 1" (5 minutes)
 	$(GO) run ./bench/target $(BENCH)
 
 .PHONY: bench-proof
-bench-proof: build ## a repeated proof of 1 TiB with 10 GiB of data, and the cost of a background pass (12 minutes, 30 GiB); BENCH="-data-mib 1024"
+bench-proof: build ## measure repeated and background verification of a 1 TiB disk with 10 GiB of data; BENCH="-data-mib 1024" (12 minutes, 30 GiB)
 	$(GO) run ./bench/proof $(BENCH)
 
 .PHONY: generate
@@ -194,33 +194,33 @@ generate: ## regenerate the admin RPC code and docs/reference/commands.md
 	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
 
 .PHONY: console
-console: ## console/dist from console/web and the schema; commit it
+console: ## build console/dist from console/web; commit the result
 	bash scripts/console.sh build
 
 PLAYWRIGHT = $(GO) test -count=1 -v -timeout 30m ./systest -run '^TestConsole$$' -args -console.args='$(1)'
 
 .PHONY: console-test
-console-test: deps console ## the console in Chromium, on a real site: SPEC=timeline for one file
+console-test: deps console ## test the console in Chromium against a real site; SPEC=timeline runs one file
 	$(call PLAYWRIGHT,$(SPEC) --project=specs)
 
 .PHONY: console-groups
-console-groups: deps console ## the overview scrolls and searches GROUPS=1000 real groups
+console-groups: deps console ## test scrolling and searching in the console with GROUPS=1000 real groups
 	SITE_GROUPS=$(or $(GROUPS),1000) $(call PLAYWRIGHT,--grep=many.groups --project=specs)
 
 .PHONY: screenshots
-screenshots: deps console ## docs/images, from a live demo
+screenshots: deps console ## regenerate docs/images from a running demo
 	@bash scripts/deps.sh pngquant=pngquant
 	$(call PLAYWRIGHT,--project=screenshots)
 	pngquant --force --strip --nofs --ext .png docs/images/console-*.png
 
 .PHONY: package
-package: ## .deb and .rpm in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3
+package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3
 	bash scripts/package.sh $(ARCH)
 
 # It does not build: sudo has neither Go in its PATH nor a right to the checkout.
 .PHONY: install
-install: ## what "make build" made, systemd unit, docs, examples and scripts, under PREFIX (default /usr/local)
-	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: make build first, not as root" >&2; exit 1; }
+install: ## install the built programs, systemd units, manual and examples under PREFIX (default /usr/local)
+	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: first run make build, as an ordinary user" >&2; exit 1; }
 	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd
 	install -d $(DESTDIR)/etc/systemd/system $(DESTDIR)$(PREFIX)/share/doc/redoubt
 	sed 's|/usr/bin/|$(PREFIX)/bin/|' packaging/redoubtd.service > $(DESTDIR)/etc/systemd/system/redoubtd.service
@@ -231,10 +231,10 @@ install: ## what "make build" made, systemd unit, docs, examples and scripts, un
 	cp -R packaging/examples $(DESTDIR)$(PREFIX)/share/doc/redoubt/
 
 .PHONY: uninstall
-uninstall: ## remove what "make install" made, after systemctl disable --now redoubtd; configuration and data stay
+uninstall: ## remove the installed files, keeping configuration and data; first run systemctl disable --now redoubtd
 	rm -f $(DESTDIR)$(PREFIX)/bin/redoubt $(DESTDIR)$(PREFIX)/bin/redoubtd $(DESTDIR)/etc/systemd/system/redoubtd.service $(DESTDIR)/etc/systemd/system/redoubtd.socket
 	rm -rf $(DESTDIR)$(PREFIX)/share/doc/redoubt $(DESTDIR)$(PREFIX)/share/redoubt/checks
 
 .PHONY: clean
-clean: ## remove what was built
+clean: ## remove bin and dist
 	rm -rf bin dist

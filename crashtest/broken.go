@@ -40,8 +40,8 @@ func ParseMode(s string) (Mode, error) {
 		}
 		names = append(names, string(m))
 	}
-	return Sound, &redoubt.Error{Op: "broken variant", Object: s, Err: fmt.Errorf("no such variant: %w", redoubt.ErrInvalid),
-		Hint: "variants: all, " + strings.Join(names, ", ")}
+	return Sound, &redoubt.Error{Op: "select the deliberate bug", Object: s, Err: fmt.Errorf("--broken has an unknown value: %w", redoubt.ErrInvalid),
+		Hint: "set --broken to one of: all, " + strings.Join(names, ", ")}
 }
 
 // breaks returns fs as mode m makes it.

@@ -32,7 +32,7 @@ func (w *world) driveRot() error {
 			if err := w.reopen(&power{}, 0); err != nil {
 				return err
 			}
-			return found(1, "a changed byte of durable record %d was not reported", l)
+			return found(1, "the journal did not report a corrupted byte in synced record %d", l)
 		}
 	}
 	return w.reopen(&power{}, 0)

@@ -58,7 +58,7 @@ func makeSite(dir string) (string, error) {
 func killRounds(ctx context.Context, dir string, seed uint64, mode Mode, command Command, t *Tally) error {
 	dir, err := makeSite(dir)
 	if err != nil {
-		return &redoubt.Error{Op: "prepare crash test", Object: dir, Err: err, Hint: "choose a folder on the disk to be tested with --dir"}
+		return &redoubt.Error{Op: "prepare the crash test", Object: dir, Err: err, Hint: "set --dir to a directory on the disk that you want to test"}
 	}
 	k := &killer{w: Worker{Dir: dir, Seed: seed, Mode: mode}, command: command, rng: rand.New(rand.NewPCG(seed, 3)), tally: t, images: blank(killSizes())}
 	t.Rounds++
@@ -69,7 +69,7 @@ func killRounds(ctx context.Context, dir string, seed uint64, mode Mode, command
 		err = k.judge() // what the last life left, if it was not looked at
 	}
 	if err != nil && mode == Sound {
-		return fmt.Errorf("%w (after %d lives; the folder %s is kept)", err, len(k.born), dir)
+		return fmt.Errorf("%w (after %d worker processes; the directory %s is kept)", err, len(k.born), dir)
 	}
 	return errors.Join(err, os.RemoveAll(dir))
 }
@@ -85,7 +85,7 @@ func (k *killer) life(ctx context.Context) error {
 		return err
 	}
 	if err := cmd.Start(); err != nil {
-		return &redoubt.Error{Op: "start crash test worker", Object: cmd.Path, Err: err}
+		return &redoubt.Error{Op: "start the crash test worker", Object: cmd.Path, Err: err}
 	}
 	// The moment of the kill is part of the test: from the first instructions of
 	// the open on. A loaded machine needs longer to get any further.
@@ -103,7 +103,7 @@ func (k *killer) life(ctx context.Context) error {
 		if err := k.judge(); err != nil { // says more than the worker
 			return err
 		}
-		return &redoubt.Error{Op: "crash test worker", Object: k.w.Dir, Err: fmt.Errorf("it failed by itself: %s (%v)", msg, werr)}
+		return &redoubt.Error{Op: "run the crash test worker", Object: k.w.Dir, Err: fmt.Errorf("the worker process failed before it was killed: %s (%v)", msg, werr)}
 	}
 	k.tally.RealKills++
 	k.early++
@@ -136,7 +136,7 @@ func (k *killer) listen(out io.Reader) error {
 			k.born, k.acked = append(k.born, r.lsn), r.lsn
 		case reportAcked, reportFlushed:
 			if r.lsn != k.acked+1 {
-				return found(1, "the worker acknowledged write %d after %d", r.lsn, k.acked)
+				return found(1, "the worker acknowledged write %d out of order, after write %d", r.lsn, k.acked)
 			}
 			k.acked = r.lsn
 			k.tally.Acknowledged++
@@ -144,7 +144,7 @@ func (k *killer) listen(out io.Reader) error {
 				k.tally.Flushed++
 			}
 		default:
-			return fmt.Errorf("report of kind %q: %w", r.kind, redoubt.ErrInvalid)
+			return fmt.Errorf("the worker sent a report of the unknown kind %q: %w", r.kind, redoubt.ErrInvalid)
 		}
 	}
 }

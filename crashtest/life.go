@@ -24,7 +24,7 @@ const (
 
 // String names the fate.
 func (f fate) String() string {
-	return [...]string{"power cut", "kill", "failing operation", "lying sync", "changed byte", "burst and power cut"}[f]
+	return [...]string{"power cut", "kill", "I/O error", "ignored sync", "corrupted byte", "write burst and power cut"}[f]
 }
 
 // errNoticed ends a world whose disk betrayed it and was caught.
@@ -32,7 +32,7 @@ var errNoticed = errors.New("noticed")
 
 // errUnproven ends a world whose disk lied when the journal had no room left for
 // writes that vouch for what is gone.
-var errUnproven = errors.New("nothing was written after the lie")
+var errUnproven = errors.New("nothing was written after the ignored sync")
 
 // livesPerWorld bounds how long one world goes on.
 const livesPerWorld = 6
@@ -43,7 +43,7 @@ func live(seed uint64, mode Mode, t *Tally) error {
 	defer w.release()
 	t.Rounds++
 	if err := w.open(&power{}, time.Millisecond); err != nil { // its making is not judged
-		return fmt.Errorf("make a journal: %w", err)
+		return fmt.Errorf("create a journal: %w", err)
 	}
 	for range 1 + w.rng.IntN(livesPerWorld) {
 		w.stop(w.rng.IntN(4) == 0)
@@ -108,12 +108,12 @@ func (w *world) life(f fate) error {
 	}
 	what := f.String()
 	if f != fateRot && f != fateKill {
-		what = fmt.Sprintf("%s due at operation %d", f, at)
+		what = fmt.Sprintf("%s scheduled at I/O operation %d", f, at)
 	}
 	if f == fateFault {
-		what += fmt.Sprintf(" (%v, for good: %v)", p.fault, p.stayDown)
+		what += fmt.Sprintf(" (%v, permanent: %v)", p.fault, p.stayDown)
 	}
-	w.story = append(w.story, fmt.Sprintf("%s, applier every %s", what, apply))
+	w.story = append(w.story, fmt.Sprintf("%s, journal applied every %s", what, apply))
 	if err := w.reopen(p, apply); err != nil {
 		if w.excused(err) {
 			return nil
@@ -142,7 +142,7 @@ func (w *world) life(f fate) error {
 	case errors.As(err, &breach) || errors.Is(err, errNoticed) || w.suspect:
 		return err
 	}
-	return fmt.Errorf("unexpected error of a healthy disk: %w", err)
+	return fmt.Errorf("unexpected error from a healthy disk: %w", err)
 }
 
 // excused reports whether the disk's own failure explains err.
@@ -191,11 +191,11 @@ func (w *world) driveFault() error {
 	for range 8 {
 		o := randomOp(w.rng, w.sizes)
 		if w.write(o) == nil && len(w.ops) > before {
-			return found(1, "a write was acknowledged after a failure (%v)", err)
+			return found(1, "a write was acknowledged after a disk failure (%v)", err)
 		}
 		w.ops = w.ops[:before]
 		if w.flush() == nil {
-			return found(1, "a flush was acknowledged after a failure (%v)", err)
+			return found(1, "a flush was acknowledged after a disk failure (%v)", err)
 		}
 	}
 	return nil

@@ -75,9 +75,9 @@ func (o *op) play(images [][]byte) {
 func (o *op) matches(w *redoubt.Write) string {
 	switch {
 	case int(w.Disk) != o.disk+1 || w.Kind != o.kind || w.Extent != o.e:
-		return fmt.Sprintf("record %d is a %s of disk %d at %s, the write was a %s of disk %d at %s", w.LSN, w.Kind, w.Disk, w.Extent, o.kind, o.disk+1, o.e)
+		return fmt.Sprintf("journal record %d is a %s of disk %d at %s, but the request was a %s of disk %d at %s", w.LSN, w.Kind, w.Disk, w.Extent, o.kind, o.disk+1, o.e)
 	case !bytes.Equal(w.Data, o.data()):
-		return fmt.Sprintf("record %d of disk %d at %s: its data is not what was written", w.LSN, w.Disk, w.Extent)
+		return fmt.Sprintf("journal record %d of disk %d at %s differs from the data that was written", w.LSN, w.Disk, w.Extent)
 	}
 	return ""
 }
@@ -89,10 +89,10 @@ func differ(got, want []byte) string {
 	}
 	for i := range want {
 		if i >= len(got) || got[i] != want[i] {
-			return fmt.Sprintf("sector %d (byte %d) is not what the order of writes makes it", i/redoubt.SectorSize, i)
+			return fmt.Sprintf("sector %d (byte %d) differs from the result of applying the writes in order", i/redoubt.SectorSize, i)
 		}
 	}
-	return "it is longer than the disk"
+	return "the image is larger than the disk"
 }
 
 // blank returns disks that were never written.

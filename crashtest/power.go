@@ -6,7 +6,7 @@ import (
 )
 
 // errPower is what every operation fails with once the power is cut.
-var errPower = errors.New("the power is cut")
+var errPower = errors.New("simulated power cut")
 
 // power is the one line on which all operations of the simulated disks happen:
 // a cut takes effect between two of them for all disks at once. It also makes

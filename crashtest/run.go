@@ -75,7 +75,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	}
 	x := &runner{o: o, r: Result{Seed: o.Seed, Findings: []string{}, Broken: []Caught{}}}
 	began := o.Now()
-	x.say("seed %d, at most %s", o.Seed, o.Time)
+	x.say("random seed %d, time limit %s", o.Seed, o.Time)
 	var err error
 	if len(o.Broken) > 0 {
 		err = x.broken(ctx)
@@ -86,17 +86,17 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	return x.r, err
 }
 
-// folder refuses a place for real kills that is not a folder: a name that is
+// folder refuses a place for real kills that is the path is not a directory: a name that is
 // misspelt would test another disk.
 func folder(dir string) error {
 	st, err := os.Stat(dir)
 	if err == nil && !st.IsDir() {
-		err = fmt.Errorf("not a folder: %w", redoubt.ErrInvalid)
+		err = fmt.Errorf("the path is not a directory: %w", redoubt.ErrInvalid)
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = redoubt.ErrNotFound
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "crash test in", Object: dir, Err: err, Hint: "name a folder that is there, on the disk to be tested"}
+		return &redoubt.Error{Op: "run the crash test in", Object: dir, Err: err, Hint: "set --dir to an existing directory on the disk that you want to test"}
 	}
 	return nil
 }
@@ -112,9 +112,9 @@ func (x *runner) sound(ctx context.Context) error {
 	}
 	simErr := x.within(ctx, part, func(ctx context.Context) error { return x.simulate(ctx, Sound) })
 	t := x.r.Tally
-	x.say("simulated: %d rounds, %d power cuts, %d kills, %d failing recoveries, %d failing disks", t.Rounds, t.Cuts, t.Kills, t.Recoveries, t.Faults)
-	x.say("simulated: %d lying syncs and %d changed bytes, %d noticed at open, the others without effect", t.Lies, t.Damaged, t.Noticed)
-	x.say("simulated: %d crashes with a backlog in the journal", t.Backlogs)
+	x.say("simulated: %d rounds, %d power cuts, %d kills, %d failures during recovery, %d disk failures", t.Rounds, t.Cuts, t.Kills, t.Recoveries, t.Faults)
+	x.say("simulated: %d ignored syncs and %d corrupted bytes; %d were detected on opening the journal, and the others did no harm", t.Lies, t.Damaged, t.Noticed)
+	x.say("simulated: %d crashes with unapplied writes in the journal", t.Backlogs)
 	var killErr error
 	if x.o.Command != nil && ctx.Err() == nil {
 		killErr = x.within(ctx, part, func(ctx context.Context) error { return x.kill(ctx, Sound) })
@@ -149,8 +149,8 @@ func (x *runner) conclude(errs ...error) error {
 		word, t.Rounds, t.Crashes(), t.Acknowledged, t.Flushed, t.Lost, x.o.Seed)
 	x.say("%s", x.r.Verdict)
 	if t.Lost > 0 {
-		return &redoubt.Error{Op: "crash test", Err: fmt.Errorf("%d writes lost: %w", t.Lost, redoubt.ErrCorrupt),
-			Hint: "do not trust this disk and kernel with data; report the findings with the seed"}
+		return &redoubt.Error{Op: "run the crash test", Err: fmt.Errorf("%d writes were lost: %w", t.Lost, redoubt.ErrCorrupt),
+			Hint: "do not trust this disk and kernel with data; report the output above, including the random seed"}
 	}
 	return other
 }
@@ -180,7 +180,7 @@ func (x *runner) simulate(ctx context.Context, mode Mode) error {
 		err := live(x.o.Seed+n, mode, &t)
 		x.r.Tally.add(t)
 		if err != nil {
-			return fmt.Errorf("round of seed %d: %w", x.o.Seed+n, err)
+			return fmt.Errorf("round with random seed %d: %w", x.o.Seed+n, err)
 		}
 	}
 	return nil
@@ -214,20 +214,20 @@ func (x *runner) broken(ctx context.Context) error {
 		c := Caught{Mode: m, Caught: err != nil, Seconds: x.o.Now().Sub(began).Seconds(), Crashes: x.r.Tally.Crashes() - crashes}
 		if err != nil {
 			c.Finding = err.Error()
-			x.say("%s: caught after %d crashes, %.1f s: %s", m, c.Crashes, c.Seconds, c.Finding)
+			x.say("deliberate bug %s: caught after %d crashes, %.1f s: %s", m, c.Crashes, c.Seconds, c.Finding)
 		} else {
 			missed++
-			x.say("%s: NOT caught, %d crashes, %.1f s", m, c.Crashes, c.Seconds)
+			x.say("deliberate bug %s: NOT caught after %d crashes, %.1f s", m, c.Crashes, c.Seconds)
 		}
 		x.r.Broken = append(x.r.Broken, c)
 	}
-	x.r.Verdict = fmt.Sprintf("ok: %d of %d broken variants caught (seed %d)", len(x.r.Broken)-missed, len(x.r.Broken), x.o.Seed)
+	x.r.Verdict = fmt.Sprintf("ok: %d of %d deliberate bugs caught (seed %d)", len(x.r.Broken)-missed, len(x.r.Broken), x.o.Seed)
 	if missed > 0 {
 		x.r.Verdict = "FAILED" + x.r.Verdict[len("ok"):]
 	}
 	x.say("%s", x.r.Verdict)
 	if missed > 0 {
-		return &redoubt.Error{Op: "crash test", Err: fmt.Errorf("the judge overlooked %d broken variants", missed), Hint: "give it more time with --seconds; if that does not help, its verdict on the product is worth nothing"}
+		return &redoubt.Error{Op: "run the crash test", Err: fmt.Errorf("the crash test did not detect %d deliberate bugs", missed), Hint: "increase --seconds; if the bugs still go undetected, do not rely on the results of the crash test"}
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func found(lost int64, format string, v ...any) error {
 func checkHead(head, floor, issued redoubt.LSN) error {
 	switch {
 	case head < floor:
-		return found(int64(floor-head), "writes %d to %d were promised and are gone: the journal ends at %d", head+1, floor, head)
+		return found(int64(floor-head), "writes %d to %d were acknowledged as durable but are missing: the journal ends at write %d", head+1, floor, head)
 	case head > issued:
 		return found(1, "the journal ends at %d, but only %d writes were made", head, issued)
 	}
@@ -58,7 +58,7 @@ func checkJournal(j *journal.Journal, opOf func(redoubt.LSN) *op) error {
 		break
 	}
 	if next != head+1 {
-		return found(int64(head+1-next), "the journal says it ends at %d, but its last record is %d", head, next-1)
+		return found(int64(head+1-next), "the journal reports that it ends at record %d, but its last record is %d", head, next-1)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (w *world) end() error {
 	want := w.model()
 	for i, d := range w.disks {
 		if diff := differ(d.durable(), want[i]); diff != "" {
-			return found(1, "disk %d after an orderly end: %s", i+1, diff)
+			return found(1, "disk %d after a clean shutdown: %s", i+1, diff)
 		}
 	}
 	w.tally.Acknowledged += int64(w.acked - w.born)

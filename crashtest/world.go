@@ -123,7 +123,7 @@ func (w *world) stop(kill bool) {
 		w.tally.Cuts++
 		w.floor = w.synced
 		w.acked = w.synced // the others may be gone, or there
-		w.story = append(w.story, fmt.Sprintf("cut at operation %d, write %d, flushed %d", w.p.count(), len(w.ops), w.synced))
+		w.story = append(w.story, fmt.Sprintf("power cut at I/O operation %d, after write %d, flushed up to write %d", w.p.count(), len(w.ops), w.synced))
 	}
 	w.born = w.acked
 }

@@ -21,22 +21,22 @@ func (t *tour) sourceReturns(ctx context.Context) error {
 	if err := t.site.Source.Start(); err != nil {
 		return err
 	}
-	g, err := t.site.Wait(ctx, t.site.Source, patience, "the old source to be fenced", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.site.Source, patience, "the host to be fenced", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !g.GetReadOnly() || len(g.Disks) == 0 || g.Disks[0].Socket == "" {
-			return errors.New("it is not read-only")
+			return errors.New("the group is not read-only yet")
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	t.headline("old source fenced after", "%.1f s: %s", time.Since(began).Seconds(), g.ReadOnlyReason)
+	t.headline("time until the host was fenced", "%.1f s: %s", time.Since(began).Seconds(), g.ReadOnlyReason)
 	for _, d := range g.Disks {
 		if err := refuses(ctx, d); err != nil {
 			return err
 		}
 	}
-	t.fact("a write there", "is refused (EPERM) on each disk")
+	t.fact("writes on the host", "are refused with EPERM on every disk")
 	return t.receipt(ctx)
 }
 
@@ -47,7 +47,7 @@ func refuses(ctx context.Context, d *adminv1.Disk) error {
 	}
 	defer c.Close()
 	if err := c.Write(make([]byte, 4096), 4096, true); !errors.Is(err, syscall.EPERM) {
-		return fmt.Errorf("a write to the fenced disk %s gives %v, not EPERM", d.Name, err)
+		return fmt.Errorf("a write to the fenced disk %s returned %v instead of EPERM", d.Name, err)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func (t *tour) receipt(ctx context.Context) error {
 			return err
 		}
 		if !r.Receipt.GetComplete() {
-			return errors.New("it is not complete")
+			return errors.New("the loss receipt is not complete yet")
 		}
 		return nil
 	})
@@ -71,25 +71,25 @@ func (t *tour) receipt(ctx context.Context) error {
 	fork, head := position(r.Receipt.Fork), position(r.Receipt.OldHead)
 	// The change that was on its way at the kill is in the journal or not: its head tells.
 	if drift, err := t.model.Anchor(1, head.LSN); err != nil || drift != 0 {
-		return fmt.Errorf("the old source's head is %s: %+d LSNs from what it had answered (%v)", head, drift, err)
+		return fmt.Errorf("the host's last write is %s, which is %+d LSNs from the last one that it acknowledged (%v)", head, drift, err)
 	}
 	lost := t.model.Changes(1, fork.LSN, head.LSN)
 	if err := sameWrites(lost, r.Receipt.Writes); err != nil {
 		return fmt.Errorf("the loss receipt is wrong: %w", err)
 	}
-	t.headline("loss receipt", "%d writes, %s after %s: exactly the model's; branch kept", len(lost), size(bytesOf(lost)), fork)
+	t.headline("loss receipt", "%d writes, %s after %s: exactly the expected writes, saved as a branch", len(lost), size(bytesOf(lost)), fork)
 	return nil
 }
 
 func sameWrites(want []oracle.Placed, got []*adminv1.LostWrite) error {
 	if len(want) != len(got) {
-		return fmt.Errorf("it lists %d writes, the model %d", len(got), len(want))
+		return fmt.Errorf("the receipt lists %d writes, but %d were expected", len(got), len(want))
 	}
 	for i, w := range want {
 		g := got[i]
 		if redoubt.LSN(g.Lsn) != w.Position.LSN || redoubt.DiskID(g.Disk) != w.Disk ||
 			g.GetExtent().GetOff() != w.Extent.Off || g.GetExtent().GetLen() != w.Extent.Len {
-			return fmt.Errorf("write %d is %v, the model has %s disk %d %s", i, g, w.Position, w.Disk, w.Extent)
+			return fmt.Errorf("write %d is %v, but the expected write is %s disk %d %s", i, g, w.Position, w.Disk, w.Extent)
 		}
 	}
 	return nil
@@ -104,7 +104,7 @@ func (t *tour) reverse(ctx context.Context) error {
 		return err
 	}
 	fork := position(r.Fork)
-	g, err := t.site.Wait(ctx, t.prod, 60*time.Second, "the old primary to be in sync", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.prod, 60*time.Second, "the host to be in sync", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if v := g.GetReverse(); !v.GetInSync() {
 			return fmt.Errorf("copied %d of %d bytes; %s", v.GetBytesCopied(), v.GetBytesToCopy(), v.GetLastError())
 		}
@@ -116,15 +116,15 @@ func (t *tour) reverse(ctx context.Context) error {
 	const all = ^redoubt.LSN(0)
 	differs := oracle.UniqueBytes(slices.Concat(t.model.Changes(1, fork.LSN, all), t.model.Changes(t.epoch, 0, all)))
 	v := g.GetReverse()
-	t.headline("changed on either side", "%s of %s", size(differs), size(fsSize+rawSize))
-	t.headline("shipped back", "%s (%.3f x), on the wire %s, in %.1f s", size(v.GetBytesCopied()),
+	t.headline("data changed at either site", "%s of %s", size(differs), size(fsSize+rawSize))
+	t.headline("sent back to the host", "%s (%.3f x the changed data), %s on the network, in %.1f s", size(v.GetBytesCopied()),
 		float64(v.GetBytesCopied())/float64(max(differs, 1)), size(v.GetWireBytes()), time.Since(began).Seconds())
-	t.fact("orphan writes rolled back", "%d; state %s", r.OrphanRecords, g.State)
+	t.fact("lost writes undone on the host", "%d; state %s", r.OrphanRecords, g.State)
 	if r.Full {
 		return errors.New("a full resynchronisation was needed")
 	}
 	if float64(v.GetBytesCopied()) > 1.05*float64(differs)+4096 {
-		return fmt.Errorf("%d bytes were shipped, more than 1.05 x the %d that differ", v.GetBytesCopied(), differs)
+		return fmt.Errorf("%d bytes were sent, more than 1.05 times the %d bytes that differ", v.GetBytesCopied(), differs)
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (t *tour) failback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.fact("copy records in epoch", "%d", drift)
+	t.fact("copy records in this epoch", "%d", drift)
 	r := &adminv1.FailbackResponse{}
 	began := time.Now()
 	if err := t.site.Call(ctx, t.prod, r, "failback", group); err != nil {
@@ -144,11 +144,11 @@ func (t *tour) failback(ctx context.Context) error {
 	}
 	p := position(r.Position)
 	if head := t.model.Head(t.epoch); p.Epoch != t.epoch || p.LSN != head {
-		return fmt.Errorf("failed back at %s, the secondary's last write was %d:%d", p, t.epoch, head)
+		return fmt.Errorf("failed back at %s, but the last write at the secondary site was %d:%d", p, t.epoch, head)
 	}
 	t.headline("failback", "%.1f s, write downtime %d ms, nothing lost", time.Since(began).Seconds(), r.PausedMs)
 	e := redoubt.Epoch(r.Epoch)
-	g, err := t.site.Wait(ctx, t.site.Source, patience, "the primary to write again", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.site.Source, patience, "the host to accept writes again", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetReadOnly() || redoubt.Epoch(g.GetEpoch()) != e || !strings.HasPrefix(g.GetWriter(), "source/") {
 			return fmt.Errorf("epoch %d, writer %s, read-only %v %s", g.GetEpoch(), g.GetWriter(), g.GetReadOnly(), g.GetReadOnlyReason())
 		}
@@ -162,7 +162,7 @@ func (t *tour) failback(ctx context.Context) error {
 	}
 	t.fact("writer", "%s, epoch %d", g.Writer, e)
 	if err := t.judge(ctx, g.Disks, p); err != nil {
-		return fmt.Errorf("the primary after failback: %w", err)
+		return fmt.Errorf("check the host's disks after the failback: %w", err)
 	}
 	return t.use(ctx, "r3", e, g.Disks)
 }
@@ -184,12 +184,12 @@ func (t *tour) workAtPrimary(ctx context.Context) error {
 		return err
 	}
 	if drift != 0 {
-		return fmt.Errorf("the source's head moved by %+d LSNs beside the recorded changes", drift)
+		return fmt.Errorf("the host's last LSN differs by %+d from the writes that the demo recorded", drift)
 	}
 	p := redoubt.Position{Epoch: t.epoch, LSN: t.model.Head(t.epoch)}
-	g, err := t.site.Wait(ctx, t.site.Source, patience, "everything to be safe at the secondary", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.site.Source, patience, "all writes to be stored at the secondary site", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if got := position(g.GetCommitted()); got != p {
-			return fmt.Errorf("committed is %s, the head %s", got, p)
+			return fmt.Errorf("replicated up to %s, but the last write is %s", got, p)
 		}
 		return nil
 	})

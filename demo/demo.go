@@ -85,7 +85,7 @@ func Run(ctx context.Context, o Options) (err error) {
 			return err
 		}
 	}
-	t.res.Headline = append(t.res.Headline, Fact{"whole-disk hashes compared with the model", fmt.Sprint(t.judgments)})
+	t.res.Headline = append(t.res.Headline, Fact{"disk hashes checked against expected data", fmt.Sprint(t.judgments)})
 	return nil
 }
 
@@ -100,24 +100,24 @@ func (t *tour) steps() []stage {
 		return t.relaySteps()
 	}
 	return []stage{
-		{"two sites: certificates, one source, three targets", t.buildSites},
-		{"two disks with data: a file system from real files, and a raw disk", t.makeDisks},
-		{"protect: initial copy while both disks are being written", t.protect},
-		{"replication under load: one write is one recovery point", t.replicate},
-		{"kill -9 of the target that receives the stream", t.killTarget},
-		{"kill -9 of the source under load", t.killSource},
-		{"unplanned failover to the latest point", t.failoverLatest},
-		{"change the recovery point: to a chosen second", t.changeToSecond},
-		{"change the recovery point: to an LSN in the middle", t.changeToLSN},
-		{"the killed target returns and catches up; another one dies", t.targetReturns},
-		{"test failover to an early point, alongside production", t.testFailover},
-		{"latest again, and commit", t.commit},
-		{"work goes on at the secondary", t.workAtSecondary},
-		{"the old source returns: fenced, read-only, with a loss receipt", t.sourceReturns},
-		{"reverse: ship to the old primary only what differs", t.reverse},
+		{"set up two sites: certificates, one host and three nodes", t.buildSites},
+		{"create two disks: a file system with real files, and a raw disk", t.makeDisks},
+		{"protect the disks: the first copy runs while both are being written", t.protect},
+		{"replicate under load: every write is a recovery point", t.replicate},
+		{"kill -9 the node that receives the writes", t.killTarget},
+		{"kill -9 the host's daemon under load", t.killSource},
+		{"unplanned failover to the latest recovery point", t.failoverLatest},
+		{"change the recovery point to a chosen second", t.changeToSecond},
+		{"change the recovery point to a write in the middle of the history", t.changeToLSN},
+		{"restart the killed node, let it catch up, and kill another node", t.targetReturns},
+		{"test failover to an early recovery point, alongside production", t.testFailover},
+		{"change back to the latest recovery point, and commit the failover", t.commit},
+		{"write to the production disks at the secondary site", t.workAtSecondary},
+		{"restart the host: it is fenced (read-only), and the loss receipt is completed", t.sourceReturns},
+		{"reverse replication: send the host only the blocks that differ", t.reverse},
 		{"failback", t.failback},
-		{"work goes on at the primary; both sites hold the same", t.workAtPrimary},
-		{"planned failover, and home again: no write is lost", t.plannedFailover},
+		{"write on the host again, and check that both sites hold the same data", t.workAtPrimary},
+		{"planned failover and failback: no write is lost", t.plannedFailover},
 	}
 }
 
@@ -153,9 +153,9 @@ func (t *tour) close(failed error) {
 	}
 	switch {
 	case t.o.Keep:
-		t.printf("\nkept: %s\n", t.dir)
+		t.printf("\nthe demo's files are kept in %s\n", t.dir)
 	case failed != nil:
-		t.printf("\nlogs kept: %s\n", t.keepLogs())
+		t.printf("\nthe daemons' logs are kept in %s\n", t.keepLogs())
 	}
 	if !t.o.Keep && t.o.WorkDir == "" {
 		os.RemoveAll(t.dir)

@@ -28,7 +28,7 @@ func (t *tour) failoverLatest(ctx context.Context) (err error) {
 	p := position(r.Promotion.GetPosition())
 	head := t.model.Head(1)
 	if p.Epoch != 1 || p.LSN > head {
-		return fmt.Errorf("promoted %s, but the source never wrote more than 1:%d", p, head)
+		return fmt.Errorf("failed over to %s, but the host's last write was 1:%d", p, head)
 	}
 	// The change that was on its way at the kill was promised to nobody.
 	lost := slices.DeleteFunc(t.model.Changes(1, p.LSN, head), func(c oracle.Placed) bool { return c.Maybe() })
@@ -36,9 +36,9 @@ func (t *tour) failoverLatest(ctx context.Context) (err error) {
 	if len(lost) > 0 {
 		rpo = t.killedAt.Sub(time.Unix(0, lost[0].Sent))
 	}
-	t.headline("RTO, unplanned failover", "%d ms by redoubtd, %d ms for the command", r.TookMs, took.Milliseconds())
-	t.headline("RPO, unplanned failover", "%d ms: %d answered changes lost, %s", max(rpo, 0).Milliseconds(), len(lost), size(bytesOf(lost)))
-	t.fact("promoted", "%s on %s, epoch %d; the source was known up to LSN %d", p, t.prod.Name, r.Promotion.GetEpoch(), r.Promotion.GetKnownHeadLsn())
+	t.headline("RTO, unplanned failover", "%d ms in redoubtd, %d ms for the whole command", r.TookMs, took.Milliseconds())
+	t.headline("RPO, unplanned failover", "%d ms: %d acknowledged writes lost, %s", max(rpo, 0).Milliseconds(), len(lost), size(bytesOf(lost)))
+	t.fact("promoted", "%s on %s, epoch %d; the host's writes were known up to LSN %d", p, t.prod.Name, r.Promotion.GetEpoch(), r.Promotion.GetKnownHeadLsn())
 	if err := t.judge(ctx, r.Export.GetDisks(), p); err != nil {
 		return err
 	}
@@ -63,9 +63,9 @@ func (t *tour) changeToSecond(ctx context.Context) error {
 		return err
 	}
 	if err := t.model.CheckTime(p, t.marks.second.UnixNano()); err != nil {
-		return fmt.Errorf("the point is not the chosen second's: %w", err)
+		return fmt.Errorf("the recovery point does not match the chosen second: %w", err)
 	}
-	t.headline("any second, opened in", "%d ms", r.TookMs)
+	t.headline("time to open a chosen second", "%d ms", r.TookMs)
 	return scribble(ctx, r.Export.GetDisks())
 }
 
@@ -97,7 +97,7 @@ func (t *tour) testFailover(ctx context.Context) error {
 			return t.judge(ctx, e.Disks, position(e.Position))
 		}
 	}
-	return errors.New("production is not exported any more")
+	return errors.New("the production disks are no longer exported")
 }
 
 // openTest opens a point as a test failover, judges it, writes to it, judges
@@ -111,7 +111,7 @@ func (t *tour) openTest(ctx context.Context, n *site.Node, p redoubt.Position, w
 		x := r.Export
 		t.fact("test failover", "%s on %s in %d ms", position(x.GetPosition()), n.Name, r.TookMs)
 		if position(x.GetPosition()) != p {
-			return fmt.Errorf("asked for %s, got %s", p, position(x.GetPosition()))
+			return fmt.Errorf("requested recovery point %s, but got %s", p, position(x.GetPosition()))
 		}
 		if err := t.judge(ctx, x.Disks, p); err != nil {
 			return err
@@ -125,7 +125,7 @@ func (t *tour) openTest(ctx context.Context, n *site.Node, p redoubt.Position, w
 			return err
 		}
 		if _, err := oracle.Dial(ctx, x.Disks[0].Socket, x.Disks[0].Export); err == nil {
-			return errors.New("the test's export is still there after the cleanup")
+			return errors.New("the test failover's export still exists after the cleanup")
 		}
 		if !write {
 			return nil
@@ -144,10 +144,10 @@ func (t *tour) commit(ctx context.Context) error {
 		return err
 	}
 	if err := t.site.Call(ctx, t.prod, nil, "failover", "change", group, "--at", "lsn:"+t.marks.middle.String()); err == nil {
-		return errors.New("the point could be changed after the commit")
+		return errors.New("changing the recovery point succeeded after the commit, but must fail")
 	}
 	e := redoubt.Epoch(r.Promotion.GetEpoch())
-	t.fact("committed", "%s; %s writes epoch %d; changing the point is refused now", p, t.prod.Name, e)
+	t.fact("committed", "%s; %s is the writer of epoch %d; the recovery point can no longer be changed", p, t.prod.Name, e)
 	if err := t.model.Fork(e, p); err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (t *tour) workAtSecondary(ctx context.Context) error {
 		return err
 	}
 	if drift != 0 {
-		return fmt.Errorf("the head at %s moved by %+d LSNs beside the recorded changes", t.prod.Name, drift)
+		return fmt.Errorf("the last LSN on %s differs by %+d from the writes that the demo recorded", t.prod.Name, drift)
 	}
 	n, bytes := t.model.Count(t.epoch)
 	t.fact("changes", "%d, %s, in epoch %d", n, size(bytes), t.epoch)

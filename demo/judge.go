@@ -45,9 +45,9 @@ func (t *tour) judgeDisk(ctx context.Context, x *adminv1.Disk, d redoubt.Disk) e
 	}
 	t.judgments++
 	if got != want {
-		return fmt.Errorf("hash of disk %s is %s, the model's is %s: %w", d.Name, got, want, t.state.Judge(d.ID, copyPath))
+		return fmt.Errorf("the hash of disk %s is %s, but %s was expected: %w", d.Name, got, want, t.state.Judge(d.ID, copyPath))
 	}
-	verdict := "equals the model"
+	verdict := "matches the expected data"
 	if d.ID == 1 {
 		if err := site.CheckExt4(ctx, copyPath); err != nil {
 			return err

@@ -106,7 +106,7 @@ func (l *load) endBroken(patience time.Duration) error {
 		return nil
 	case <-time.After(patience):
 		l.end()
-		return errors.New("the users noticed nothing: the load did not reach the disks")
+		return errors.New("the workload saw no error when the daemon was killed, so it was not writing to the disks")
 	}
 }
 

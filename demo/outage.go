@@ -32,14 +32,14 @@ func (t *tour) replicate(ctx context.Context) error {
 		return err
 	}
 	if drift != 0 {
-		return fmt.Errorf("the source's head moved by %+d LSNs beside the recorded changes", drift)
+		return fmt.Errorf("the host's last LSN differs by %+d from the writes that the demo recorded", drift)
 	}
 	_, g, err := t.site.Status(ctx, t.site.Source)
 	if err != nil {
 		return err
 	}
 	n, bytes := t.model.Count(1)
-	t.fact("changes so far", "%d, %s", n, size(bytes))
+	t.fact("writes so far", "%d, %s", n, size(bytes))
 	t.fact("files", "%s", t.load.count())
 	t.headline("RPO while replicating", "%.0f ms", g.GetLagSeconds()*1000)
 	t.fact("journal", "%s of %s in use", size(g.GetJournal().GetUsedBytes()), size(g.GetJournal().GetMaxBytes()))
@@ -86,7 +86,7 @@ func (t *tour) killTarget(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.headline("replication's pause, owner killed", "%.1f s; no write failed", pause.Seconds())
+	t.headline("replication pause after killing a node", "%.1f s; no write failed", pause.Seconds())
 	t.fact("owner", "%s was killed, %s took over", t.down.Name, g.GetLink().GetPeer())
 	t.fact("RPO now", "%.0f ms", g.GetLagSeconds()*1000)
 	return nil
@@ -94,9 +94,9 @@ func (t *tour) killTarget(ctx context.Context) error {
 
 // committedBeyond waits until more than lsn is safe at the secondary.
 func (t *tour) committedBeyond(ctx context.Context, lsn redoubt.LSN) error {
-	_, err := t.site.Wait(ctx, t.site.Source, patience, "replication to go on", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	_, err := t.site.Wait(ctx, t.site.Source, patience, "replication to continue", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if got := redoubt.LSN(g.GetCommitted().GetLsn()); got <= lsn {
-			return fmt.Errorf("committed is %d, the kill was at %d; link: %v", got, lsn, g.GetLink())
+			return fmt.Errorf("replicated up to LSN %d, and the kill was at LSN %d; link: %v", got, lsn, g.GetLink())
 		}
 		return nil
 	})
@@ -107,7 +107,7 @@ func (t *tour) committedBeyond(ctx context.Context, lsn redoubt.LSN) error {
 func (t *tour) drained(ctx context.Context, within time.Duration) (*adminv1.Group, error) {
 	return t.site.Wait(ctx, t.site.Source, within, "a lag under a second", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.LagSeconds == nil || g.GetLagSeconds() >= 1 {
-			return fmt.Errorf("the lag is %v s", g.GetLagSeconds())
+			return fmt.Errorf("the replication lag is %v s", g.GetLagSeconds())
 		}
 		return nil
 	})
@@ -128,7 +128,7 @@ func (t *tour) killSource(context.Context) error {
 	}
 	t.unmount()
 	n, bytes := t.model.Count(1)
-	t.fact("changes answered until then", "%d, %s; the last has LSN %d", n, size(bytes), t.model.Head(1))
+	t.fact("writes before the kill", "%d, %s; the last has LSN %d", n, size(bytes), t.model.Head(1))
 	return nil
 }
 
@@ -145,7 +145,7 @@ func (t *tour) targetReturns(ctx context.Context) error {
 		}
 		for _, n := range st.Cluster {
 			if n.Id == t.down.Name && !n.Alive {
-				return fmt.Errorf("%s is not seen alive", n.Id)
+				return fmt.Errorf("node %s is not reported as running", n.Id)
 			}
 		}
 		return nil
@@ -153,13 +153,13 @@ func (t *tour) targetReturns(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.headline("fully redundant again after", "%.1f s", time.Since(began).Seconds())
+	t.headline("time to restore full redundancy", "%.1f s", time.Since(began).Seconds())
 	victim, err := t.other(t.prod, t.down)
 	if err != nil {
 		return err
 	}
 	victim.Kill()
-	t.fact("killed now", "%s; %s must serve what it missed", victim.Name, t.down.Name)
+	t.fact("node killed next", "%s; reads now depend on the shards rebuilt on %s", victim.Name, t.down.Name)
 	p := redoubt.Position{Epoch: 1, LSN: t.marks.middle}
 	if err := t.openTest(ctx, t.prod, p, false); err != nil {
 		return err
@@ -178,5 +178,5 @@ next:
 		}
 		return n, nil
 	}
-	return nil, errors.New("no other target")
+	return nil, errors.New("no other node is running")
 }

@@ -19,7 +19,7 @@ func (t *tour) plannedFailover(ctx context.Context) error {
 		return err
 	}
 	if p := (redoubt.Position{Epoch: redoubt.Epoch(r.Job.GetEpoch()), LSN: redoubt.LSN(r.Job.GetHeadLsn())}); p != head {
-		return fmt.Errorf("promoted at %s, the last write is %s", p, head)
+		return fmt.Errorf("failed over at %s, but the last write is %s", p, head)
 	}
 	t.headline("planned failover", "%.1f s, write downtime %d ms, nothing lost", time.Since(began).Seconds(), r.Job.GetPausedMs())
 	_, g, err := t.site.Status(ctx, t.prod)
@@ -27,12 +27,12 @@ func (t *tour) plannedFailover(ctx context.Context) error {
 		return err
 	}
 	if err := t.judge(ctx, g.Disks, head); err != nil {
-		return fmt.Errorf("the secondary after the planned failover: %w", err)
+		return fmt.Errorf("check the production disks after the planned failover: %w", err)
 	}
 	if err := t.site.Call(ctx, t.prod, nil, "failover", "commit", group); err != nil {
 		return err
 	}
-	g, err = t.site.Wait(ctx, t.prod, patience, "reverse replication to begin by itself", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err = t.site.Wait(ctx, t.prod, patience, "reverse replication to start automatically", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !g.GetReverse().GetInSync() {
 			return fmt.Errorf("state %s", g.GetState())
 		}
@@ -41,9 +41,9 @@ func (t *tour) plannedFailover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.fact("reverse replication", "began by itself, %s to copy", size(g.GetReverse().GetBytesToCopy()))
+	t.fact("reverse replication", "started automatically, with %s to copy", size(g.GetReverse().GetBytesToCopy()))
 	if g.GetReverse().GetBytesToCopy() != 0 {
-		return fmt.Errorf("an equal primary was to be copied to")
+		return fmt.Errorf("reverse replication has data to copy, although the host's disks are identical")
 	}
 	return t.homeAgain(ctx, head)
 }
@@ -54,7 +54,7 @@ func (t *tour) homeAgain(ctx context.Context, head redoubt.Position) error {
 	if err := t.site.Call(ctx, t.prod, r, "failback", group); err != nil {
 		return err
 	}
-	g, err := t.site.Wait(ctx, t.site.Source, patience, "the primary to write again", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.site.Source, patience, "the host to accept writes again", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetReadOnly() || g.GetEpoch() != r.Epoch {
 			return fmt.Errorf("epoch %d, read-only %v", g.GetEpoch(), g.GetReadOnly())
 		}

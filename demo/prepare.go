@@ -30,7 +30,7 @@ func (t *tour) buildSites(ctx context.Context) (err error) {
 	}
 	began := time.Now()
 	leader := ""
-	_, err = t.site.Wait(ctx, t.site.Targets[0], patience, "a cluster of three with a leader", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
+	_, err = t.site.Wait(ctx, t.site.Targets[0], patience, "three nodes to elect a leader", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
 		alive := 0
 		for _, n := range st.Cluster {
 			if n.Alive {
@@ -41,11 +41,11 @@ func (t *tour) buildSites(ctx context.Context) (err error) {
 			}
 		}
 		if leader == "" || alive < len(t.site.Targets) {
-			return fmt.Errorf("leader %q, %d of %d alive", leader, alive, len(t.site.Targets))
+			return fmt.Errorf("leader %q, %d of %d nodes running", leader, alive, len(t.site.Targets))
 		}
 		return nil
 	})
-	t.fact("cluster", "3 targets, leader %s, after %.1f s; shards 2+1", leader, time.Since(began).Seconds())
+	t.fact("cluster", "3 nodes, leader %s, ready after %.1f s; 2 data shards and 1 parity shard", leader, time.Since(began).Seconds())
 	return err
 }
 
@@ -63,7 +63,7 @@ func (t *tour) makeDisks(ctx context.Context) (err error) {
 		return err
 	}
 	t.fact("files", "ext4, %s, made from %s", size(fsSize), t.tree)
-	t.fact("raw", "%s, a third of it a hole", size(rawSize))
+	t.fact("raw", "%s, one third sparse", size(rawSize))
 	if t.model, err = oracle.New(t.path("model"), md); err != nil {
 		return err
 	}
@@ -77,9 +77,9 @@ func (t *tour) protect(ctx context.Context) error {
 	if err := t.site.Source.Start(); err != nil {
 		return err
 	}
-	g, err := t.site.Wait(ctx, t.site.Source, patience, "the source's disks", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.site.Source, patience, "the host's disks", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g == nil || len(g.Disks) < 2 || g.Disks[0].Socket == "" {
-			return errors.New("not exported yet")
+			return errors.New("the disks are not exported yet")
 		}
 		return nil
 	})
@@ -94,7 +94,7 @@ func (t *tour) protect(ctx context.Context) error {
 		return err
 	}
 	shown := time.Now()
-	g, err = t.site.Wait(ctx, t.site.Source, 90*time.Second, "the end of the initial copy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err = t.site.Wait(ctx, t.site.Source, 90*time.Second, "the end of the first copy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		c := g.GetCopy()
 		if c != nil && time.Since(shown) > time.Second {
 			shown = time.Now()
@@ -112,9 +112,9 @@ func (t *tour) protect(ctx context.Context) error {
 		return fmt.Errorf("a write failed during the copy: %w", err)
 	}
 	n, bytes := t.model.Count(1)
-	t.headline("initial copy", "%s of disks in %.1f s (shipped %s, on the wire %s)", size(fsSize+rawSize),
+	t.headline("first copy", "%s of disks in %.1f s (%s of data sent as %s on the network)", size(fsSize+rawSize),
 		time.Since(began).Seconds(), size(g.GetLink().GetRawBytes()), size(g.GetLink().GetWireBytes()))
-	t.fact("written meanwhile", "%d changes, %s", n, size(bytes))
+	t.fact("written during the copy", "%d writes, %s", n, size(bytes))
 	_, err = t.anchor(ctx, t.site.Source)
 	return err
 }
@@ -134,7 +134,7 @@ func (t *tour) use(ctx context.Context, name string, e redoubt.Epoch, exported [
 			return err
 		}
 		if x.Size != d.Size {
-			return fmt.Errorf("disk %s is exported with %d bytes, it has %d", d.Name, x.Size, d.Size)
+			return fmt.Errorf("disk %s is exported with %d bytes, but its size is %d", d.Name, x.Size, d.Size)
 		}
 		ups = append(ups, oracle.Upstream{Disk: d, Socket: x.Socket, Export: x.Export})
 	}
@@ -180,7 +180,7 @@ func (t *tour) anchor(ctx context.Context, writer *site.Node) (drift int64, err 
 			return 0, err
 		}
 		if got := redoubt.Epoch(g.GetHead().GetEpoch()); got != t.epoch {
-			return 0, fmt.Errorf("%s writes epoch %d, expected %d", writer.Name, got, t.epoch)
+			return 0, fmt.Errorf("%s is writing in epoch %d, but epoch %d was expected", writer.Name, got, t.epoch)
 		}
 		return redoubt.LSN(g.GetHead().GetLsn()), nil
 	})

@@ -16,16 +16,16 @@ import (
 // relaySteps are the tour of a site whose writes go through a relay.
 func (t *tour) relaySteps() []stage {
 	return []stage{
-		{"two sites: certificates, one source, three targets", t.buildSites},
-		{"a relay at the primary site", t.buildRelay},
-		{"two disks with data: a file system from real files, and a raw disk", t.makeDisks},
-		{"protect: initial copy through the relay, while both disks are being written", t.protect},
-		{"the way: host, relay, link, node", t.showWay},
-		{"kill -9 of the relay: the source ships straight to the secondary", t.killRelay},
-		{"the relay returns, and is used again", t.relayReturns},
-		{"the secondary is away: the relay holds the writes", t.holdAtRelay},
-		{"kill -9 of the source; the relay delivers, and a failover loses nothing", t.failoverFromRelay},
-		{"a point from the time without the relay, and one from that without the secondary", t.openRelayedPoints},
+		{"set up two sites: certificates, one host and three nodes", t.buildSites},
+		{"start a relay at the primary site", t.buildRelay},
+		{"create two disks: a file system with real files, and a raw disk", t.makeDisks},
+		{"protect the disks: the first copy runs through the relay while both are being written", t.protect},
+		{"show the replication path from the host through the relay to a node", t.showWay},
+		{"kill -9 the relay: the host replicates directly to the secondary site", t.killRelay},
+		{"restart the relay: the host uses it again", t.relayReturns},
+		{"stop the secondary site: the relay holds the writes", t.holdAtRelay},
+		{"kill -9 the host's daemon: the relay delivers the writes, and a failover loses none", t.failoverFromRelay},
+		{"open recovery points from the outages of the relay and of the secondary site", t.openRelayedPoints},
 	}
 }
 
@@ -42,7 +42,7 @@ func (t *tour) buildRelay(ctx context.Context) (err error) {
 	if t.via, err = startRelay(ctx, t.site); err != nil {
 		return err
 	}
-	t.fact("source.targets", "relay/%s@%s, then the three targets", t.via.Name, t.via.Addr)
+	t.fact("source.targets", "relay/%s@%s, then the three nodes", t.via.Name, t.via.Addr)
 	return t.untilRelay(ctx, "the relay", func(*adminv1.Relay) bool { return true })
 }
 
@@ -50,8 +50,8 @@ func (t *tour) showWay(ctx context.Context) error {
 	if err := t.draw(ctx, true, true); err != nil {
 		return err
 	}
-	return t.untilRelay(ctx, "the relay's figures", func(r *adminv1.Relay) bool {
-		t.headline("on the link", "%s for %s from the host", size(r.SentBytes), size(r.OfferedBytes))
+	return t.untilRelay(ctx, "the relay's statistics", func(r *adminv1.Relay) bool {
+		t.headline("sent between the sites", "%s, for %s received from the host", size(r.SentBytes), size(r.OfferedBytes))
 		return true
 	})
 }
@@ -63,7 +63,7 @@ func (t *tour) killRelay(ctx context.Context) error {
 	if err := t.committedBeyond(ctx, t.marks.early); err != nil {
 		return err
 	}
-	t.headline("replication's pause, relay killed", "%.1f s", time.Since(began).Seconds())
+	t.headline("replication pause after killing the relay", "%.1f s", time.Since(began).Seconds())
 	return t.draw(ctx, true)
 }
 
@@ -86,7 +86,7 @@ func (t *tour) holdAtRelay(ctx context.Context) error {
 		return err
 	}
 	t.unmount()
-	return t.untilRelay(ctx, "all writes at the relay", func(r *adminv1.Relay) bool {
+	return t.untilRelay(ctx, "all writes to reach the relay", func(r *adminv1.Relay) bool {
 		i := slices.IndexFunc(r.Spools, func(s *adminv1.Spool) bool { return redoubt.LSN(s.HeldLsn) >= t.model.Head(1) })
 		if i >= 0 {
 			t.headline("held by the relay", "%d writes, %s", r.Spools[i].HeldLsn-r.Spools[i].CommittedLsn, size(r.Spools[i].Bytes))
@@ -105,7 +105,7 @@ func (t *tour) failoverFromRelay(ctx context.Context) error {
 	t.prod = t.site.Targets[0]
 	_, err := t.site.Wait(ctx, t.prod, patience, "the relay's report", func(st *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g == nil || len(st.Relays) == 0 {
-			return errors.New("none yet")
+			return errors.New("the relay has not reported its status yet")
 		}
 		return nil
 	})
@@ -118,9 +118,9 @@ func (t *tour) failoverFromRelay(ctx context.Context) error {
 	}
 	p := position(r.Promotion.GetPosition())
 	if p.LSN != t.model.Head(1) {
-		return fmt.Errorf("promoted %s, but the relay had the writes up to 1:%d", p, t.model.Head(1))
+		return fmt.Errorf("failed over to %s, but the relay had the writes up to 1:%d", p, t.model.Head(1))
 	}
-	t.headline("failover --wait-for-relay", "promoted %s, the dead host's last write", p)
+	t.headline("failover --wait-for-relay", "failed over to %s, the host's last write", p)
 	return t.judge(ctx, r.Export.GetDisks(), p)
 }
 
@@ -137,7 +137,7 @@ func (t *tour) openRelayedPoints(ctx context.Context) error {
 func (t *tour) untilRelay(ctx context.Context, what string, ok func(*adminv1.Relay) bool) error {
 	_, err := t.site.Wait(ctx, t.via, patience, what, func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
 		if !slices.ContainsFunc(st.Relays, ok) {
-			return fmt.Errorf("it says %v", st.Relays)
+			return fmt.Errorf("the relay's status is %v", st.Relays)
 		}
 		return nil
 	})
@@ -146,9 +146,9 @@ func (t *tour) untilRelay(ctx context.Context, what string, ok func(*adminv1.Rel
 
 // draw waits until the way has these legs, up or down, and shows the source's status.
 func (t *tour) draw(ctx context.Context, up ...bool) error {
-	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("a way with the legs ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("the hops of the replication path to have the connection states ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !slices.EqualFunc(g.GetWay().GetLegs(), up, func(l *adminv1.Leg, up bool) bool { return l.Connected == up && (!up || l.GetBytesPerSecond() > 0) }) {
-			return fmt.Errorf("it is %v", g.GetWay())
+			return fmt.Errorf("the replication path is %v", g.GetWay())
 		}
 		return nil
 	})

@@ -101,14 +101,14 @@ func (r *report) finish(err error) {
 	}
 	r.printf("%s\n", line)
 	if err == nil {
-		r.printf("everything held: %d steps in %.1f s (seed %d)\n", len(r.res.Steps), r.res.Seconds, r.res.Seed)
+		r.printf("all checks passed: %d steps in %.1f s (seed %d)\n", len(r.res.Steps), r.res.Seconds, r.res.Seed)
 		return
 	}
 	last := "start"
 	if n := len(r.res.Steps); n > 0 {
 		last = fmt.Sprintf("step %d (%s)", n, r.res.Steps[n-1].Name)
 	}
-	r.printf("DOES NOT HOLD at %s, %.1f s, seed %d\n%v\n", last, r.res.Seconds, r.res.Seed, err)
+	r.printf("FAILED at %s, %.1f s, seed %d\n%v\n", last, r.res.Seconds, r.res.Seed, err)
 }
 
 // size prints bytes for people.

@@ -26,7 +26,7 @@ type Showcase struct {
 
 const showcasePlan = `version: 1
 name: webshop
-description: The shop, behind the database that it needs
+description: The web shop, started after its database
 stages:
   - name: database
     groups:
@@ -37,11 +37,11 @@ stages:
       - name: mail
     post:
       - name: customers-come-back
-        confirm: Does the shop answer? Then lead the customers here.
+        confirm: Does the shop respond? If so, redirect the customers to this site.
 `
 
 const showcasePolicy = `name: gold
-description: What the business stops without
+description: Business-critical services
 match:
   groups: {service: billing}
 bookmark_every: 5m
@@ -147,7 +147,7 @@ func (s *Showcase) Replicated(ctx context.Context, name string) error {
 		_, err := s.Wait(ctx, n, 4*patience, "the replication of "+name, func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
 			i := slices.IndexFunc(st.Groups, func(g *adminv1.Group) bool { return g.Id == name })
 			if i < 0 {
-				return errors.New("the group is not known")
+				return errors.New("the daemon does not list the group yet")
 			}
 			g := st.Groups[i]
 			if g.BaselineLsn == 0 || g.GetCommitted().GetLsn() < max(head, g.BaselineLsn) {

@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# Finds words that an administrator does not use for these things, in what users
-# read: pages, and the texts in Go files. scripts/words.sh [PATH...],
-# by default all of them.
+# Finds retired terms in the Markdown pages and in the strings of Go files.
+# Usage: scripts/words.sh [PATH...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-# word (extended regular expression) | what to write; the terms are in the
-# glossary of docs/internals/architecture.md
+# Each line is a retired term (an extended regular expression), "|", and what to write instead.
+# docs/reference/glossary.md defines the current terms.
 words='
+master targets?|node, secondary node
+called off|cancelled
 anew|again, recreated
 rot|corrupt data
 rots|becomes corrupt
@@ -50,7 +51,7 @@ while IFS='|' read -r -a f; do
 	instead=${f[-1]}
 	word=$(IFS='|'; echo "${f[*]:0:${#f[@]}-1}") # it may have alternatives
 	if grep -wiE -e "$word" <<<"$text" | cut -c1-160; then
-		echo "words: not \"$word\": $instead" >&2
+		echo "words: instead of \"$word\", write: $instead (see docs/reference/glossary.md)" >&2
 		found=1
 	fi
 done <<<"$words"

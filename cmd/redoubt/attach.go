@@ -29,9 +29,10 @@ func attachCommand(a *app) *cobra.Command {
 	var export string
 	var persistent, keep bool
 	c := &cobra.Command{
-		Use: "attach GROUP DISK | URI", Short: "make a disk a block device of this host, /dev/nbdN", Args: args("GROUP|URI", "[DISK]"),
-		Long: "Attaches a disk through the kernel's NBD client, as root: a disk that this host's redoubtd serves, or the export\n" +
-			"of an NBD address, nbd://HOST[:PORT]/EXPORT or nbd+unix:///EXPORT?socket=PATH. The kernel speaks no TLS, so nbds:// is refused.",
+		Use: "attach GROUP DISK | URI", Short: "attach a disk to this host as a block device, /dev/nbdN", Args: args("GROUP|URI", "[DISK]"),
+		Long: `Attaches a disk that this host serves, or any export at nbd://HOST[:PORT]/EXPORT or
+nbd+unix:///EXPORT?socket=PATH, and prints the device. Run it as root. The kernel's NBD client
+does not support TLS, so nbds:// is refused.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			got, err := a.chooseExport(c, args, export, &o)
 			if err != nil {
@@ -48,7 +49,7 @@ func attachCommand(a *app) *cobra.Command {
 			o.Warn = func(w string) { a.warn([]string{w}) }
 			switch {
 			case (persistent || keep) && got.Group == "":
-				return usage(c, "name GROUP DISK of this host's daemon", "an address cannot be kept attached")
+				return usage(c, "give the GROUP and DISK of a disk that this host serves", "--persistent and --keep do not work with an NBD URI")
 			case persistent:
 				return a.attachPersistent(c, got)
 			case keep:
@@ -60,15 +61,15 @@ func attachCommand(a *app) *cobra.Command {
 			return a.showAttached(got, a.interactive() && !o.Reconnect)
 		}),
 	}
-	c.Flags().StringVar(&export, "export", "", "id of the export, if the disk is open at several points (redoubt export list)")
-	c.Flags().StringVar(&o.Device, "device", "", "such as /dev/nbd0; default: a free one")
-	c.Flags().BoolVar(&o.Reconnect, "reconnect", false, "replace the connections that --device has lost; its users go on, its timeouts stay as they were unless given")
-	c.Flags().DurationVar(&o.Timeout, "io-timeout", 0, "answers that take longer end the connection for good, with I/O errors; 0: none does")
-	c.Flags().DurationVar(&o.DeadTimeout, "dead-timeout", 5*time.Minute, "how long requests wait for --reconnect when the daemon died, before they fail")
-	c.Flags().IntVar(&o.BlockSize, "block-size", 0, "sector size of the device, 512 to 4096; default: that of the disk")
-	c.Flags().IntVar(&o.Connections, "connections", 1, "connections to the daemon")
-	c.Flags().BoolVar(&persistent, "persistent", false, "as /dev/redoubt/GROUP/DISK, at every boot and after a crash of the daemon, by a systemd unit")
-	c.Flags().BoolVar(&keep, "keep", false, "what that unit runs: stay, reconnect when needed, and detach at SIGTERM")
+	c.Flags().StringVar(&export, "export", "", "the export's `ID`, if several recovery points of the disk are open; see \"redoubt export list\"")
+	c.Flags().StringVar(&o.Device, "device", "", "the `DEVICE` to use, such as /dev/nbd0 (default: a free one)")
+	c.Flags().BoolVar(&o.Reconnect, "reconnect", false, "replace the lost connections of --device while it stays in use; its timeouts are kept unless given")
+	c.Flags().DurationVar(&o.Timeout, "io-timeout", 0, "disconnect permanently, with I/O errors, if a request takes longer than this (default: no limit)")
+	c.Flags().DurationVar(&o.DeadTimeout, "dead-timeout", 5*time.Minute, "how long requests wait for --reconnect after redoubtd has died")
+	c.Flags().IntVar(&o.BlockSize, "block-size", 0, "sector size of the device, 512 to 4096 (default: the disk's sector size)")
+	c.Flags().IntVar(&o.Connections, "connections", 1, "number of NBD connections")
+	c.Flags().BoolVar(&persistent, "persistent", false, "install a systemd unit that keeps the disk attached as /dev/redoubt/GROUP/DISK across reboots and daemon crashes")
+	c.Flags().BoolVar(&keep, "keep", false, "stay in the foreground, reconnect when needed, and detach on SIGTERM; used by the unit of --persistent")
 	c.MarkFlagsMutuallyExclusive("persistent", "keep", "reconnect")
 	return c
 }
@@ -85,7 +86,7 @@ func (a *app) showAttached(got attached, person bool) error {
 	}
 	fmt.Fprintln(a.out, got.Device)
 	if person && got.Group != "" {
-		fmt.Fprintf(a.err, "note: what mounts it needs these options in /etc/fstab, or it loses writes at shutdown: %s\n", mountOptions)
+		fmt.Fprintf(a.err, "note: to avoid losing writes at shutdown, mount this device with these options in /etc/fstab: %s\n", mountOptions)
 	}
 	return nil
 }
@@ -95,9 +96,9 @@ func (a *app) chooseExport(c *cobra.Command, args []string, export string, o *bl
 	if strings.Contains(args[0], "://") {
 		switch {
 		case len(args) > 1:
-			return attached{}, usage(c, "usage: "+c.UseLine(), "unexpected argument %q after an address", args[1])
+			return attached{}, usage(c, "usage: "+c.UseLine(), "unexpected argument %q after the NBD URI", args[1])
 		case export != "":
-			return attached{}, usage(c, "an address names the export by itself", "--export does not go with an address")
+			return attached{}, usage(c, "omit --export: the URI already names the export", "--export cannot be combined with an NBD URI")
 		}
 		err := o.SetURI(args[0])
 		return attached{Disk: o.Export, Socket: o.Socket}, err
@@ -116,7 +117,7 @@ func (a *app) chooseExport(c *cobra.Command, args []string, export string, o *bl
 func detachCommand(a *app) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "detach DEVICE", Short: "give an attached block device back", Args: args("DEVICE"),
+		Use: "detach DEVICE", Short: "flush an attached block device and detach it", Args: args("DEVICE"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			detach := blockdev.Detach
 			if d, ok := attachment.Installed(args[0]); ok {
@@ -133,7 +134,7 @@ func detachCommand(a *app) *cobra.Command {
 			return nil
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "also if it is mounted or cannot be written out: what its users have not synced is lost")
+	c.Flags().BoolVar(&force, "force", false, "detach even if the device is in use or cannot be flushed; unsynced writes are lost")
 	return c
 }
 
@@ -159,9 +160,9 @@ func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv
 	}
 	switch {
 	case len(ids) == 0:
-		return fail(redoubt.ErrNotFound, "redoubt disk list names the disks that this node serves")
+		return fail(redoubt.ErrNotFound, "run redoubt disk list to see the disks that are served here")
 	case len(ids) > 1:
-		return fail(fmt.Errorf("open at several points: %w", redoubt.ErrInvalid), "choose one with --export "+strings.Join(ids, "|"))
+		return fail(fmt.Errorf("the disk is open at several recovery points: %w", redoubt.ErrInvalid), "choose an export with --export "+strings.Join(ids, "|"))
 	}
 	return x, d, nil
 }

@@ -25,7 +25,7 @@ func (a *app) attachPersistent(c *cobra.Command, got attached) error {
 	if a.socket != "" {
 		socket = a.socket
 	} else if !local {
-		return usage(c, "leave out --server", "--persistent asks this host's daemon")
+		return usage(c, "omit --server", "--persistent works only with the daemon on this host")
 	}
 	if socket, err = filepath.Abs(socket); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (a *app) attachPersistent(c *cobra.Command, got attached) error {
 		return err
 	}
 	if !a.json {
-		fmt.Fprintf(a.err, "note: what mounts it needs these options in /etc/fstab: %s\n", d.MountOptions())
+		fmt.Fprintf(a.err, "note: mount this device with these options in /etc/fstab: %s\n", d.MountOptions())
 	}
 	got.Device = d.Link()
 	return a.showAttached(got, false)

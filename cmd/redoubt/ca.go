@@ -16,7 +16,7 @@ import (
 const day = 24 * time.Hour
 
 func caCommand(a *app) *cobra.Command {
-	return parent("ca", "make the certificates by which nodes and operators know each other", caInit(a), caIssue(a), caDelegate(a))
+	return parent("ca", "issue certificates by hand, or from an offline root CA", caInit(a), caIssue(a), caDelegate(a))
 }
 
 type caFiles struct {
@@ -51,7 +51,7 @@ func tokenInstead(role, name string) string {
 // warnOfTokenSite only warns, because the authority may be meant for another site.
 func (a *app) warnOfTokenSite(role, name string) {
 	if a.onTokenSite() {
-		a.warn([]string{"this machine's site has its own authority, and refuses certificates of this one; instead " + tokenInstead(role, name)})
+		a.warn([]string{"this computer's site has its own CA and rejects certificates from any other; instead, " + tokenInstead(role, name)})
 	}
 }
 
@@ -59,8 +59,9 @@ func caInit(a *app) *cobra.Command {
 	var dir, name string
 	var days int
 	c := &cobra.Command{
-		Use: "init", Short: "make a new certificate authority", Args: args(),
-		Long: "Makes ca.crt and ca.key. Keep ca.key off the nodes: it can issue operators.\nA site made by redoubt site init needs none: it uses redoubt token create and redoubt join.",
+		Use: "init", Short: "create a certificate authority", Args: args(),
+		Long: `Creates ca.crt and ca.key. Keep ca.key off the nodes, because it can issue operator
+certificates. A site created by "redoubt site init" has its own CA and uses tokens instead.`,
 		RunE: a.runE(func(*cobra.Command, []string) error {
 			if err := pki.InitCA(dir, name, time.Duration(days)*day); err != nil {
 				return err
@@ -69,17 +70,19 @@ func caInit(a *app) *cobra.Command {
 			return a.showFiles(caFiles{"ca/" + name, dir, []string{pki.CACertFile, pki.CAKeyFile}})
 		}),
 	}
-	c.Flags().StringVar(&dir, "dir", "/etc/redoubt/ca", "folder of the authority")
-	c.Flags().StringVar(&name, "name", "redoubt", "name of the authority")
-	c.Flags().IntVar(&days, "days", 3650, "validity")
+	c.Flags().StringVar(&dir, "dir", "/etc/redoubt/ca", "write the CA's files to `DIR`")
+	c.Flags().StringVar(&name, "name", "redoubt", "`NAME` of the CA")
+	c.Flags().IntVar(&days, "days", 3650, "days until the CA expires")
 	return c
 }
 
 func caDelegate(a *app) *cobra.Command {
 	var ca, out string
 	c := &cobra.Command{
-		Use: "delegate", Short: "make an authority for a site, under this one as its offline root", Args: args(),
-		Long: "Makes a file with a private key, for --authority of redoubt site init and rotate, and adds its\ncertificate to the root's ca.crt. The site then issues to sources, nodes, runners and relays only.",
+		Use: "delegate", Short: "create a site's CA under an offline root CA", Args: args(),
+		Long: `Writes a file with the new CA's private key, for --authority of "redoubt site init" or "redoubt
+site rotate", and adds its certificate to the root's ca.crt. The site then issues certificates
+only to hosts, nodes, runners and relays.`,
 		RunE: a.runE(func(*cobra.Command, []string) error {
 			if err := pki.Delegate(ca, out, time.Now()); err != nil {
 				return err
@@ -87,8 +90,8 @@ func caDelegate(a *app) *cobra.Command {
 			return a.showFiles(caFiles{"ca/site", filepath.Dir(out), []string{filepath.Base(out)}})
 		}),
 	}
-	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/ca", "folder of the root")
-	c.Flags().StringVar(&out, "out", "site.key", "the file")
+	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/ca", "`DIR` that holds the root CA")
+	c.Flags().StringVar(&out, "out", "site.key", "write the new CA to `FILE`")
 	return c
 }
 
@@ -97,7 +100,7 @@ func roleList() string {
 	for _, r := range pki.Roles() {
 		names = append(names, string(r))
 	}
-	return "one of " + strings.Join(names, ", ")
+	return "the `ROLE`: one of " + strings.Join(names, ", ")
 }
 
 func caIssue(a *app) *cobra.Command {
@@ -105,12 +108,13 @@ func caIssue(a *app) *cobra.Command {
 	var hosts []string
 	var days int
 	c := &cobra.Command{
-		Use: "issue --role ROLE --name NAME", Short: "make a certificate for a node or an operator", Args: args(),
-		Long: "Makes node.crt, node.key and a copy of ca.crt in a folder that becomes the node's identity (redoubtd) or the operator's (--identity). " +
-			"The role client is for NBD over TLS; its folder is what nbds:// URIs take as tls-certificates.",
+		Use: "issue --role ROLE --name NAME", Short: "issue a certificate for a daemon, a person or an NBD client", Args: args(),
+		Long: `Writes node.crt, node.key and a copy of ca.crt to a directory, and never overwrites a key. Use
+the directory as identity in redoubtd.yaml, as --identity, or, for the role client, as
+tls-certificates in an nbds:// URI.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if role == "" || name == "" {
-				return usage(c, "roles are source, target, operator, viewer, keeper, client, runner, relay; the name is the node's, or the operator's", "--role and --name are needed")
+				return usage(c, "the roles are source, target, operator, viewer, keeper, client, runner and relay; --name is the name of the certificate's holder", "--role and --name are required")
 			}
 			r, err := pki.ParseRole(role)
 			if err != nil {
@@ -124,11 +128,11 @@ func caIssue(a *app) *cobra.Command {
 				out = name
 			}
 			if err := pki.Issue(ca, out, id, hosts, time.Duration(days)*day); errors.Is(err, redoubt.ErrNotFound) {
-				hint := "on a site made by `redoubt site init`, " + tokenInstead(role, name)
+				hint := "on a site created by `redoubt site init`, " + tokenInstead(role, name)
 				if !a.onTokenSite() {
-					hint += "; otherwise --ca names the folder that `redoubt ca init` has made"
+					hint += "; otherwise set --ca to the directory that `redoubt ca init` created"
 				}
-				return &redoubt.Error{Op: "find authority in", Object: ca, Err: err, Hint: hint}
+				return &redoubt.Error{Op: "find a CA in", Object: ca, Err: err, Hint: hint}
 			} else if err != nil {
 				return err
 			}
@@ -145,11 +149,11 @@ func caIssue(a *app) *cobra.Command {
 			return a.showFiles(caFiles{id.String(), out, files})
 		}),
 	}
-	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/ca", "folder of the authority")
-	c.Flags().StringVar(&out, "out", "", "folder for the files; default: ./NAME")
+	c.Flags().StringVar(&ca, "ca", "/etc/redoubt/ca", "`DIR` that holds the CA")
+	c.Flags().StringVar(&out, "out", "", "write the files to `DIR` (default: ./NAME)")
 	c.Flags().StringVar(&role, "role", "", roleList())
-	c.Flags().StringVar(&name, "name", "", "name of the node, person or NBD client")
-	c.Flags().StringSliceVar(&hosts, "host", nil, "host name or IP address for clients that check it, such as curl; may be repeated")
-	c.Flags().IntVar(&days, "days", 730, "validity")
+	c.Flags().StringVar(&name, "name", "", "`NAME` of the daemon, person or NBD client")
+	c.Flags().StringSliceVar(&hosts, "host", nil, "a host name or IP address to include, for clients such as curl that check it; repeatable")
+	c.Flags().IntVar(&days, "days", 730, "days until the certificate expires")
 	return c
 }

@@ -16,7 +16,9 @@ import (
 
 func configCommand(a *app) *cobra.Command {
 	check := &cobra.Command{
-		Use: "check [FILE]", Short: "say everything that is wrong with a redoubtd.yaml", Args: args("[FILE]"),
+		Use: "check [FILE]", Short: "check a configuration file and list all its errors", Args: args("[FILE]"),
+		Long: `FILE defaults to /etc/redoubt/redoubtd.yaml. The command also warns of disks, certificates,
+script directories and journal sizes that would not work on this computer.`,
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			path := optional(args, 0)
 			if path == "" {
@@ -39,11 +41,11 @@ func configCommand(a *app) *cobra.Command {
 					Warns []string `json:"warnings,omitempty"`
 				}{path, c.Name, c.Roles(), warnings})
 			}
-			fmt.Fprintf(a.out, "%s is good: %s, %s\n", path, c.Name, strings.Join(c.Roles(), " and "))
+			fmt.Fprintf(a.out, "%s is valid: %s, %s\n", path, c.Name, strings.Join(c.Roles(), " and "))
 			return nil
 		}),
 	}
-	return parent("config", "the daemon's configuration", check, showConfigCommand(a))
+	return parent("config", "check or show the daemon's configuration", check, showConfigCommand(a))
 }
 
 // certificateWarnings says why the daemon would not start with its certificate. One

@@ -16,7 +16,7 @@ import (
 func showConfigCommand(a *app) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use: "show [GROUP]", Short: "what is in force in the running daemon, and where each part comes from", Args: args("[GROUP]"),
+		Use: "show [GROUP]", Short: "show the running daemon's settings, and where each one comes from", Args: args("[GROUP]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			o, err := ask(c.Context(), a, (*admin.Client).GetConfig, &adminv1.GetConfigRequest{Group: optional(args, 0)})
 			if err != nil {
@@ -37,7 +37,7 @@ func showConfigCommand(a *app) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().BoolVar(&all, "all", false, "also the keys that have their default")
+	c.Flags().BoolVar(&all, "all", false, "include keys that have their default value")
 	return c
 }
 
@@ -52,7 +52,7 @@ func printConfigured(w io.Writer, g *adminv1.ConfiguredGroup, all bool) {
 	valueRows(t, g.Settings, all)
 	t.flush()
 	for _, key := range slices.Sorted(maps.Keys(g.Deviations)) {
-		fmt.Fprintf(w, "deviates from %s=%s (%s)\n", key, g.Deviations[key].Value, g.Deviations[key].From)
+		fmt.Fprintf(w, "overrides the policy setting %s=%s (%s)\n", key, g.Deviations[key].Value, g.Deviations[key].From)
 	}
 	for _, key := range slices.Sorted(maps.Keys(g.Unapplied)) {
 		u := g.Unapplied[key]

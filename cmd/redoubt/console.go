@@ -37,8 +37,8 @@ func consoleCommand(a *app) *cobra.Command {
 	l := &localConsole{app: a}
 	c := &cobra.Command{
 		Use: "console", Short: "open the web console in a browser", Args: cobra.ArbitraryArgs,
-		Long: `console serves the web console at a loopback address, for you alone, until Ctrl-C. It asks a
-master target as every command does: by --server, with your certificate.`,
+		Long: `Serves the web console on 127.0.0.1, for your user only, until you press Ctrl-C. It connects to
+a node of the secondary site like any other command, with --server and your certificate.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return needsSubcommand(c, args)
@@ -52,8 +52,8 @@ master target as every command does: by --server, with your certificate.`,
 }
 
 func (l *localConsole) flags(c *cobra.Command) {
-	c.Flags().Uint16Var(&l.port, "port", 0, "the console's port on 127.0.0.1, as for ssh -L; default: a free one")
-	c.Flags().BoolVar(&l.noBrowser, "no-browser", false, "only print the console's link")
+	c.Flags().Uint16Var(&l.port, "port", 0, "the console's `PORT` on 127.0.0.1, for example for ssh -L (default: a free one)")
+	c.Flags().BoolVar(&l.noBrowser, "no-browser", false, "print the console's link without opening a browser")
 }
 
 func (l *localConsole) run(ctx context.Context) error {
@@ -71,7 +71,7 @@ func (l *localConsole) run(ctx context.Context) error {
 	}
 	port, err := net.Listen("tcp4", fmt.Sprintf("127.0.0.1:%d", l.port))
 	if err != nil {
-		return &redoubt.Error{Op: "serve console", Err: err, Hint: "without --port a free one is taken"}
+		return &redoubt.Error{Op: "serve the console", Err: err, Hint: "omit --port to use a free port"}
 	}
 	defer func() { _ = port.Close() }()
 	srv, err := console.New(console.Options{Console: config.Console{URL: "http://" + port.Addr().String()}, Admin: node, Logger: slog.New(slog.DiscardHandler)})
@@ -80,7 +80,7 @@ func (l *localConsole) run(ctx context.Context) error {
 	}
 	defer func() { _ = srv.Close() }()
 	failed := make(chan error, 1)
-	refused := func(why error) { fmt.Fprintln(l.err, "a connection was refused:", why) }
+	refused := func(why error) { fmt.Fprintln(l.err, "the console refused a connection:", why) }
 	go func() { failed <- srv.Serve(console.OnlyUsers(port, ownUsers(), refused)) }()
 	for enter := enterKey(); ; {
 		if err := l.offer(srv, who); err != nil {
@@ -100,8 +100,8 @@ func (l *localConsole) run(ctx context.Context) error {
 func (l *localConsole) checkNode(ctx context.Context) error {
 	st, err := ask(ctx, l.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 	if err == nil && !slices.Contains(st.GetNode().GetRoles(), "target") {
-		return &redoubt.Error{Op: "open console of", Object: st.GetNode().GetName(), Err: fmt.Errorf("this node is not a master target: %w", redoubt.ErrState),
-			Hint: "ask a node of the secondary site: --server https://HOST:PORT"}
+		return &redoubt.Error{Op: "open the console of", Object: st.GetNode().GetName(), Err: fmt.Errorf("this daemon is not a node of the secondary site: %w", redoubt.ErrState),
+			Hint: "connect to a node with --server https://HOST:PORT"}
 	}
 	return err
 }
@@ -131,12 +131,12 @@ func (l *localConsole) offer(srv *console.Server, who console.Person) error {
 	if !l.noBrowser {
 		go func() {
 			if err := openBrowser(link); err != nil {
-				fmt.Fprintf(l.err, "no browser was opened (%v): open the link yourself\n", err)
+				fmt.Fprintf(l.err, "cannot start a browser (%v); open the link yourself\n", err)
 			}
 		}()
 	}
 	return l.show(&adminv1.InviteToConsoleResponse{Url: link, Expires: timestamppb.New(expires)}, func(w io.Writer) {
-		fmt.Fprintf(w, "%s\nThe link signs in once. Enter makes another one, Ctrl-C ends the console.\n", link)
+		fmt.Fprintf(w, "%s\nThe link signs you in once. Press Enter for a new link, or Ctrl-C to stop the console.\n", link)
 	})
 }
 

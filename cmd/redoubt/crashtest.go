@@ -21,19 +21,17 @@ func crashtestCommand(a *app) *cobra.Command {
 	var broken string
 	c := &cobra.Command{
 		Use:   "crashtest",
-		Short: "test the crash contract on this machine: power cuts, kills, failing and lying disks",
-		Long: `crashtest writes to protected disks and takes their power away, on simulated
-disks that lose, tear and reorder what was not synced, fail, and lie; then it
-kills processes that write to real files in a folder of its own. After every crash
-it holds what is found against what was acknowledged and flushed. The last line
-is the verdict; the exit code is 7 if a write was lost.
+		Short: "test that no flushed write is lost in power cuts, kills and disk failures",
+		Long: `Writes to protected disks on simulated storage that fails, and that loses, tears or reorders
+unsynced writes at a power cut. Then it kills processes that write to real files. After each
+crash it compares the recovered data with the acknowledged and flushed writes. The last line is
+the result. The exit code is 7 if a write was lost.
 
---broken runs variants that break the contract on purpose, to show that the
-judge sees it.`,
+--broken shows that the test can detect bugs. The exit code is then 1 if a bug goes undetected.`,
 		Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if seconds <= 0 || seconds > 1e6 {
-				return usage(c, "a number of seconds such as 60", "--seconds %g is out of range", seconds)
+				return usage(c, "for example, use --seconds 60", "--seconds %g is out of range", seconds)
 			}
 			o.Time = time.Duration(seconds * float64(time.Second))
 			if o.Seed == 0 {
@@ -70,10 +68,10 @@ judge sees it.`,
 		}),
 	}
 	f := c.Flags()
-	f.Float64Var(&seconds, "seconds", 60, "how long it may take; half of it simulated, half with real kills")
-	f.StringVar(&o.Dir, "dir", ".", "folder on the disk to be tested: real kills happen in a new folder there")
-	f.Uint64Var(&o.Seed, "seed", 0, "seed of workloads and crashes; 0: from the clock")
-	f.StringVar(&broken, "broken", "", "run a broken variant until it is caught: skip-sync, early-ack, no-crc, early-reply, recycled, or all")
+	f.Float64Var(&seconds, "seconds", 60, "duration of the test: half simulated, half with real processes")
+	f.StringVar(&o.Dir, "dir", ".", "an existing `DIR` on the disk to test; the test works in a new subdirectory")
+	f.Uint64Var(&o.Seed, "seed", 0, "random seed of the workload and the crashes (default: from the clock)")
+	f.StringVar(&broken, "broken", "", "run with a deliberate `BUG` until it is detected: skip-sync, early-ack, no-crc, early-reply, recycled or all")
 	return c
 }
 
@@ -81,16 +79,16 @@ func crashtestWorkerCommand(a *app) *cobra.Command {
 	var w crashtest.Worker
 	var mode string
 	c := &cobra.Command{
-		Use: workerCommand, Short: "the process that crashtest kills", Hidden: true, Args: args(),
+		Use: workerCommand, Short: "run a worker process for crashtest to kill", Hidden: true, Args: args(),
 		RunE: a.runE(func(*cobra.Command, []string) error {
 			w.Out, w.Mode = raw(a.out), crashtest.Mode(mode)
 			return w.Work()
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&w.Dir, "dir", "", "folder that crashtest has made")
-	f.Uint64Var(&w.Seed, "seed", 0, "seed of the workload")
-	f.Uint64Var(&w.Life, "life", 0, "number of this process")
-	f.StringVar(&mode, "broken", "", "early-reply, or nothing")
+	f.StringVar(&w.Dir, "dir", "", "the directory that crashtest created")
+	f.Uint64Var(&w.Seed, "seed", 0, "random seed of the workload")
+	f.Uint64Var(&w.Life, "life", 0, "sequence number of this worker process")
+	f.StringVar(&mode, "broken", "", "the deliberate bug to run with: only early-reply")
 	return c
 }

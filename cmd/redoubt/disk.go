@@ -14,7 +14,7 @@ import (
 
 func diskCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
-		Use: "list [GROUP]", Short: "disks that the node serves, with their NBD addresses", Args: args("[GROUP]"),
+		Use: "list [GROUP]", Short: "list the disks that this daemon serves, with their NBD URIs", Args: args("[GROUP]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0)})
 			if err != nil {
@@ -23,7 +23,7 @@ func diskCommand(a *app) *cobra.Command {
 			return a.show(r, func(w io.Writer) { printExportedDisks(w, r.Exports) })
 		}),
 	}
-	return parent("disk", "protected and exported disks", list, addDiskCommand(a), attachCommand(a), detachCommand(a), growCommand(a), removeDiskCommand(a))
+	return parent("disk", "list, add, attach, grow and remove disks", list, addDiskCommand(a), attachCommand(a), detachCommand(a), growCommand(a), removeDiskCommand(a))
 }
 
 func printExportedDisks(w io.Writer, xs []*adminv1.Export) {

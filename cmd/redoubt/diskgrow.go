@@ -15,14 +15,13 @@ func growCommand(a *app) *cobra.Command {
 	var size string
 	var zero bool
 	c := &cobra.Command{
-		Use: "grow GROUP DISK", Short: "make a protected disk larger, while it is used", Args: args("GROUP", "DISK"),
-		Long: `Makes a disk larger, at the source. Enlarge the image or device first: truncate,
-lvextend. Earlier points keep the old size. NBD clients see the new size when they connect
-again. A disk does not shrink.
+		Use: "grow GROUP DISK", Short: "enlarge a protected disk while it is in use", Args: args("GROUP", "DISK"),
+		Long: `Run it on the host, after enlarging the image with truncate or lvextend. Earlier recovery points
+keep the old size. NBD clients see the new size when they reconnect. A disk cannot shrink.
 
-Data that is already in the new range is kept and copied to the secondary, and the group has
-no new recovery points until that is done. The new range of a block device is read completely.
-If it holds nothing of value, --zero discards it and avoids the copy.`,
+Existing data in the new range is copied to the secondary site, and the group gets no new
+recovery points until the copy finishes. The new range of a block device is read completely. If
+you do not need its contents, use --zero to avoid the copy.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r := &adminv1.GrowDiskRequest{Group: args[0], Disk: args[1], Zero: zero}
 			if size != "" {
@@ -38,20 +37,20 @@ If it holds nothing of value, --zero discards it and avoids the copy.`,
 			}
 			return a.show(o, func(w io.Writer) {
 				if o.Before == o.After {
-					fmt.Fprintf(w, "%s has %s already; enlarge its image or device first\n", args[1], iec(o.After))
+					fmt.Fprintf(w, "the size of disk %s is already %s; enlarge its image or device first\n", args[1], iec(o.After))
 					return
 				}
 				fmt.Fprintf(w, "%s grew from %s to %s\n", args[1], iec(o.Before), iec(o.After))
 				if o.CopyBytes > 0 {
-					fmt.Fprintf(w, "%s of the new range may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary has caught up\n", iec(o.CopyBytes), args[0])
+					fmt.Fprintf(w, "%s of the new range may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary site has caught up\n", iec(o.CopyBytes), args[0])
 				}
 				if o.Clients > 0 {
-					fmt.Fprintf(w, "%d NBD clients see it when they connect again\n", o.Clients)
+					fmt.Fprintf(w, "%d NBD clients will see the new size when they reconnect\n", o.Clients)
 				}
 			})
 		}),
 	}
-	c.Flags().StringVar(&size, "size", "", "the new size, such as 20GiB or a number of bytes; by default what the image or device has")
-	c.Flags().BoolVar(&zero, "zero", false, "discard what the image or device holds in the new range, so that it reads as zeros")
+	c.Flags().StringVar(&size, "size", "", "the new `SIZE`, such as 20GiB (default: the size of the image)")
+	c.Flags().BoolVar(&zero, "zero", false, "discard the contents of the new range, so that it reads as zeros")
 	return c
 }

@@ -12,23 +12,24 @@ import (
 
 func removeDiskCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove GROUP DISK", Short: "take a disk out of its group, while the others are used", Args: args("GROUP", "DISK"),
-		Long: `Takes a disk out of its group, at the source. Its NBD clients are sent away; its image
-has everything that they wrote, and is left alone. Points of before keep the disk and can
-be opened and failed over to with it; points from one write of the group's order on do not
-have it. If the configuration file names the disk, take it out then. A disk that is put in
-again later is another disk.`,
+		Use: "remove GROUP DISK", Short: "remove a disk from its group while the other disks stay in use", Args: args("GROUP", "DISK"),
+		Long: `Run it on the host. The disk's NBD clients are disconnected, and its image keeps all their
+writes. Earlier recovery points still contain the disk; later ones do not. If the configuration
+file lists the disk, remove it there afterwards. If you add the disk again, it counts as a new
+disk.
+
+You cannot remove a group's last disk, or remove a disk during a copy or a failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			o, err := ask(c.Context(), a, (*admin.Client).RemoveDisk, &adminv1.RemoveDiskRequest{Group: args[0], Disk: args[1]})
 			if err != nil {
 				return err
 			}
 			return a.show(o, func(w io.Writer) {
-				todo := "; take it out of the configuration"
+				todo := "; now remove it from the configuration file"
 				if o.Forgotten {
 					todo = ""
 				}
-				fmt.Fprintf(w, "%s is not a part of %s any more%s\n", args[1], args[0], todo)
+				fmt.Fprintf(w, "removed disk %s from group %s%s\n", args[1], args[0], todo)
 			})
 		}),
 	}

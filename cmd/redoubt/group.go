@@ -13,7 +13,7 @@ import (
 
 func groupCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
-		Use: "list", Short: "the node's protection groups", Args: args(),
+		Use: "list", Short: "list the groups", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			st, err := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 			if err != nil {
@@ -23,7 +23,7 @@ func groupCommand(a *app) *cobra.Command {
 		}),
 	}
 	show := &cobra.Command{
-		Use: "show GROUP", Short: "everything about one group", Args: args("GROUP"),
+		Use: "show GROUP", Short: "show the details of a group", Args: args("GROUP"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			st, g, err := a.findGroup(c.Context(), args[0])
 			if err != nil {
@@ -32,7 +32,7 @@ func groupCommand(a *app) *cobra.Command {
 			return a.show(g, func(w io.Writer) { printGroup(w, st.GetNode(), g) })
 		}),
 	}
-	return parent("group", "protection groups", list, show, createGroupCommand(a), adoptGroupCommand(a), setGroupCommand(a), deleteGroupCommand(a), pauseCommand(a), resumeCommand(a), unprotectCommand(a), protectCommand(a), forgetCommand(a))
+	return parent("group", "manage groups of disks that are recovered together", list, show, createGroupCommand(a), adoptGroupCommand(a), setGroupCommand(a), deleteGroupCommand(a), pauseCommand(a), resumeCommand(a), unprotectCommand(a), protectCommand(a), forgetCommand(a))
 }
 
 func printGroup(w io.Writer, n *adminv1.NodeInfo, g *adminv1.Group) {

@@ -25,13 +25,13 @@ func adoptGroupCommand(a *app) *cobra.Command {
 	var f groupFlags
 	var create bool
 	c := &cobra.Command{
-		Use: "adopt GROUP [NAME=]PATH...", Short: "on a host that replaces a lost one: say where a group's disks are now", Args: argsOrMore("GROUP", "PATH"),
-		Long: `Gives this host a group that the secondary site still protects for it, with the labels and
-settings that it had. redoubt status names such groups and their disks. Name every disk; each
-must have its old size.
+		Use: "adopt GROUP [NAME=]PATH...", Short: "take over a group on a host that replaces a lost one", Args: argsOrMore("GROUP", "PATH"),
+		Long: `Assigns disks on this host to a group that the secondary site still protects, and restores the
+group's labels and settings. "redoubt status" lists such groups and their disks. Give a path for
+every disk; each must have its previous size.
 
-If a failover was committed, reverse replication fills the disks, so one that holds data is
-refused without --overwrite. Otherwise the disks must be the ones that survived the host.`,
+If a failover was committed, reverse replication overwrites the disks, so a disk that holds data
+requires --overwrite. Otherwise, use the original disks of the lost host.`,
 		Example: "  redoubt group adopt shop data=/srv/images/data.img --create\n  redoubt group adopt shop data=/dev/vg0/shop --overwrite",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r := &adminv1.CreateGroupRequest{Group: args[0], Adopt: true, OnlyEmpty: !f.overwrite}
@@ -70,16 +70,16 @@ func (a *app) findWaiting(ctx context.Context, group string) (*adminv1.WaitingGr
 		return nil, err
 	}
 	if slices.ContainsFunc(r.Groups, func(g *adminv1.ConfiguredGroup) bool { return g.Name == group }) {
-		return nil, &redoubt.Error{Op: "adopt group", Object: group, Err: fmt.Errorf("this host has it: %w", redoubt.ErrExists), Hint: "redoubt status " + group + " shows its state"}
+		return nil, &redoubt.Error{Op: "adopt group", Object: group, Err: fmt.Errorf("this host already has the group: %w", redoubt.ErrExists), Hint: "run redoubt status " + group + " to see the group's state"}
 	}
-	hint := "run this on the protected host, which must have joined under the old host's name and reach the secondary site"
+	hint := "run this command on the replacement host; it must have joined under the old host's name and be able to reach the secondary site"
 	for _, w := range r.Waiting {
 		if w.Name == group {
 			return w, nil
 		}
-		hint = "redoubt status names the groups that wait"
+		hint = "run redoubt status to see the groups that this host can adopt"
 	}
-	return nil, &redoubt.Error{Op: "adopt group", Object: group, Err: fmt.Errorf("no such group waits for this host: %w", redoubt.ErrNotFound), Hint: hint}
+	return nil, &redoubt.Error{Op: "adopt group", Object: group, Err: fmt.Errorf("the secondary site has no such group for this host to adopt: %w", redoubt.ErrNotFound), Hint: hint}
 }
 
 // nameDisks checks that the disks are exactly those of w. The only disk of a group needs no name.
@@ -92,7 +92,7 @@ func nameDisks(c *cobra.Command, disks []*adminv1.ConfiguredDisk, w *adminv1.Wai
 	}
 	if len(disks) != len(w.Disks) || slices.ContainsFunc(w.Disks, unnamed) {
 		spec := waitingSpec(w)
-		return usage(c, "name each of them once: "+spec.Command(), "group %s has the disks %s", w.Name, spec.DiskList(iec))
+		return usage(c, "give one path for each disk: "+spec.Command(), "group %s has the disks %s", w.Name, spec.DiskList(iec))
 	}
 	return nil
 }
@@ -167,9 +167,9 @@ func printAdopted(w io.Writer, g *adminv1.ConfiguredGroup, failedOver bool) {
 	fmt.Fprintln(w)
 	fields(w, "labels", groupspec.Assignments(g.Labels), "settings", groupspec.Assignments(settings))
 	if failedOver {
-		fmt.Fprintf(w, "next, at the secondary site: redoubt reverse %s --wait\n", g.Name)
+		fmt.Fprintf(w, "next, run at the secondary site: redoubt reverse %s --wait\n", g.Name)
 	} else {
-		fmt.Fprintf(w, "next, at the secondary site, if these disks are right: redoubt resync %s\n", g.Name)
+		fmt.Fprintf(w, "next, if these disks hold the correct data, run at the secondary site: redoubt resync %s\n", g.Name)
 	}
 }
 
@@ -177,11 +177,11 @@ func printAdopted(w io.Writer, g *adminv1.ConfiguredGroup, failedOver bool) {
 func printWaiting(out io.Writer, waiting []*adminv1.WaitingGroup) {
 	for _, w := range waiting {
 		spec := waitingSpec(w)
-		fmt.Fprintf(out, "\nGroup %s waits for its disks: %s. Say where they are now:\n  %s\n", w.Name, spec.DiskList(iec), spec.Command())
+		fmt.Fprintf(out, "\nGroup %s is waiting for its disks: %s. To give their paths on this host, run:\n  %s\n", w.Name, spec.DiskList(iec), spec.Command())
 		if w.FailedOver {
-			fmt.Fprintln(out, "It has failed over: add --create for empty images, or --overwrite for disks that hold data.")
+			fmt.Fprintln(out, "The group has failed over. Add --create to create empty images, or --overwrite to use disks that hold data.")
 		} else {
-			fmt.Fprintf(out, "If they are lost, first run at the secondary site: redoubt failover unplanned %[1]s, then redoubt failover commit %[1]s\n", w.Name)
+			fmt.Fprintf(out, "If the disks are lost, first run at the secondary site: redoubt failover unplanned %[1]s, then redoubt failover commit %[1]s\n", w.Name)
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 func deleteGroupCommand(a *app) *cobra.Command {
 	r := &adminv1.DeleteGroupRequest{}
 	c := &cobra.Command{
-		Use: "delete GROUP", Short: "end a group at its host; images and recovery points stay", Args: args("GROUP"),
-		Long: `Ends a group that a command has made, at its host. Its images have every write then, and can
-be used without Redoubt; its journal is deleted. The secondary keeps the group's recovery
-points, and its name, as those of an unprotected group.`,
+		Use: "delete GROUP", Short: "delete a group on its host, keeping its images and recovery points", Args: args("GROUP"),
+		Long: `Applies all writes to the images, which you can then use without Redoubt, and deletes the
+journal. The secondary site keeps the group as unprotected, with its name and recovery points.
+The command does not work for groups in the configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
 			o, err := ask(c.Context(), a, (*admin.Client).DeleteGroup, r)
@@ -25,14 +25,14 @@ points, and its name, as those of an unprotected group.`,
 				return err
 			}
 			return a.show(o, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is deleted here; its recovery points stay at the secondary\n", r.Group)
+				fmt.Fprintf(w, "deleted group %s on this host; its recovery points stay at the secondary site\n", r.Group)
 				if o.Complete {
-					fmt.Fprintf(w, "with every write, and free for other use: %s\n", strings.Join(o.Paths, ", "))
+					fmt.Fprintf(w, "these images contain every write and are free for other use: %s\n", strings.Join(o.Paths, ", "))
 				}
-				fmt.Fprintf(w, "to delete the points and free the name, at the secondary: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s\n", r.Group)
+				fmt.Fprintf(w, "to delete the recovery points and free the name, run at the secondary site: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s\n", r.Group)
 			})
 		}),
 	}
-	c.Flags().BoolVar(&r.Force, "force", false, "although clients are connected, writes are unreplicated, or the secondary does not agree")
+	c.Flags().BoolVar(&r.Force, "force", false, "delete even if clients are connected, writes are unreplicated, or the secondary site does not confirm")
 	return c
 }

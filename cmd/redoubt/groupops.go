@@ -17,13 +17,13 @@ import (
 func pauseCommand(a *app) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "pause GROUP", Short: "stop shipping; the source's journal keeps what is written", Args: args("GROUP"),
-		Long: `Stops replication until it is resumed, also across restarts. At the source the
-disks go on being served and their writes are kept in the journal, as long as it has
-room: status says how long that is. Points of before can be opened meanwhile.
+		Use: "pause GROUP", Short: "pause replication; the host's journal keeps the new writes", Args: args("GROUP"),
+		Long: `The pause lasts until "redoubt group resume", even across restarts. The disks stay in use, and
+existing recovery points can be opened. "redoubt status" shows how long the journal's free space
+will last. After a failover, the command pauses reverse replication.
 
-Asked at the source it is in effect at once, also when the secondary cannot be reached;
-it learns of this at the next contact.`,
+Run it at either site. On the host it takes effect at once, even if the secondary site is
+unreachable.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).PauseGroup, &adminv1.PauseGroupRequest{Group: args[0], Reason: reason})
 			if err != nil {
@@ -37,21 +37,20 @@ it learns of this at the next contact.`,
 			})
 		}),
 	}
-	c.Flags().StringVar(&reason, "reason", "", "why; status shows it")
+	c.Flags().StringVar(&reason, "reason", "", "`TEXT` that \"redoubt status\" shows as the reason")
 	return c
 }
 
 func resumeCommand(a *app) *cobra.Command {
-	return groupCall(a, "resume GROUP", "go on where a pause began", "", (*admin.Client).ResumeGroup,
+	return groupCall(a, "resume GROUP", "resume paused replication", "", (*admin.Client).ResumeGroup,
 		func(g string) *adminv1.ResumeGroupRequest { return &adminv1.ResumeGroupRequest{Group: g} },
 		func(w io.Writer, r *adminv1.ResumeGroupResponse) { printOutcome(w, r.Outcome) })
 }
 
 func protectCommand(a *app) *cobra.Command {
-	return groupCall(a, "protect GROUP", "replicate an unprotected group again, with a complete copy",
-		`Begins replication again: a new epoch of the same group, into which the source copies
-its disks completely. Points that were kept can still be opened; new ones exist when the copy
-is complete.`, (*admin.Client).ProtectGroup,
+	return groupCall(a, "protect GROUP", "replicate an unprotected group again",
+		`Starts a new epoch with a full copy of the disks. Existing recovery points can still be opened.
+New ones appear when the copy finishes.`, (*admin.Client).ProtectGroup,
 		func(g string) *adminv1.ProtectGroupRequest { return &adminv1.ProtectGroupRequest{Group: g} },
 		func(w io.Writer, r *adminv1.ProtectGroupResponse) { printOutcome(w, r.Outcome) })
 }
@@ -59,19 +58,13 @@ is complete.`, (*admin.Client).ProtectGroup,
 func unprotectCommand(a *app) *cobra.Command {
 	r := &adminv1.UnprotectGroupRequest{}
 	c := &cobra.Command{
-		Use: "unprotect GROUP", Short: "end replication; the disks at the source go on being served", Args: args("GROUP"),
-		Long: `Ends the replication of a group. Its disks go on being served at the source, whose
-journal no longer keeps anything for the secondary. The points that there are stay, and
-can be opened, unless --delete-points says otherwise; "redoubt group protect" begins
-again.
+		Use: "unprotect GROUP", Short: "stop replicating a group; the host continues to serve its disks", Args: args("GROUP"),
+		Long: `Run it at either site. The host's journal no longer keeps writes for replication. Existing
+recovery points stay. "redoubt group protect" starts replication again.
 
---delete-points is for a node of the secondary, also when the group is unprotected
-already. It is refused while a hold keeps a point or a test failover is open. Once no
-node has anything of them, another host may take the group's name. Branches saved at the
-source become unreadable, because they build on these points: export them first.
-
---alone is for a source whose secondary is gone for good, or out of reach for long: it
-does not wait for its agreement.`,
+--delete-points works only on a node, even if the group is already unprotected. It is refused
+while the group has a hold or an open test failover. Branches saved on the host become
+unreadable, so export them first. Afterwards another host can use the group's name.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
 			o, err := ask(c.Context(), a, (*admin.Client).UnprotectGroup, r)
@@ -81,30 +74,31 @@ does not wait for its agreement.`,
 			return a.show(o, func(w io.Writer) {
 				printOutcome(w, o.Outcome)
 				if r.DeletePoints {
-					fmt.Fprintf(w, "%d segments, %s on all nodes, are being deleted: redoubt status %s\n", o.DeletedSegments, iec(o.DeletedBytes), args[0])
+					fmt.Fprintf(w, "deleting %d segments (%s in total on all nodes); run redoubt status %s to see the progress\n", o.DeletedSegments, iec(o.DeletedBytes), args[0])
 					fmt.Fprintln(w, "any "+unreadableBranches)
 				}
 			})
 		}),
 	}
 	c.Flags().BoolVar(&r.DeletePoints, "delete-points", false, "delete all recovery points of the group")
-	c.Flags().BoolVar(&r.Alone, "alone", false, "at a source: without the secondary's agreement")
-	c.Flags().StringVar(&r.Reason, "reason", "", "why; status shows it")
+	c.Flags().BoolVar(&r.Alone, "alone", false, "on the host: do not wait for the secondary site to confirm, because it is lost or unreachable")
+	c.Flags().StringVar(&r.Reason, "reason", "", "`TEXT` that \"redoubt status\" shows as the reason")
 	return c
 }
 
 func forgetCommand(a *app) *cobra.Command {
-	return groupCall(a, "forget GROUP", "take a group without points out of the secondary's list",
-		`For a group that is unprotected and whose points are deleted on all nodes, or that never
-had one: redoubt group unprotect GROUP --delete-points comes first. Asked of a master
-target. A source that still protects a group of that name makes it again.`, (*admin.Client).ForgetGroup,
+	return groupCall(a, "forget GROUP", "remove a group that has no recovery points from the catalog",
+		`Run it on a node, after "redoubt group unprotect GROUP --delete-points" has finished on all
+nodes. If a host still protects a group of that name, the group is created again.`, (*admin.Client).ForgetGroup,
 		func(g string) *adminv1.ForgetGroupRequest { return &adminv1.ForgetGroupRequest{Group: g} },
-		func(w io.Writer, _ *adminv1.ForgetGroupResponse) { fmt.Fprintln(w, "forgotten") })
+		func(w io.Writer, _ *adminv1.ForgetGroupResponse) {
+			fmt.Fprintln(w, "removed the group from the catalog")
+		})
 }
 
 func printOutcome(w io.Writer, o *adminv1.GroupOutcome) {
 	if !o.GetAgreed() {
-		fmt.Fprintf(w, "%s here, epoch %d; the secondary cannot be reached; it learns of this at the next contact\n", o.GetState(), o.GetEpoch())
+		fmt.Fprintf(w, "%s on this host, epoch %d; the secondary site is unreachable and will be notified at the next contact\n", o.GetState(), o.GetEpoch())
 		return
 	}
 	fmt.Fprintf(w, "%s, epoch %d\n", o.GetState(), o.GetEpoch())
@@ -121,10 +115,10 @@ func standing(g *adminv1.Group) (out []string) {
 		out = append(out, line)
 	}
 	if s.GetUntold() != "" {
-		out = append(out, fmt.Sprintf("the secondary has not heard of %s yet", s.Untold))
+		out = append(out, fmt.Sprintf("the secondary site has not received the %s request yet", s.Untold))
 	}
 	if d := s.GetDeletion(); len(d.GetNodesLeft()) > 0 {
-		out = append(out, fmt.Sprintf("deleting %d segments, %s: not done yet on %v", d.Segments, iec(d.Bytes), d.NodesLeft))
+		out = append(out, fmt.Sprintf("deleting %d segments (%s); not finished yet on the nodes %v", d.Segments, iec(d.Bytes), d.NodesLeft))
 	}
 	if l := g.GetJournal(); l.GetLastsSeconds() > 0 && g.State == states.Paused {
 		out = append(out, fmt.Sprintf("journal space lasts about %s", span(time.Duration(*l.LastsSeconds*float64(time.Second)))))

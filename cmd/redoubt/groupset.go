@@ -13,10 +13,10 @@ func setGroupCommand(a *app) *cobra.Command {
 	var f groupFlags
 	r := &adminv1.ChangeGroupRequest{}
 	c := &cobra.Command{
-		Use: "set GROUP [KEY=VALUE...]", Short: "change settings and labels of a group, while it is used", Args: argsOrMore("GROUP"),
-		Long: `Changes a group that a command has made, at its host. Its clients stay connected. All that is
-said is applied, or nothing. What is set here goes before a site policy, until it is unset.
-"redoubt config show GROUP --all" lists the keys; a list is written as a,b.`,
+		Use: "set GROUP [KEY=VALUE...]", Short: "change a group's settings and labels while it is in use", Args: argsOrMore("GROUP"),
+		Long: `Run it on the host. Either all changes are applied or none. A value set here overrides site
+policies until you unset it. "redoubt config show GROUP --all" lists the keys. Write a list as
+a,b. The command does not work for groups in the configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
 			r.Group = args[0]
 			if r.Settings, err = assignments(c, args[1:]); err != nil {
@@ -26,7 +26,7 @@ said is applied, or nothing. What is set here goes before a site policy, until i
 				return err
 			}
 			if len(r.Settings)+len(r.Labels)+len(r.Unset)+len(r.Unlabel) == 0 {
-				return usage(c, "give KEY=VALUE, --unset, --label or --unlabel", "nothing is to be changed")
+				return usage(c, "give KEY=VALUE, --unset, --label or --unlabel", "no setting or label to change was given")
 			}
 			o, err := ask(c.Context(), a, (*admin.Client).ChangeGroup, r)
 			if err != nil {
@@ -36,7 +36,7 @@ said is applied, or nothing. What is set here goes before a site policy, until i
 		}),
 	}
 	f.declareLabels(c)
-	c.Flags().StringSliceVar(&r.Unset, "unset", nil, "a `KEY` that the policy or the default says from now on")
-	c.Flags().StringSliceVar(&r.Unlabel, "unlabel", nil, "the `KEY` of a label to take away")
+	c.Flags().StringSliceVar(&r.Unset, "unset", nil, "return `KEY` to the value from the policy, or to its default")
+	c.Flags().StringSliceVar(&r.Unlabel, "unlabel", nil, "remove the label `KEY`")
 	return c
 }

@@ -16,17 +16,17 @@ import (
 )
 
 func hostCommand(a *app) *cobra.Command {
-	return parent("host", "the hosts and people that the secondary site lets in",
+	return parent("host", "manage the hosts and people that can access the secondary site",
 		hostList(a), hostInstallCommand(a), hostApprove(a), hostRename(a), hostLabelCommand(a),
-		hostVerb(a, "deny", "refuse a host that waits for approval", "denied", (*admin.Client).DenyHost),
-		hostVerb(a, "revoke", "refuse its certificates everywhere, and end its connections", "revoked", (*admin.Client).RevokeHost),
-		hostVerb(a, "remove", "revoke a host that has no groups, and forget it", "removed", (*admin.Client).RemoveHost),
+		hostVerb(a, "deny", "reject a host that is waiting for approval", "denied", (*admin.Client).DenyHost),
+		hostVerb(a, "revoke", "revoke the certificates of a host or person, and close their connections; recovery points stay", "revoked", (*admin.Client).RevokeHost),
+		hostVerb(a, "remove", "revoke a host that has no groups, and free its name", "removed", (*admin.Client).RemoveHost),
 	)
 }
 
 func hostList(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list them, also those that wait for approval", Args: args(),
+		Use: "list", Short: "list hosts and people, including those waiting for approval", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ListHosts, &adminv1.ListHostsRequest{})
 			if err != nil {
@@ -78,8 +78,9 @@ func hostVerb(a *app, verb, short, is string, call func(*admin.Client, context.C
 func hostApprove(a *app) *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "approve [ROLE/]NAME", Short: "let a host in that waits", Args: args("NAME"),
-		Long: "Compare the key in redoubt host list with the one that redoubt join has printed there.",
+		Use: "approve [ROLE/]NAME", Short: "approve a host that is waiting to join", Args: args("NAME"),
+		Long: `First compare the key in "redoubt host list" with the key that "redoubt join" printed on the
+host.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			q := &adminv1.ApproveHostRequest{Name: args[0]}
 			if file != "" {
@@ -92,14 +93,15 @@ func hostApprove(a *app) *cobra.Command {
 			return tellHost(c.Context(), a, "approved", (*admin.Client).ApproveHost, q)
 		}),
 	}
-	c.Flags().StringVar(&file, "certificate", "", "node.crt that was issued by hand to a host that is revoked: it alone is let in")
+	c.Flags().StringVar(&file, "certificate", "", "readmit a revoked host with only this certificate `FILE`, issued by \"redoubt ca issue\"")
 	return c
 }
 
 func hostRename(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "rename [ROLE/]NAME NEW", Short: "give a host another name", Args: args("NAME", "NEW"),
-		Long: "A host that waits for approval gets its certificate under the new name. One that has a\ncertificate keeps that name in it and in its groups; the new one is an alias.",
+		Use: "rename [ROLE/]NAME NEW", Short: "rename a host", Args: args("NAME", "NEW"),
+		Long: `A host that is waiting for approval gets its certificate under the new name. For any other host
+the new name is an alias: its certificate and groups keep the old name.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return tellHost(c.Context(), a, "renamed", (*admin.Client).RenameHost, &adminv1.RenameHostRequest{Name: args[0], To: args[1]})
 		}),

@@ -35,14 +35,11 @@ type hostInstall struct {
 func hostInstallCommand(a *app) *cobra.Command {
 	var h hostInstall
 	c := &cobra.Command{
-		Use: "install [USER@]HOST...", Short: "install, join and protect hosts through ssh",
-		Long: `Copies the package that fits each host, installs it, lets the host join the site,
-and protects the disks that are named. Run it on a node of the secondary site; for
-the role source, --server and an operator's certificate will do.
+		Use: "install [USER@]HOST...", Short: "install Redoubt on hosts over ssh, join them to the site and protect their disks",
+		Long: `Run it on a node. For the role source, you can also use --server with an operator's certificate.
 
-ssh must log in without a question: as root, or as a user who may run sudo without
-a password. A host that fails is named with the reason, and the others go on. A
-second run does what is still missing.`,
+ssh must log in without a prompt, as root or as a user with passwordless sudo. If one host
+fails, the others continue. Run the command again to complete the remaining steps.`,
 		Args: h.check,
 		RunE: a.runE(func(c *cobra.Command, hosts []string) error {
 			if err := h.prepare(c.Context(), a); err != nil {
@@ -52,15 +49,15 @@ second run does what is still missing.`,
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&h.folder, "packages", ".", "folder with the .deb and .rpm files and their SHA256SUMS")
-	f.StringVar(&h.role, "role", "source", "source: a protected host; target: a node of the secondary site; runner: a host there that starts machines; relay: forwards for protected hosts")
+	f.StringVar(&h.folder, "packages", ".", "`DIR` that holds the .deb and .rpm files and their SHA256SUMS")
+	f.StringVar(&h.role, "role", "source", "the `ROLE`: source (protected host), target (secondary node), runner or relay")
 	(*relayFlag)(&h.Relays).define(c)
-	f.StringArrayVar(&h.Protect, "protect", nil, "a disk to protect on each host, as `[NAME=]/PATH`; may be repeated")
-	f.StringVar(&h.Group, "group", "", "the group of these disks, for a single host (default: the host's name)")
-	f.StringToStringVar(&h.labels, "label", nil, "KEY=VALUE, a label for the hosts that join; may be repeated")
-	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older version")
-	f.IntVar(&h.parallel, "parallel", 10, "how many hosts at once")
-	f.StringVar(&h.SSHConfig, "ssh-config", "", "configuration file for ssh; default: your own")
+	f.StringArrayVar(&h.Protect, "protect", nil, "protect the disk `[NAME=]/PATH` on each host; repeatable")
+	f.StringVar(&h.Group, "group", "", "`NAME` of the group for these disks, with a single host only (default: the host's name)")
+	f.StringToStringVar(&h.labels, "label", nil, "give the hosts the label `KEY=VALUE`; repeatable")
+	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older installed version")
+	f.IntVar(&h.parallel, "parallel", 10, "number of hosts to install at once")
+	f.StringVar(&h.SSHConfig, "ssh-config", "", "ssh configuration `FILE` (default: your own)")
 	return c
 }
 
@@ -69,31 +66,31 @@ func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 	case len(hosts) == 0:
 		return usage(c, "usage: "+c.UseLine(), "HOST is missing")
 	case !pki.Role(h.role).RunsDaemon():
-		return usage(c, "--role is source or target, or runner or relay", "unknown role %q", h.role)
+		return usage(c, "set --role to source, target, runner or relay", "unknown role %q", h.role)
 	case h.role != "source" && len(h.Protect)+len(h.labels) > 0:
-		return usage(c, "install nodes and protected hosts with a command each", "--protect and --label are for the role source")
+		return usage(c, "install nodes and protected hosts with separate commands", "--protect and --label require --role source")
 	case h.role != "source" && len(h.Relays) > 0:
-		return usage(c, "leave it out: a "+h.role+" needs a route of its own to the nodes", "--relay is for the role source")
+		return usage(c, "omit --relay: a "+h.role+" must reach the nodes directly", "--relay requires --role source")
 	case h.Group != "" && len(h.Protect) == 0:
-		return usage(c, "name its disks with --protect", "--group has no disks")
+		return usage(c, "give the group's disks with --protect", "--group requires --protect")
 	case h.Group != "" && len(hosts) > 1:
-		return usage(c, "leave it out to name each group after its host", "--group is for one host, because group names are unique at the site")
+		return usage(c, "omit --group to name each group after its host", "--group works with only one host, because group names are unique within a site")
 	case h.Group != "" && redoubt.ValidName("group", h.Group) != nil:
 		return redoubt.ValidName("group", h.Group)
 	case h.parallel < 1:
-		return usage(c, "1 installs one host after the other", "--parallel is %d", h.parallel)
+		return usage(c, "use --parallel 1 to install one host at a time", "--parallel must be at least 1, not %d", h.parallel)
 	}
 	for _, p := range h.Protect {
 		if _, named, _ := strings.Cut(p, "="); !path.IsAbs(p) && !path.IsAbs(named) {
-			return usage(c, "name the disk as the hosts know it, from /", "--protect %q is not an absolute path", p)
+			return usage(c, "give the disk's full path on the hosts, starting with /", "--protect %q is not an absolute path", p)
 		}
 	}
 	for i, host := range hosts {
 		if path.IsAbs(host) {
-			return usage(c, "each disk has a --protect of its own", "%s is no host", host)
+			return usage(c, "repeat --protect for each disk", "%s is a path, not a host name", host)
 		}
 		if slices.Contains(hosts[:i], host) {
-			return usage(c, "name each host once", "%s is named twice", host)
+			return usage(c, "list each host once", "host %s is listed twice", host)
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 func hostLabelCommand(a *app) *cobra.Command {
 	q := &adminv1.LabelHostRequest{}
 	c := &cobra.Command{
-		Use: "label HOST [KEY=VALUE | KEY-]...", Short: "show, set or remove the labels by which policies choose a host", Args: argsOrMore("HOST"),
+		Use: "label HOST [KEY=VALUE | KEY-]...", Short: "show, set or remove a host's labels, which policies and links match", Args: argsOrMore("HOST"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if err := parseHostLabels(c, args, q); err != nil {
 				return err
@@ -44,7 +44,7 @@ func parseHostLabels(c *cobra.Command, args []string, q *adminv1.LabelHostReques
 		} else if key, ok := strings.CutSuffix(arg, "-"); ok {
 			q.Remove = append(q.Remove, key)
 		} else {
-			return usage(c, "KEY=VALUE sets a label, KEY- removes it", "%q is no label", arg)
+			return usage(c, "KEY=VALUE sets a label, KEY- removes it", "%q is neither KEY=VALUE nor KEY-", arg)
 		}
 	}
 	return nil

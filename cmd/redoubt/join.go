@@ -18,10 +18,12 @@ func joinCommand(a *app) *cobra.Command {
 	var replace bool
 	m := &machine{app: a}
 	c := &cobra.Command{
-		Use: "join TOKEN", Short: "join a secondary site, as what the token says", Args: args("TOKEN"),
-		Long: `Makes a key, which stays here, and has the site certify it. On a source or a node it writes the
-configuration, and enables and starts redoubtd; a person gives a folder as --identity. If an
-operator must approve, it waits. A second run repairs. TOKEN - is read from standard input.`,
+		Use: "join TOKEN", Short: "join the secondary site in the role that the token grants", Args: args("TOKEN"),
+		Long: `Creates a private key and gets a certificate for it from the site, waiting for an operator's
+approval if needed. For a host, node, runner or relay, it also writes the configuration, and
+enables and starts redoubtd. People and NBD clients must give a directory with --identity.
+
+Run the command again to complete an interrupted join. Use - as TOKEN to read standard input.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			token, err := readToken(c, args[0])
 			if err != nil {
@@ -52,7 +54,7 @@ operator must approve, it waits. A second run repairs. TOKEN - is read from stan
 	}
 	m.flags(c)
 	m.relays.define(c)
-	c.Flags().BoolVar(&replace, "replace", false, "give up the key and certificate that are here for new ones")
+	c.Flags().BoolVar(&replace, "replace", false, "replace the existing key and certificate with new ones")
 	return c
 }
 
@@ -112,8 +114,9 @@ func otherRole(role pki.Role, here string) error {
 func renewCommand(a *app) *cobra.Command {
 	var relays relayFlag
 	c := &cobra.Command{
-		Use: "renew", Short: "bring the certificate of --identity up to date, also after its end", Args: args(),
-		Long: "For people and NBD clients that have joined by a token. redoubtd does the same by itself.",
+		Use: "renew", Short: "renew the certificate in --identity, even if it has expired", Args: args(),
+		Long: `Use it for people and NBD clients that joined with a token. redoubtd renews its own certificate
+automatically.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			cred, err := pki.Load(a.identity)
 			if err != nil {
@@ -123,7 +126,7 @@ func renewCommand(a *app) *cobra.Command {
 				return err
 			}
 			if len(cred.Trust().Nodes) == 0 {
-				return &redoubt.Error{Op: "renew", Object: a.identity, Err: fmt.Errorf("it was issued by hand: %w", redoubt.ErrState), Hint: "issue another one: docs/guides/certificates.md"}
+				return &redoubt.Error{Op: "renew the certificate in", Object: a.identity, Err: fmt.Errorf("the certificate was issued by hand and cannot be renewed automatically: %w", redoubt.ErrState), Hint: "issue a new certificate as described in docs/guides/certificates.md"}
 			}
 			if err := enrol.Renew(c.Context(), cred, relays.or(cred.Trust().Nodes), ""); err != nil {
 				return err

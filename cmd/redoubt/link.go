@@ -12,16 +12,16 @@ import (
 )
 
 func linkCommand(a *app) *cobra.Command {
-	return parent("link", "limit what the hosts of a primary site ship together", linkSetCommand(a), linkListCommand(a), linkDeleteCommand(a))
+	return parent("link", "limit the total replication bandwidth of hosts", linkSetCommand(a), linkListCommand(a), linkDeleteCommand(a))
 }
 
 func linkSetCommand(a *app) *cobra.Command {
 	var labels map[string]string
 	c := &cobra.Command{
-		Use: "set NAME LIMIT", Short: "add or replace a limit for all hosts, or those with some labels", Args: args("NAME", "LIMIT"),
-		Long: `LIMIT is bytes a second, or rules "[DAYS] [HOURS] RATE" of which the first that holds
-decides. Hours are in UTC unless a time zone is named. Idle hosts leave their part to
-busy ones. A planned failover is not limited. Asked of a master target.`,
+		Use: "set NAME LIMIT", Short: "add or replace a bandwidth limit that hosts share", Args: args("NAME", "LIMIT"),
+		Long: `Run it on a node. LIMIT is a rate in bytes per second, or a list of rules "[DAYS] [HOURS] RATE",
+of which the first match applies. Hours are in UTC unless you name a time zone. Busy hosts use
+the share of idle hosts. Planned failovers are not limited.`,
 		Example: `  redoubt link set wan 10MiB
   redoubt link set berlin 'mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin' --label site=berlin`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
@@ -32,13 +32,13 @@ busy ones. A planned failover is not limited. Asked of a master target.`,
 			return a.show(r, func(w io.Writer) { printLinks(w, r.Links) })
 		}),
 	}
-	c.Flags().StringToStringVar(&labels, "label", nil, "only hosts with this label, as `KEY=VALUE`; may be repeated")
+	c.Flags().StringToStringVar(&labels, "label", nil, "limit only hosts with the label `KEY=VALUE`; repeatable")
 	return c
 }
 
 func linkListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "the limits, and the hosts under each", Args: args(),
+		Use: "list", Short: "list the bandwidth limits and the hosts that each applies to", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ListLinks, &adminv1.ListLinksRequest{})
 			if err != nil {
@@ -51,7 +51,7 @@ func linkListCommand(a *app) *cobra.Command {
 
 func linkDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "take a limit away", Args: args("NAME"),
+		Use: "delete NAME", Short: "delete a bandwidth limit", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).DeleteLink, &adminv1.DeleteLinkRequest{Name: args[0]})
 			if err != nil {

@@ -1,6 +1,5 @@
-// Command redoubt is the operator's command: it asks a redoubtd over its admin
-// RPC, makes certificates, and reads journals and shard logs offline. Every
-// command stands in docs/reference/cli.md.
+// Command redoubt is the operator's client of redoubtd. It also sets up sites and hosts,
+// and reads a daemon's files offline. docs/reference/commands.md lists its commands.
 package main
 
 import (

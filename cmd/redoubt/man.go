@@ -16,7 +16,7 @@ import (
 
 func manCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "write a manual page for each command into a folder", Args: args("DIR"),
+		Use: "man DIR", Short: "write a man page for each command to a directory", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			if err := writeManPages(args[0]); err != nil {
 				return err
@@ -24,7 +24,7 @@ func manCommand(a *app) *cobra.Command {
 			if a.json {
 				return a.printJSON(map[string]string{"dir": args[0]})
 			}
-			fmt.Fprintln(a.out, "the manual pages are in", args[0])
+			fmt.Fprintln(a.out, "wrote the man pages to", args[0])
 			return nil
 		}),
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func policyCommand(a *app) *cobra.Command {
-	return parent("policy", "site policies: the settings of many groups, chosen by labels",
+	return parent("policy", "manage site policies, which configure groups by their labels",
 		policyValidateCommand(a), policyDryRunCommand(a), policyPutCommand(a), policyShowCommand(a), policyVersionsCommand(a), policyDeleteCommand(a),
 		policyListCommand(a), policyStatusCommand(a), policyExplainCommand(a), policyAcceptCommand(a))
 }
@@ -32,7 +32,7 @@ func readPolicy(path string) (b []byte, err error) {
 		b, err = io.ReadAll(io.LimitReader(f, policy.MaxText+1))
 	}
 	if err != nil {
-		return nil, &redoubt.Error{Op: "read policy", Err: err, Hint: "an example is in docs/guides/policies.md"}
+		return nil, &redoubt.Error{Op: "read policy", Err: err, Hint: "see the example in docs/guides/policies.md"}
 	}
 	return b, nil
 }
@@ -69,19 +69,20 @@ func (a *app) previewPolicy(ctx context.Context, path string, offline bool, vali
 func policyValidateCommand(a *app) *cobra.Command {
 	var offline bool
 	c := &cobra.Command{
-		Use: "validate FILE", Short: "say everything that is wrong with a policy", Args: args("FILE"),
-		Long: "The exit code is 2 if anything is wrong. Nodes and check scripts that the site lacks are warned of.",
+		Use: "validate FILE", Short: "check a policy file and list all its errors", Args: args("FILE"),
+		Long: `The exit code is 2 if there are errors. The command also warns of nodes and check scripts that
+the site does not have.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return a.previewPolicy(c.Context(), args[0], offline, func(w io.Writer, r *adminv1.PreviewPolicyResponse) { fmt.Fprintf(w, "policy %s is valid\n", r.Name) })
 		}),
 	}
-	c.Flags().BoolVar(&offline, "offline", false, "ask no node: check the file only")
+	c.Flags().BoolVar(&offline, "offline", false, "check only the file, without connecting to a node")
 	return c
 }
 
 func policyDryRunCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "dry-run FILE", Short: "what a policy would change, and where", Args: args("FILE"),
+		Use: "dry-run FILE", Short: "show which settings of which groups a policy would change", Args: args("FILE"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error { return a.dryRunPolicy(c.Context(), args[0]) }),
 	}
 }
@@ -92,16 +93,17 @@ func (a *app) dryRunPolicy(ctx context.Context, path string) error {
 
 // changeFlags are those of every command that changes which policy holds.
 func changeFlags(c *cobra.Command, dryRun, shorten *bool) {
-	c.Flags().BoolVar(dryRun, "dry-run", false, "only say what would change, and where")
-	c.Flags().BoolVar(shorten, "shorten", false, "also if it shortens retention: recovery points go for good")
+	c.Flags().BoolVar(dryRun, "dry-run", false, "only show which settings of which groups would change")
+	c.Flags().BoolVar(shorten, "shorten", false, "allow a shorter retention, which deletes recovery points permanently")
 }
 
 func policyPutCommand(a *app) *cobra.Command {
 	var dryRun bool
 	q := &adminv1.PutPolicyRequest{}
 	c := &cobra.Command{
-		Use: "put FILE", Short: "store a policy, or a new version of it", Args: args("FILE"),
-		Long: "Hosts apply it within seconds, and those that are away when they return: see redoubt policy status.\nFILE may be - for standard input.",
+		Use: "put FILE", Short: "store a new policy, or a new version of one", Args: args("FILE"),
+		Long: `Hosts apply the policy within seconds, or when they reconnect. "redoubt policy status" shows the
+progress. Use - as FILE to read standard input.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
 			if dryRun {
 				return a.dryRunPolicy(c.Context(), args[0])
@@ -120,33 +122,33 @@ func policyPutCommand(a *app) *cobra.Command {
 		}),
 	}
 	changeFlags(c, &dryRun, &q.Shorten)
-	c.Flags().Uint64Var(&q.Replaces, "replaces", 0, "refuse if the stored version is another one")
+	c.Flags().Uint64Var(&q.Replaces, "replaces", 0, "fail unless the stored policy has this `VERSION`")
 	return c
 }
 
 func policyShowCommand(a *app) *cobra.Command {
 	var version uint64
 	c := &cobra.Command{
-		Use: "show NAME", Short: "a policy's text, as it was put", Args: args("NAME"),
+		Use: "show NAME", Short: "print a policy's text", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).GetPolicy, &adminv1.GetPolicyRequest{Name: args[0], Version: version})
 			if err != nil {
 				return err
 			}
 			if len(r.Text) == 0 {
-				return &redoubt.Error{Op: "show policy", Object: r.Name, Err: fmt.Errorf("it was deleted: %w", redoubt.ErrNotFound),
-					Hint: fmt.Sprintf("the text before: redoubt policy show %s --version %d", r.Name, r.Version-1)}
+				return &redoubt.Error{Op: "show policy", Object: r.Name, Err: fmt.Errorf("the policy was deleted: %w", redoubt.ErrNotFound),
+					Hint: fmt.Sprintf("to see the previous version, run redoubt policy show %s --version %d", r.Name, r.Version-1)}
 			}
 			return a.show(r, func(io.Writer) { fmt.Fprintf(a.content(), "%s", r.Text) })
 		}),
 	}
-	c.Flags().Uint64Var(&version, "version", 0, "an earlier version; default: the newest")
+	c.Flags().Uint64Var(&version, "version", 0, "print this `VERSION` (default: the newest)")
 	return c
 }
 
 func policyVersionsCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "versions NAME", Short: "who changed a policy, and when", Args: args("NAME"),
+		Use: "versions NAME", Short: "list a policy's versions, with their times and authors", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).GetPolicy, &adminv1.GetPolicyRequest{Name: args[0]})
 			if err != nil {
@@ -166,8 +168,8 @@ func policyVersionsCommand(a *app) *cobra.Command {
 func policyDeleteCommand(a *app) *cobra.Command {
 	q := &adminv1.DeletePolicyRequest{}
 	c := &cobra.Command{
-		Use: "delete NAME", Short: "end a policy; its versions stay", Args: args("NAME"),
-		Long: "Its groups go by the other policies that match them, or by the defaults.",
+		Use: "delete NAME", Short: "delete a policy, keeping its version history", Args: args("NAME"),
+		Long: `Its groups then follow the other policies that match them, or the defaults.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			q.Name = args[0]
 			r, err := ask(c.Context(), a, (*admin.Client).DeletePolicy, q)
@@ -189,9 +191,10 @@ func policyDeleteCommand(a *app) *cobra.Command {
 func policyAcceptCommand(a *app) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
-		Use: "accept GROUP...", Short: "let a shorter retention that is held come into force", Args: argsOrMore("GROUP"),
-		Long: `A group's labels are changed on its host, and a host must not delete recovery points. So
-if new labels ask for a shorter retention, that is held until this command. Points go for good.`,
+		Use: "accept GROUP...", Short: "accept a shorter retention that results from changed group labels", Args: argsOrMore("GROUP"),
+		Long: `A host can change its groups' labels, but must not be able to delete recovery points. So if new
+labels select a shorter retention, it takes effect only after this command. Recovery points
+outside the new retention are then deleted permanently.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: dryRun})
 			if err != nil {
@@ -200,6 +203,6 @@ if new labels ask for a shorter retention, that is held until this command. Poin
 			return a.show(r, func(w io.Writer) { printPolicyChanges(w, r.Changes, dryRun) })
 		}),
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only say what would change")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
 	return c
 }

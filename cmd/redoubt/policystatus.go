@@ -14,7 +14,7 @@ import (
 
 func policyListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "the policies, and how many groups have applied each", Args: args(),
+		Use: "list", Short: "list the policies, and how many groups have applied each", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
 			if err != nil {
@@ -33,7 +33,7 @@ func policyListCommand(a *app) *cobra.Command {
 
 func policyStatusCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "where policies are not in force, and why", Args: args(),
+		Use: "status", Short: "list the group settings that differ from their policy, with the reasons", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
 			if err != nil {
@@ -47,7 +47,7 @@ func policyStatusCommand(a *app) *cobra.Command {
 					}
 					t.flush()
 				}
-				fmt.Fprintf(w, "groups that are as their policies say: %d of %d\n", r.Applied, r.Groups)
+				fmt.Fprintf(w, "groups that comply with their policies: %d of %d\n", r.Applied, r.Groups)
 			})
 		}),
 	}
@@ -55,7 +55,7 @@ func policyStatusCommand(a *app) *cobra.Command {
 
 func policyExplainCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "explain GROUP", Short: "which policies hold for a group, why, and what is in force", Args: args("GROUP"),
+		Use: "explain GROUP", Short: "show which policies match a group, and the resulting settings", Args: args("GROUP"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).ExplainPolicy, &adminv1.ExplainPolicyRequest{Group: args[0]})
 			if err != nil {
@@ -69,7 +69,7 @@ func policyExplainCommand(a *app) *cobra.Command {
 func printExplanation(w io.Writer, r *adminv1.ExplainPolicyResponse) {
 	fmt.Fprintf(w, "group %s (%s) of host %s (%s)\n\n", r.Group, labelsOr(r.GroupLabels, "no labels"), r.Host, labelsOr(r.HostLabels, "no labels"))
 	if len(r.Verdicts) == 0 {
-		fmt.Fprintln(w, "there is no policy for it")
+		fmt.Fprintln(w, "no policy applies to this group")
 	} else {
 		t := newTable(w, "POLICY", "PRIORITY", "MATCHES", "WHY")
 		for _, v := range r.Verdicts {
@@ -86,14 +86,14 @@ func printExplanation(w io.Writer, r *adminv1.ExplainPolicyResponse) {
 		t.flush()
 	}
 	if r.Local {
-		fmt.Fprintln(w, "\nas this host knows it; for redundancy, retention and checks ask a node of the secondary site")
+		fmt.Fprintln(w, "\nthis is the host's view; to see redundancy, retention and checks, run the command on a node of the secondary site")
 	}
 }
 
 func settingState(x *adminv1.PolicySetting) string {
 	s := x.State
 	if x.InForce != "" && x.InForce != x.Wanted {
-		s += ": it is " + x.InForce
+		s += ": currently " + x.InForce
 	}
 	if x.Note != "" {
 		s += " (" + x.Note + ")"
@@ -124,14 +124,14 @@ func printPolicyChanges(w io.Writer, changes []*adminv1.PolicyChange, dryRun boo
 	}
 	fmt.Fprintf(w, "groups that %s: %d\n", verb, len(changed))
 	if len(deviating) > 0 {
-		fmt.Fprintf(w, "groups that keep a value of their own: %d\n", len(deviating))
+		fmt.Fprintf(w, "groups that override the policy: %d\n", len(deviating))
 	}
 }
 
 func changeNote(c *adminv1.PolicyChange) string {
 	switch {
 	case c.Shortens:
-		return "points go sooner"
+		return "shortens retention"
 	case c.NoEffect != "":
 		return "no effect: " + c.NoEffect
 	}

@@ -14,23 +14,23 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
-const aboutPaths = `A PATH is a raw image or a block device that nothing else uses; from then on its users go
-through its NBD export. A disk is named after its file, unless it is written as NAME=PATH.`
+const aboutPaths = `PATH is a raw image or block device that is not in use. Afterwards, access it only through its
+NBD export. A disk is named after its file, unless you write NAME=PATH.`
 
 func protectDisksCommand(a *app) *cobra.Command {
 	var group string
 	var f groupFlags
 	c := &cobra.Command{
 		Use: "protect PATH...", Short: "protect disks of this host", Args: argsOrMore("PATH"),
-		Long: `Protects disks of this host. The group is made if it is not there, and gets what it lacks
-if it is: the same command again changes nothing.
+		Long: `Creates the group if needed, and adds any missing disks, labels and settings to it. Repeating
+the command changes nothing.
 
 ` + aboutPaths,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return a.createGroup(c, &adminv1.CreateGroupRequest{Group: group, OrChange: true}, args, f)
 		}),
 	}
-	c.Flags().StringVar(&group, "group", "", "the group (default: the one that has one of the disks, else the host's name)")
+	c.Flags().StringVar(&group, "group", "", "`NAME` of the group (default: the group that has one of the disks, or else the host's name)")
 	f.declare(c)
 	return c
 }
@@ -38,8 +38,8 @@ if it is: the same command again changes nothing.
 func createGroupCommand(a *app) *cobra.Command {
 	var f groupFlags
 	c := &cobra.Command{
-		Use: "create GROUP PATH...", Short: "make a group of disks of this host", Args: argsOrMore("GROUP", "PATH"),
-		Long: "Makes a group, which the host keeps without a line in its configuration.\n\n" + aboutPaths,
+		Use: "create GROUP PATH...", Short: "create a group from disks of this host", Args: argsOrMore("GROUP", "PATH"),
+		Long: `Works like "redoubt protect", but fails if the group exists.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return a.createGroup(c, &adminv1.CreateGroupRequest{Group: args[0]}, args[1:], f)
 		}),
@@ -51,8 +51,10 @@ func createGroupCommand(a *app) *cobra.Command {
 func addDiskCommand(a *app) *cobra.Command {
 	var f groupFlags
 	c := &cobra.Command{
-		Use: "add GROUP PATH...", Short: "give a group more disks, while the others are used", Args: argsOrMore("GROUP", "PATH"),
-		Long: "Adds disks to a group that a command has made. They are served at once, and recovery points\nhave them when they are copied.\n\n" + aboutPaths,
+		Use: "add GROUP PATH...", Short: "add disks to a group while it is in use", Args: argsOrMore("GROUP", "PATH"),
+		Long: `Run it on the host. PATH is as for "redoubt protect". The disks are served at once, and appear
+in recovery points when their first copy finishes. The command does not work for groups in the
+configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			disks, err := f.disks(args[1:])
 			if err != nil {
@@ -91,8 +93,8 @@ func printConfiguredDisks(w io.Writer, g *adminv1.ConfiguredGroup) {
 
 func printServed(w io.Writer, g *adminv1.ConfiguredGroup) {
 	printConfiguredDisks(w, g)
-	fmt.Fprintf(w, "\nuse a disk by its URI, never by its path; as a block device: redoubt disk attach %s DISK\n", g.Name)
-	fmt.Fprintf(w, "how far the copy to the secondary is: redoubt status %s\n", g.Name)
+	fmt.Fprintf(w, "\naccess a disk only through its URI, never through its path; to get a block device, run redoubt disk attach %s DISK\n", g.Name)
+	fmt.Fprintf(w, "to see the progress of the first copy, run redoubt status %s\n", g.Name)
 }
 
 // groupFlags are what is said of a group beside its disks.
@@ -104,16 +106,16 @@ type groupFlags struct {
 func (f *groupFlags) declare(c *cobra.Command) {
 	f.declareLabels(c)
 	f.declareRaw(c)
-	c.Flags().BoolVar(&f.overwrite, "overwrite", false, "for a group that has failed over: accept disks that hold data, which reverse replication overwrites")
-	c.Flags().StringArrayVar(&f.settings, "set", nil, "a setting, `KEY=VALUE`, such as journal.max=8GiB; may be repeated")
+	c.Flags().BoolVar(&f.overwrite, "overwrite", false, "for a failed-over group: accept disks that hold data, which reverse replication will overwrite")
+	c.Flags().StringArrayVar(&f.settings, "set", nil, "set `KEY=VALUE` for the group, such as journal.max=8GiB; repeatable")
 }
 
 func (f *groupFlags) declareLabels(c *cobra.Command) {
-	c.Flags().StringArrayVar(&f.labels, "label", nil, "a label, `KEY=VALUE`, by which site policies choose the group; may be repeated")
+	c.Flags().StringArrayVar(&f.labels, "label", nil, "give the group the label `KEY=VALUE`, which policies match; repeatable")
 }
 
 func (f *groupFlags) declareRaw(c *cobra.Command) {
-	c.Flags().BoolVar(&f.raw, "raw", false, "the content is the disk's own, also if it begins like a qcow2 or another format")
+	c.Flags().BoolVar(&f.raw, "raw", false, "treat the image as raw, even if it begins like qcow2 or another format")
 }
 
 // fill puts the disks, labels and settings into a request.
@@ -153,10 +155,10 @@ func assignments(c *cobra.Command, words []string) (map[string]string, error) {
 	for _, word := range words {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok || key == "" {
-			return nil, usage(c, "such as journal.max=8GiB, or tier=gold", "%q is not KEY=VALUE", word)
+			return nil, usage(c, "for example, write journal.max=8GiB or tier=gold", "%q is not KEY=VALUE", word)
 		}
 		if _, twice := out[key]; twice {
-			return nil, usage(c, "a list is written as KEY=a,b", "%s is given twice", key)
+			return nil, usage(c, "write a list as KEY=a,b", "the key %s is given twice", key)
 		}
 		out[key] = value
 	}

@@ -13,12 +13,12 @@ import (
 )
 
 func relayCommand(a *app) *cobra.Command {
-	return parent("relay", "what relays hold for the secondary site", relayListCommand(a), relayDropCommand(a))
+	return parent("relay", "list relays, or delete the writes that they hold", relayListCommand(a), relayDropCommand(a))
 }
 
 func relayListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "the relays, their room, and what they hold of each group", Args: args(),
+		Use: "list", Short: "list the relays, their free space, and the writes that they hold for each group", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			st, err := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 			if err != nil {
@@ -26,7 +26,7 @@ func relayListCommand(a *app) *cobra.Command {
 			}
 			return a.show(&adminv1.GetStatusResponse{Node: st.Node, Relays: st.Relays}, func(w io.Writer) {
 				if len(st.Relays) == 0 {
-					fmt.Fprintf(w, "no relay reports to %s\n", st.GetNode().GetName())
+					fmt.Fprintf(w, "no relay has reported its status to %s\n", st.GetNode().GetName())
 					return
 				}
 				printRelays(w, st.Relays, nil)
@@ -40,12 +40,13 @@ func relayListCommand(a *app) *cobra.Command {
 func relayDropCommand(a *app) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "drop HOST/GROUP", Short: "delete what this relay holds of a group", Args: args("HOST/GROUP"),
-		Long: "For writes that the secondary will not take, as after a failover. Asked of the relay.",
+		Use: "drop HOST/GROUP", Short: "delete the writes that a relay holds for a group", Args: args("HOST/GROUP"),
+		Long: `Run it on the relay, for writes that the secondary site will never accept, for example after a
+failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			host, group, _ := strings.Cut(args[0], "/")
 			if host == "" || group == "" {
-				return usage(c, "redoubt relay list names the spools", "%q is not HOST/GROUP", args[0])
+				return usage(c, "run redoubt relay list to see the HOST/GROUP of each spool", "%q is not HOST/GROUP", args[0])
 			}
 			r, err := ask(c.Context(), a, (*admin.Client).DropSpool, &adminv1.DropSpoolRequest{Host: host, Group: group, Force: force})
 			if err != nil {
@@ -54,7 +55,7 @@ func relayDropCommand(a *app) *cobra.Command {
 			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "dropped %s of %s\n", iec(r.Bytes), args[0]) })
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "although it may be the only copy of writes")
+	c.Flags().BoolVar(&force, "force", false, "delete even if the relay may hold the only copy of these writes")
 	return c
 }
 
@@ -68,7 +69,7 @@ func printSpools(w io.Writer, relays []*adminv1.Relay) {
 			}
 			note := cmp.Or(out.GetError(), out.GetHeldBy())
 			if s.Full {
-				note = "waits for room"
+				note = "waiting for free space"
 			}
 			t.row(r.Name, s.Host+"/"+s.Group, number(s.Epoch), number(s.HeldLsn), number(s.CommittedLsn), iec(s.Bytes), oldest, note)
 		}

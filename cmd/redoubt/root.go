@@ -12,30 +12,27 @@ const (
 	defaultIdentity = "/etc/redoubt/identity"
 )
 
-const setUp = "Setting up, and trying out:"
+const setUp = "Setup and testing:"
 
 func newRoot(a *app) *cobra.Command {
 	a.out, a.err = safeWriter{w: a.out, json: &a.json}, safeWriter{w: a.err}
 	root := &cobra.Command{
 		Use:   "redoubt",
-		Short: "protect Linux disks, fail over to any second of their past, and fail back",
-		Long: `redoubt is the client of redoubtd. By default it connects to the daemon on this host.
+		Short: "protect Linux disks, fail over to any retained second, and fail back",
+		Long: `redoubt is the client of redoubtd. By default it connects to the daemon on this computer.
 
-Points in time (--at) are written as: latest, latest-app (the newest
-application-consistent bookmark), latest-crash, an RFC 3339 time such as
-2026-11-22T22:15:03.25Z, unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME.`,
-		Version:       thisVersion().Version,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		Args:          cobra.ArbitraryArgs,
-		RunE:          needsSubcommand,
+Write a recovery point (--at) as latest, latest-app (the newest application-consistent
+bookmark), latest-crash, an RFC 3339 time such as 2026-11-22T22:15:03.25Z, unix:NANOSECONDS,
+lsn:N, EPOCH:LSN or bookmark:NAME.`,
+		Args: cobra.ArbitraryArgs,
+		RunE: needsSubcommand,
 	}
 	root.SetVersionTemplate(thisVersion().line())
 	f := root.PersistentFlags()
-	f.StringVar(&a.server, "server", env("REDOUBT_SERVER", defaultServer), "the redoubtd to ask: unix:/PATH or https://HOST:PORT (REDOUBT_SERVER)")
-	f.StringVar(&a.socket, "socket", "", "short for --server unix:PATH")
-	f.StringVar(&a.identity, "identity", env("REDOUBT_IDENTITY", defaultIdentity), "folder with node.crt, node.key and ca.crt, for https (REDOUBT_IDENTITY)")
-	f.DurationVar(&a.timeout, "timeout", 2*time.Minute, "how long to wait for an answer; 0: without end")
+	f.StringVar(&a.server, "server", env("REDOUBT_SERVER", defaultServer), "`ADDRESS` of redoubtd: unix:/PATH or https://HOST:PORT; also read from REDOUBT_SERVER")
+	f.StringVar(&a.socket, "socket", "", "short for --server unix:`PATH`")
+	f.StringVar(&a.identity, "identity", env("REDOUBT_IDENTITY", defaultIdentity), "`DIR` with node.crt, node.key and ca.crt, for https; also read from REDOUBT_IDENTITY")
+	f.DurationVar(&a.timeout, "timeout", 2*time.Minute, "how long to wait for a response; 0 means no limit")
 	f.BoolVar(&a.json, "json", false, "print one JSON document instead of text")
 	root.SetOut(a.out)
 	root.SetErr(a.err)
@@ -43,12 +40,12 @@ application-consistent bookmark), latest-crash, an RFC 3339 time such as
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Day by day:", []*cobra.Command{statusCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a)}},
+		{"Everyday operation:", []*cobra.Command{statusCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a)}},
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
-		{"Both sites compared:", []*cobra.Command{verifyCommand(a), repairCommand(a), resyncCommand(a)}},
-		{"The link between the sites:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},
-		{"Files of a node, without its daemon:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a), spoolCommand(a)}},
+		{"Verification and repair:", []*cobra.Command{verifyCommand(a), repairCommand(a), resyncCommand(a)}},
+		{"Bandwidth, relays and seeds:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},
+		{"Offline tools:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a), spoolCommand(a)}},
 		{setUp, []*cobra.Command{siteCommand(a), joinCommand(a), tokenCommand(a), renewCommand(a), caCommand(a), configCommand(a), demoCommand(a), crashtestCommand(a), crashtestWorkerCommand(a), manCommand(a), versionCommand(a)}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
@@ -85,7 +82,7 @@ func needsSubcommand(c *cobra.Command, args []string) error {
 		return c.Help()
 	}
 	c.SuggestionsMinimumDistance = 2
-	hint := "commands: see " + c.CommandPath() + " --help"
+	hint := "run " + c.CommandPath() + " --help to list the commands"
 	if s := c.SuggestionsFor(args[0]); len(s) > 0 {
 		hint = "did you mean " + s[0] + "?"
 	}

@@ -14,14 +14,14 @@ import (
 
 func seedCommand(a *app) *cobra.Command {
 	c := parent("seed", "carry the first copy to the secondary site as a file", seedExportCommand(a), seedVerifyCommand(a), seedImportCommand(a))
-	c.Example = `  redoubt seed export shop /mnt/usb/shop.seed    # at the source
-  redoubt seed import /mnt/usb/shop.seed --wait  # at a master target`
+	c.Example = `  redoubt seed export shop /mnt/usb/shop.seed    # on the host
+  redoubt seed import /mnt/usb/shop.seed --wait  # on a node`
 	return c
 }
 
 func seedVerifyCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "verify FILE", Short: "check all of a seed and say whose it is; needs no daemon", Args: args("FILE"),
+		Use: "verify FILE", Short: "verify a seed file and show its group and disks; needs no daemon", Args: args("FILE"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			f, err := os.Open(args[0])
 			if err != nil {
@@ -43,7 +43,7 @@ func (a *app) verifySeed(ctx context.Context, in io.Reader) (*seed.Reader, error
 		return nil, err
 	}
 	for _, d := range r.Without {
-		a.warn([]string{"disk " + d + " was added after the group was made: it is not in the seed, and is copied over the link"})
+		a.warn([]string{"disk " + d + " is not in the seed, because it was added after the group was created; it will be copied over the network"})
 	}
 	return r, r.Verify(ctx, a.seedProgress())
 }
@@ -54,7 +54,7 @@ func (a *app) seedProgress() func(bytes uint64) {
 	return func(bytes uint64) {
 		if !a.json && time.Since(said) >= 5*time.Second {
 			said = time.Now()
-			fmt.Fprintf(a.err, "%s so far\n", iec(bytes))
+			fmt.Fprintf(a.err, "processed %s of the seed so far\n", iec(bytes))
 		}
 	}
 }
@@ -63,7 +63,7 @@ func (a *app) showSeed(r *seed.Reader) error {
 	if a.json {
 		return a.printJSON(r)
 	}
-	fmt.Fprintf(a.out, "seed of group %s at %s, written %s: %s, complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes))
+	fmt.Fprintf(a.out, "seed of group %s on host %s, written %s: %s, complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes))
 	for _, d := range r.Disks {
 		fmt.Fprintf(a.out, "  disk %s, %s\n", d.Name, iec(d.Size))
 	}

@@ -12,9 +12,9 @@ import (
 
 func seedExportCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "export GROUP FILE", Short: "write a group's disks as a seed, also while they are in use", Args: args("GROUP", "FILE"),
-		Long: `The file is compressed, has no holes of the disks, and is not encrypted. It
-appears when it is complete. Asked of the source.`,
+		Use: "export GROUP FILE", Short: "write a group's disks to a seed file, even while they are in use", Args: args("GROUP", "FILE"),
+		Long: `Run it on the host. The file is compressed, omits the disks' holes, and is not encrypted. It
+appears only when it is complete.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error { return a.exportSeed(c.Context(), args[0], args[1]) }),
 	}
 }
@@ -22,7 +22,7 @@ appears when it is complete. Asked of the source.`,
 func (a *app) exportSeed(ctx context.Context, group, path string) error {
 	f, err := vfs.CreateOutput(path, 0o600, false)
 	if err != nil {
-		return &redoubt.Error{Op: "export seed to", Object: path, Err: err, Hint: "name a new file in a folder that you can write to"}
+		return &redoubt.Error{Op: "export seed to", Object: path, Err: err, Hint: "choose a new file name in a directory that you can write to"}
 	}
 	defer f.Close()
 	c, err := a.dial()

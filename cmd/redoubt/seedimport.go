@@ -19,10 +19,9 @@ import (
 func seedImportCommand(a *app) *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
-		Use: "import FILE", Short: "take a seed in; the source then ships what differs", Args: args("FILE"),
-		Long: `There are recovery points when the source has compared all of its disks with the
-seed, by hashes. After an interruption the same command goes on where it was.
-Asked of a master target.`,
+		Use: "import FILE", Short: "import a seed file, so that the host sends only the blocks that differ", Args: args("FILE"),
+		Long: `Run it on a node. Recovery points appear when the host has compared its disks with the seed by
+checksums. If the command is interrupted, run it again to continue.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			f, err := os.Open(args[0])
 			if err != nil {
@@ -43,16 +42,16 @@ Asked of a master target.`,
 			return a.show(got, func(w io.Writer) {
 				switch {
 				case got.Stored == 0:
-					fmt.Fprintf(w, "%s has had this seed already: nothing was changed\n", r.Group)
+					fmt.Fprintf(w, "this seed was already imported into group %s; nothing was changed\n", r.Group)
 				case wait:
-					fmt.Fprintf(w, "%s: %s imported and compared with the disks; there are recovery points\n", r.Group, iec(r.Bytes))
+					fmt.Fprintf(w, "%s: %s imported and compared with the host's disks; recovery points are available\n", r.Group, iec(r.Bytes))
 				default:
-					fmt.Fprintf(w, "%s: %s imported; there is no recovery point until %s has compared its disks: see redoubt status there\n", r.Group, iec(r.Bytes), r.Source)
+					fmt.Fprintf(w, "%s: %s imported; there is no recovery point until %s has compared its disks with the seed; run redoubt status on that host to see the progress\n", r.Group, iec(r.Bytes), r.Source)
 				}
 			})
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until there is a recovery point")
+	c.Flags().BoolVar(&wait, "wait", false, "wait for the first recovery point")
 	return c
 }
 

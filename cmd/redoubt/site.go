@@ -17,17 +17,19 @@ import (
 )
 
 func siteCommand(a *app) *cobra.Command {
-	return parent("site", "found the secondary site; replace its authority", siteInit(a), siteRotate(a))
+	return parent("site", "create the secondary site, or replace its certificate authority", siteInit(a), siteRotate(a))
 }
 
-const authorityFlag = "file of redoubt ca delegate, for a site under an offline root"
+const authorityFlag = "use the CA in `FILE`, from \"redoubt ca delegate\" (default: create a CA)"
 
 func siteInit(a *app) *cobra.Command {
 	var authority string
 	m := &machine{app: a}
 	c := &cobra.Command{
-		Use: "init", Short: "make this machine the first node of a secondary site", Args: args(),
-		Long: "Makes the site's authority, this node's certificate and its configuration, enables and starts\nredoubtd, and prints what the other machines run. A second run repairs, and prints new tokens.",
+		Use: "init", Short: "create the secondary site, with this computer as its first node", Args: args(),
+		Long: `Creates the site's CA and this node's certificate and configuration, enables and starts
+redoubtd, and prints the join commands for the other nodes and the first host. Run it again to
+complete an interrupted setup or to get new tokens.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if err := m.survey(c, pki.RoleTarget, nil); err != nil {
 				return err
@@ -102,10 +104,10 @@ func (m *machine) invite(ctx context.Context) error {
 On two more nodes:
   redoubt join %s
 
-Then on a host whose disks are to be protected:
+Then on a host whose disks you want to protect:
   redoubt join %s
 
-These tokens are secrets, and last an hour. More: redoubt token create
+Keep these tokens secret. They expire in one hour. For more tokens, run redoubt token create.
 `, m.name, m.advertise, node, host)
 	return nil
 }
@@ -114,8 +116,10 @@ func siteRotate(a *app) *cobra.Command {
 	var authority string
 	q := &adminv1.RotateAuthorityRequest{}
 	c := &cobra.Command{
-		Use: "rotate", Short: "replace the site's authority, without an outage", Args: args(),
-		Long: "All hosts learn to trust a new authority, then get its certificates, then drop the old one.\nredoubt host list shows for whom a step waits. People take each step by redoubt renew.",
+		Use: "rotate", Short: "replace the site's certificate authority without an outage", Args: args(),
+		Long: `In three steps, all hosts trust the new CA, get certificates from it, and stop trusting the old
+CA. "redoubt host list" shows which hosts a step is waiting for. People must run "redoubt renew"
+at each step.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if authority != "" {
 				s, err := pki.ReadSigner(authority)
@@ -129,20 +133,20 @@ func siteRotate(a *app) *cobra.Command {
 				return err
 			}
 			return a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "%s\nIt goes on by itself: redoubt host list\n", rotation(r.GetAuthority()))
+				fmt.Fprintf(w, "%s\nThe rotation continues automatically. Run redoubt host list to see its progress.\n", rotation(r.GetAuthority()))
 			})
 		}),
 	}
 	c.Flags().StringVar(&authority, "authority", "", authorityFlag)
-	c.Flags().StringSliceVar(&q.Without, "without", nil, "the rotation that is under way goes on without these hosts, which then need redoubt join")
+	c.Flags().StringSliceVar(&q.Without, "without", nil, "continue the current rotation without these `HOSTS`, which must then join again")
 	c.MarkFlagsMutuallyExclusive("authority", "without")
 	return c
 }
 
 func rotation(a *adminv1.Authority) string {
-	text := fmt.Sprintf("The authority is being replaced: step %d of 3", a.GetRotationStep())
+	text := fmt.Sprintf("The certificate authority is being replaced: step %d of 3", a.GetRotationStep())
 	if len(a.GetWaitsFor()) > 0 {
-		text += " waits for " + strings.Join(a.GetWaitsFor(), ", ")
+		text += " is waiting for " + strings.Join(a.GetWaitsFor(), ", ")
 	}
 	return text
 }

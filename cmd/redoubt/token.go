@@ -13,19 +13,20 @@ import (
 )
 
 func tokenCommand(a *app) *cobra.Command {
-	return parent("token", "tokens by which hosts and people join the secondary site", tokenCreate(a), tokenList(a), tokenDelete(a))
+	return parent("token", "manage the tokens with which hosts and people join the secondary site", tokenCreate(a), tokenList(a), tokenDelete(a))
 }
 
 func tokenCreate(a *app) *cobra.Command {
 	var ttl string
 	q := &adminv1.CreateTokenRequest{}
 	c := &cobra.Command{
-		Use: "create", Short: "make a token for redoubt join", Args: args(),
-		Long: "Prints a token, which is a secret and is shown this once. Tokens of the roles target\nand keeper, and those for the name of another known person, are made on a node only.",
+		Use: "create", Short: "create a token for \"redoubt join\"", Args: args(),
+		Long: `The token is a secret and is shown only once. Tokens for the roles target and keeper, or for the
+name of another known person, can be created only on a node.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 || q.Uses == 0 {
-				return usage(c, "such as --ttl 7d --uses 20", "--ttl is a span of time, and --uses at least 1")
+				return usage(c, "for example, use --ttl 7d --uses 20", "--ttl must be a positive duration, and --uses must be at least 1")
 			}
 			q.Ttl = durationpb.New(life)
 			r, err := ask(c.Context(), a, (*admin.Client).CreateToken, q)
@@ -37,11 +38,11 @@ func tokenCreate(a *app) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&q.Role, "role", "source", roleList())
-	f.Uint32Var(&q.Uses, "uses", 1, "how many may join by it")
-	f.StringVar(&ttl, "ttl", "1d", "for how long it can be used")
-	f.BoolVar(&q.Approved, "approved", false, "no operator need approve who joins by it")
-	f.StringToStringVar(&q.Labels, "label", nil, "KEY=VALUE of a source that joins by it, for policies; may be repeated")
-	f.StringVar(&q.Name, "name", "", "the one name that it gives, approved; a key that has this name is revoked then")
+	f.Uint32Var(&q.Uses, "uses", 1, "number of times the token can be used, at most 10000")
+	f.StringVar(&ttl, "ttl", "1d", "the token expires after this `DURATION`, at most a year")
+	f.BoolVar(&q.Approved, "approved", false, "let the token's holders join without an operator's approval")
+	f.StringToStringVar(&q.Labels, "label", nil, "give hosts that join with the token the label `KEY=VALUE`; repeatable")
+	f.StringVar(&q.Name, "name", "", "let only `NAME` join, without approval; any existing key with this name is then revoked")
 	return c
 }
 
@@ -66,7 +67,7 @@ func tokenList(a *app) *cobra.Command {
 
 func tokenDelete(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete ID", Short: "end a token; hosts that have joined by it stay", Args: args("ID"),
+		Use: "delete ID", Short: "delete a token; hosts that joined with it are not affected", Args: args("ID"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).DeleteToken, &adminv1.DeleteTokenRequest{Id: args[0]})
 			if err != nil {

@@ -19,7 +19,7 @@ type versionInfo struct {
 
 func versionCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "the version of this program", Args: args(),
+		Use: "version", Short: "print the version of this program", Args: args(),
 		RunE: a.runE(func(*cobra.Command, []string) error {
 			v := thisVersion()
 			if a.json {

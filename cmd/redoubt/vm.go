@@ -3,6 +3,6 @@ package main
 import "github.com/spf13/cobra"
 
 func vmCommand(a *app) *cobra.Command {
-	return parent("vm", "virtual machines of libvirt", vmListCommand(a), vmProtectCommand(a), vmReleaseCommand(a), vmStatusCommand(a), vmDefinitionCommand(a),
+	return parent("vm", "protect and recover libvirt virtual machines", vmListCommand(a), vmProtectCommand(a), vmReleaseCommand(a), vmStatusCommand(a), vmDefinitionCommand(a),
 		vmMapCommand(a), vmCheckCommand(a), vmStartCommand(a), vmScreenshotCommand(a), vmHookCommand(a))
 }

@@ -16,8 +16,9 @@ import (
 func vmDefinitionCommand(a *app) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use: "definition GROUP|IMAGE", Short: "print the domain XML that travels with a machine's disks", Args: args("GROUP|IMAGE"),
-		Long: "Verifies and prints the definition of a group of this host, or that in an image of the disk " + vm.DefinitionDisk + ",\nwhose path has a slash.",
+		Use: "definition GROUP|IMAGE", Short: "verify and print the domain XML that is replicated with a VM's disks", Args: args("GROUP|IMAGE"),
+		Long: `GROUP is a group on this host. IMAGE is an exported copy of the disk ` + vm.DefinitionDisk + `, and its path must
+contain a slash.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			d, err := a.readDefinition(c.Context(), args[0])
 			switch {
@@ -32,14 +33,14 @@ func vmDefinitionCommand(a *app) *cobra.Command {
 			return err
 		}),
 	}
-	c.Flags().BoolVar(&all, "all", false, "also list its disks and files")
+	c.Flags().BoolVar(&all, "all", false, "also list the VM's disks and files")
 	return c
 }
 
 func (a *app) readDefinition(ctx context.Context, of string) (*vm.Definition, error) {
 	refuse := func(err error) (*vm.Definition, error) {
 		return nil, &redoubt.Error{Op: "read the definition of", Object: of, Err: err,
-			Hint: "that of a point, at the secondary: redoubt export --to ./machine.img GROUP/" + vm.DefinitionDisk + " --at latest, then redoubt vm definition ./machine.img"}
+			Hint: "to read the VM definition of a recovery point, run on a node: redoubt export --to ./machine.img GROUP/" + vm.DefinitionDisk + " --at latest, then redoubt vm definition ./machine.img"}
 	}
 	path := of
 	if !strings.Contains(of, "/") {
@@ -55,7 +56,7 @@ func (a *app) readDefinition(ctx context.Context, of string) (*vm.Definition, er
 		}
 	}
 	if path == "" {
-		return refuse(fmt.Errorf("it is no machine of this host: %w", redoubt.ErrNotFound))
+		return refuse(fmt.Errorf("the group is not a VM on this host: %w", redoubt.ErrNotFound))
 	}
 	image, err := os.Open(path)
 	if err != nil {

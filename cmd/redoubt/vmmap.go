@@ -18,19 +18,22 @@ import (
 func vmMapCommand(a *app) *cobra.Command {
 	q := &adminv1.MapMachinesRequest{Set: map[string]string{}}
 	c := &cobra.Command{
-		Use: "map [KEY=VALUE]...", Short: "at the secondary: say what machines get there, or show it", Args: cobra.ArbitraryArgs,
-		Long: `What is not mapped stays as it is at home. * in place of NAME, MODEL or TYPE means all others.
+		Use: "map [KEY=VALUE]...", Short: "show or set the networks and hardware that VMs get at the secondary site", Args: cobra.ArbitraryArgs,
+		Long: `Run it on a node. Anything that is not mapped stays as it is on the protected host. Use * as
+NAME, MODEL or TYPE to match all others. The path and emulator keys require the node's local
+socket.
 
-  network.NAME  a network of libvirt, bridge:NAME or none, for a network or bridge at home
-  path.PATH     where the runners have that firmware or read-only medium, or folder of them
-  cpu.MODEL     another model, host-model or host-passthrough
-  machine.TYPE  another machine type
+  network.NAME  replaces a network or bridge: a libvirt network, bridge:NAME or none
+  path.PATH     the runners' path for a firmware file, read-only medium or directory
+  cpu.MODEL     replaces a CPU model: another model, host-model or host-passthrough
+  machine.TYPE  replaces a QEMU machine type
   emulator      the path of QEMU
   type          kvm, or qemu for emulation
-  runner        the only one to start on
-  ready         the proof of boot: agent, port:[ADDRESS:]PORT, serial:TEXT, mount:PATH, write, running
-  ready.limit   how long that may take; default 5m
-  test.subnet   the runner's address in the network of a test, such as 10.0.0.1/24, or none`,
+  runner        the only runner to use
+  ready         the sign of a successful boot: agent, port:[ADDRESS:]PORT, serial:TEXT,
+                mount:PATH, write or running
+  ready.limit   how long the boot may take (default 5m)
+  test.subnet   the runner's address in a test failover's network, such as 10.0.0.1/24, or none`,
 		Example: "  redoubt vm map network.br0=bridge:br-dr 'cpu.*=host-model'\n  redoubt vm map --group db1 ready=port:5432",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			for _, arg := range args {
@@ -61,15 +64,16 @@ func vmMapCommand(a *app) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&q.Group, "group", "", "for this machine alone")
-	c.Flags().StringArrayVar(&q.Unset, "unset", nil, "a key to take away; may be repeated")
+	c.Flags().StringVar(&q.Group, "group", "", "apply the mapping only to the VM of this `GROUP`")
+	c.Flags().StringArrayVar(&q.Unset, "unset", nil, "remove the mapping for `KEY`; repeatable")
 	return c
 }
 
 func vmCheckCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "check [GROUP]", Short: "at the secondary: what the runners lack to start the machines", Args: args("[GROUP]"),
-		Long: "Holds the newest definition of each machine against each runner, and starts nothing. It lists\nevery difference between the definition at home and what the runner would start, and fails if\nno runner could boot one of the machines.",
+		Use: "check [GROUP]", Short: "check whether the runners can start the VMs", Args: args("[GROUP]"),
+		Long: `Run it on a node. It starts nothing. For each VM and runner, it lists missing resources and all
+differences from the VM's definition on its host. It fails if a VM cannot start on any runner.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).CheckMachines, &adminv1.CheckMachinesRequest{Group: optional(args, 0)})
 			if err != nil {
@@ -84,7 +88,7 @@ func vmCheckCommand(a *app) *cobra.Command {
 			if err := a.show(r, func(w io.Writer) { printFits(w, r) }); err != nil || unfit == nil {
 				return err
 			}
-			return &redoubt.Error{Op: "check machines", Err: jobFailure{"no runner could start " + strings.Join(slices.Compact(unfit), ", "), redoubt.ErrState}, Hint: "install what is missing, or see redoubt vm map --help"}
+			return &redoubt.Error{Op: "check the VMs", Err: jobFailure{"no runner could start " + strings.Join(slices.Compact(unfit), ", "), redoubt.ErrState}, Hint: "install the missing resources on a runner, or map them to others: see redoubt vm map --help"}
 		}),
 	}
 }
@@ -107,7 +111,7 @@ func printFits(w io.Writer, r *adminv1.CheckMachinesResponse) {
 // printDifferences lists how a machine at a runner differs from its definition at home.
 func printDifferences(w io.Writer, indent string, differences []string) {
 	if len(differences) > 0 {
-		fmt.Fprintf(w, "%sdifferences from home:\n", indent)
+		fmt.Fprintf(w, "%sdifferences from the definition on the host:\n", indent)
 	}
 	for _, d := range differences {
 		fmt.Fprintf(w, "%s  %s\n", indent, d)

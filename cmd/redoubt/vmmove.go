@@ -14,20 +14,20 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
 
-const aboutMoves = `Ctrl-C cancels. After a failure or a crash the same command goes on, or gives up with
---cancel. The old images are kept until --delete-originals.`
+const aboutMoves = `Run it as root on the VM's host. Ctrl-C cancels the move. After a failure, run the command again
+to continue, or add --cancel. The old images are kept until you use --delete-originals.`
 
 func vmProtectCommand(a *app) *cobra.Command {
 	var f moveFlags
 	var g groupFlags
 	var noWait bool
 	c := &cobra.Command{
-		Use: "protect NAME", Short: "protect a machine of this host, while it runs", Args: args("NAME"),
-		Long: `Moves the disks of a libvirt domain onto protected images, changes its definition, and waits
-for the first recovery point. Run it again when the machine has got another disk.
+		Use: "protect NAME", Short: "protect a VM of this host, even while it runs", Args: args("NAME"),
+		Long: `Moves the disks of a libvirt domain to protected images, updates its definition, and waits for
+the first recovery point. Run it again after adding a disk to the VM.
 
-Internal snapshots, incremental backups and tools that read the image files stop working
-while the machine is protected. --dry-run lists them.
+Internal snapshots, incremental backups and tools that read the image files stop working while
+the VM is protected. --dry-run lists them.
 
 ` + aboutMoves,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
@@ -43,7 +43,7 @@ while the machine is protected. --dry-run lists them.
 				}
 				if err := h.AwaitPoint(ctx, name); err != nil {
 					return &redoubt.Error{Op: "wait for the first recovery point of", Object: name, Err: err,
-						Hint: "its disks are moved, and their copy needs no command: redoubt vm status " + move.Word(name)}
+						Hint: "the VM's disks were moved, and the first copy continues by itself; to see its progress, run redoubt vm status " + move.Word(name)}
 				}
 				return nil
 			})
@@ -51,26 +51,26 @@ while the machine is protected. --dry-run lists them.
 	}
 	f.declare(c)
 	g.declareLabels(c)
-	c.Flags().StringArrayVar(&g.settings, "set", nil, "a setting of the group, `KEY=VALUE`, such as bookmark_every=1h; may be repeated")
-	c.Flags().StringVar(&f.Group, "group", "", "the name of the group (default: the machine's)")
-	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "disks that stay unprotected, as `vdb,vdc`, or none (default: as the last time)")
-	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, before the first recovery point")
-	c.Flags().BoolVar(&f.AcceptDisks, "accept-disks", false, "go on with disks that may be half merged, after an interrupted blockcommit")
+	c.Flags().StringArrayVar(&g.settings, "set", nil, "set `KEY=VALUE` for the group, such as bookmark_every=1h; repeatable")
+	c.Flags().StringVar(&f.Group, "group", "", "`NAME` of the group (default: the VM's name)")
+	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "leave these `DISKS` unprotected, such as vdb,vdc, or none (default: the previous choice)")
+	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, without waiting for a recovery point")
+	c.Flags().BoolVar(&f.AcceptDisks, "accept-disks", false, "continue with disks that an interrupted blockcommit may have left partly merged")
 	return c
 }
 
 func vmReleaseCommand(a *app) *cobra.Command {
 	var f moveFlags
 	c := &cobra.Command{
-		Use: "release NAME", Short: "end the protection of a machine, while it runs", Args: args("NAME"),
-		Long: `Moves the disks of a protected machine onto images of their original format, changes its
-definition, and deletes its group here. Its recovery points stay at the secondary.
+		Use: "release NAME", Short: "stop protecting a VM, even while it runs", Args: args("NAME"),
+		Long: `Moves the VM's disks to images in their original format, updates its definition, and deletes its
+group on this host. Its recovery points stay at the secondary site.
 
 ` + aboutMoves,
 		RunE: a.runE(func(c *cobra.Command, args []string) error { return a.moveMachine(c, args[0], f, (*move.Host).Release) }),
 	}
 	f.declare(c)
-	c.Flags().StringVar(&f.Format, "format", "", "the `FORMAT` of the new images: "+strings.Join(move.Formats, ", ")+" (default: as before the protection)")
+	c.Flags().StringVar(&f.Format, "format", "", "the `FORMAT` of the new images: "+strings.Join(move.Formats, ", ")+" (default: each disk's original format)")
 	c.MarkFlagsMutuallyExclusive("format", "volume-group")
 	return c
 }
@@ -82,13 +82,13 @@ type moveFlags struct {
 }
 
 func (f *moveFlags) declare(c *cobra.Command) {
-	c.Flags().StringVar(&f.Dir, "to", "", "make the new images in `DIR` (default: beside the old ones)")
-	c.Flags().StringVar(&f.VolumeGroup, "volume-group", "", "make them as logical volumes in `VG`")
-	c.Flags().StringVar(&f.limit, "limit", "", "copy at most `SIZE` a second, such as 100MiB")
-	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "say what would be moved where and how much room it needs")
-	c.Flags().BoolVar(&f.cancel, "cancel", false, "give up an unfinished move, and delete what it has made")
-	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the images that the machine has left, now or earlier")
-	c.Flags().BoolVar(&f.forgetOriginals, "forget-originals", false, "keep those images, stop listing them, and let any machine start on them")
+	c.Flags().StringVar(&f.Dir, "to", "", "create the new images in `DIR` (default: next to the old ones)")
+	c.Flags().StringVar(&f.VolumeGroup, "volume-group", "", "create the new images as logical volumes in `VG`")
+	c.Flags().StringVar(&f.limit, "limit", "", "copy at most `SIZE` per second, such as 100MiB")
+	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "only show which disks would move where, and the space needed")
+	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel an unfinished move, and delete the images that it created")
+	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the VM's old images, from this move or earlier ones")
+	c.Flags().BoolVar(&f.forgetOriginals, "forget-originals", false, "keep the old images, stop listing them, and let any VM start on them")
 	c.MarkFlagsMutuallyExclusive("to", "volume-group")
 	c.MarkFlagsMutuallyExclusive("dry-run", "cancel", "delete-originals", "forget-originals")
 }
@@ -97,7 +97,7 @@ func (f *moveFlags) read(c *cobra.Command) (err error) {
 	if f.limit != "" {
 		limit, err := config.ParseSize(f.limit)
 		if err != nil {
-			return usage(c, "such as 100MiB", "--limit: %v", err)
+			return usage(c, "for example, use --limit 100MiB", "--limit: %v", err)
 		}
 		f.Limit = uint64(limit)
 	}
@@ -111,7 +111,7 @@ func (f *moveFlags) read(c *cobra.Command) (err error) {
 		return err
 	}
 	if st, err := os.Stat(f.Dir); err != nil || !st.IsDir() || strings.HasPrefix(f.Dir+"/", "/dev/") {
-		return usage(c, "name a folder that exists; for LVM: --volume-group NAME", "%s is no folder for images", f.Dir)
+		return usage(c, "give an existing directory outside /dev; for LVM, use --volume-group NAME", "%s is not a directory that can hold images", f.Dir)
 	}
 	return nil
 }
@@ -137,7 +137,7 @@ func (a *app) atHypervisor(ctx context.Context, do func(*move.Host) error) error
 
 func (a *app) moveMachine(c *cobra.Command, name string, f moveFlags, do func(*move.Host, context.Context, string, move.Options) error) error {
 	if !a.local() {
-		return usage(c, "run it there, as root and without --server", "a machine is moved at its host")
+		return usage(c, "run the command on the VM's host, as root and without --server", "a VM's disks can be moved only on its own host")
 	}
 	if err := f.read(c); err != nil {
 		return err

@@ -30,13 +30,13 @@ type launch struct {
 }
 
 func (l *launch) flags(c *cobra.Command) {
-	c.Flags().BoolVar(&l.noMachine, "no-machine", false, "of a machine: open its disks, and do not start it")
+	c.Flags().BoolVar(&l.noMachine, "no-machine", false, "for a VM: open its disks, but do not start it")
 	l.screenshotFlag(c)
 	c.MarkFlagsMutuallyExclusive("no-machine", "screenshot")
 }
 
 func (l *launch) screenshotFlag(c *cobra.Command) {
-	c.Flags().Var(&l.screenshot, "screenshot", "wait until the machine is ready, and write its screen into this PNG file")
+	c.Flags().Var(&l.screenshot, "screenshot", "wait until the VM has booted, and save a screenshot to this PNG `FILE`")
 }
 
 // follow waits until the machine of x is started, for a screenshot until it is ready, and
@@ -54,7 +54,7 @@ func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
 
 func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 	first, said := true, false
-	for ctx, w := range l.poll(ctx, "the machine of "+x.Group, x.Group, jobPoll) {
+	for ctx, w := range l.poll(ctx, "the VM of group "+x.Group, x.Group, jobPoll) {
 		if !first {
 			r, err := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: x.Group, Export: x.Id})
 			if err != nil {
@@ -67,12 +67,12 @@ func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 		case p == nil, p.State == states.PlacementReady, p.State == states.PlacementBooting && l.screenshot == "":
 			return nil
 		case p.State != states.PlacementStarting && p.State != states.PlacementBooting:
-			return &redoubt.Error{Op: "machine", Object: x.Group, Err: jobFailure{cmp.Or(p.Problem, "it is "+p.State), redoubt.ErrState}, Hint: p.Hint}
+			return &redoubt.Error{Op: "start the VM of group", Object: x.Group, Err: jobFailure{cmp.Or(p.Problem, "the VM's state is "+p.State), redoubt.ErrState}, Hint: p.Hint}
 		case p.State == states.PlacementBooting && !said && !l.json:
 			said = true
-			fmt.Fprintf(l.err, "%s boots at %s; waiting for the proof: %s\n", p.Domain, p.Runner, p.Proof)
+			fmt.Fprintf(l.err, "VM %s is booting on %s; waiting for this sign of a successful boot: %s\n", p.Domain, p.Runner, p.Proof)
 		}
-		w.report("it is %s", x.Placement.State)
+		w.report("the VM is %s", x.Placement.State)
 	}
 	return ctx.Err()
 }
@@ -114,7 +114,7 @@ func (f *pngFile) Type() string   { return "string" }
 
 func (f *pngFile) Set(path string) error {
 	if st, err := os.Stat(path); err == nil && st.IsDir() {
-		return fmt.Errorf("it is a folder; name a file, such as %s", filepath.Join(path, "screen.png"))
+		return fmt.Errorf("the path is a directory; give a file name, such as %s", filepath.Join(path, "screen.png"))
 	}
 	if err := vfs.CheckOutput(path, true); err != nil {
 		return err
@@ -139,9 +139,9 @@ func vmStartCommand(a *app) *cobra.Command {
 	var runner string
 	l := &launch{app: a}
 	c := &cobra.Command{
-		Use: "start GROUP [TEST]", Short: "at the secondary: start a machine that is failed over and does not run", Args: args("GROUP", "[TEST]"),
-		Long: `A failover starts its machine by itself. This is for one that was shut down since, was
-opened with --no-machine, or whose runner is lost. TEST is the ID of a test failover.`,
+		Use: "start GROUP [TEST]", Short: "start a failed-over VM that is not running", Args: args("GROUP", "[TEST]"),
+		Long: `Run it on a node. A failover starts the VM automatically. Use this command if the VM was shut
+down, the failover used --no-machine, or the runner is lost. TEST is the ID of a test failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).StartMachine, &adminv1.StartMachineRequest{Group: args[0], Export: optional(args, 1), Runner: runner})
 			if err != nil {
@@ -152,7 +152,7 @@ opened with --no-machine, or whose runner is lost. TEST is the ID of a test fail
 			return cmp.Or(a.show(r, func(w io.Writer) { printPlacement(w, r.Placement) }), l.failure)
 		}),
 	}
-	c.Flags().StringVar(&runner, "runner", "", "start it there; where it is now it loses its disks, as by a power cut")
+	c.Flags().StringVar(&runner, "runner", "", "start the VM on this `RUNNER`; a running instance loses its disks, as in a power cut")
 	l.screenshotFlag(c)
 	return c
 }
@@ -160,7 +160,8 @@ opened with --no-machine, or whose runner is lost. TEST is the ID of a test fail
 func vmScreenshotCommand(a *app) *cobra.Command {
 	var to pngFile
 	c := &cobra.Command{
-		Use: "screenshot GROUP [TEST]", Short: "at the secondary: the screen of a machine that is failed over", Args: args("GROUP", "[TEST]"),
+		Use: "screenshot GROUP [TEST]", Short: "save a screenshot of a failed-over VM", Args: args("GROUP", "[TEST]"),
+		Long: `Run it on a node. TEST is the ID of a test failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			err := to.fetch(c.Context(), a, &adminv1.GetScreenshotRequest{Group: args[0], Export: optional(args, 1)})
 			if err == nil && a.json {
@@ -169,7 +170,7 @@ func vmScreenshotCommand(a *app) *cobra.Command {
 			return err
 		}),
 	}
-	c.Flags().Var(&to, "to", "the PNG file to write")
+	c.Flags().Var(&to, "to", "the PNG `FILE` to write")
 	_ = c.MarkFlagRequired("to")
 	return c
 }

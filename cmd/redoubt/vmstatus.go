@@ -19,14 +19,14 @@ import (
 
 func vmListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "the machines of this host; at the secondary, those that it protects", Args: args(),
+		Use: "list", Short: "list the VMs of this host or, on a node, all protected VMs", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error { return a.listVMs(c.Context()) }),
 	}
 }
 
 func vmStatusCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "status [NAME]", Short: "a machine: its protection, its disks and its old images", Args: args("[NAME]"),
+		Use: "status [NAME]", Short: "show a VM's protection state, disks and old images", Args: args("[NAME]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return a.listVMs(c.Context())
@@ -64,7 +64,7 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 		i := -1
 		for n, v := range out {
 			if owner := cmp.Or(g.Machine.GetName(), v.Name); v.Group == g.Id && v.Name != owner {
-				out[n].Problem, out[n].Hint = "it has the disks of machine "+owner, g.Machine.Hint
+				out[n].Problem, out[n].Hint = "this VM uses the protected disks of VM "+owner, g.Machine.Hint
 			} else if v.Group == g.Id && i < 0 {
 				i = n
 			}
@@ -130,7 +130,7 @@ func (a *app) showVM(ctx context.Context, name string) error {
 			return nil
 		}
 	}
-	return &redoubt.Error{Op: "find machine", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt vm list names the machines"}
+	return &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list to see the VMs"}
 }
 
 func (v vmStatus) lag() string {
@@ -144,7 +144,7 @@ func (v vmStatus) unfinished() string {
 	if v.Move == "" {
 		return ""
 	}
-	return fmt.Sprintf("redoubt vm %s %s has not finished; if it has ended, run it again, or with --cancel", v.Move, move.Word(v.Name))
+	return fmt.Sprintf("redoubt vm %s %s has not finished; if that command is no longer running, run it again to continue, or add --cancel", v.Move, move.Word(v.Name))
 }
 
 func (v vmStatus) print(w io.Writer) {
@@ -166,13 +166,13 @@ func (v vmStatus) print(w io.Writer) {
 	}
 	fields(w, append(pairs, "move", v.unfinished(), "problem", v.Problem, "hint", v.Hint, "old images", strings.Join(v.Originals, ", "))...)
 	if v.Unguarded && v.Move == "" {
-		fmt.Fprintf(w, "\nnothing keeps other domains off its disks; to install the libvirt hook that does: redoubt vm protect %s\n", move.Word(v.Name))
+		fmt.Fprintf(w, "\nother VMs can start on this VM's disks; to install the libvirt hook that prevents this, run redoubt vm protect %s\n", move.Word(v.Name))
 	}
 	if len(v.Originals) > 0 && v.Move == "" {
 		again := "protect"
 		if v.Group == "" {
 			again = "release"
 		}
-		fmt.Fprintf(w, "\nthe old images are out of date; to delete them: redoubt vm %s %s --delete-originals\n", again, move.Word(v.Name))
+		fmt.Fprintf(w, "\nthe old images are out of date; to delete them, run redoubt vm %s %s --delete-originals\n", again, move.Word(v.Name))
 	}
 }

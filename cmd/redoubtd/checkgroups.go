@@ -22,7 +22,7 @@ func checkGroups(cfg *config.Config) error {
 	}
 	failed := failedGroups(cfg.AdminSocket())
 	for _, g := range failed {
-		fmt.Fprintf(os.Stderr, "warning: group %s is not served as it is, and was not checked: redoubt status %s\n", g, g)
+		fmt.Fprintf(os.Stderr, "warning: group %s was not checked, because the running daemon cannot open it; run redoubt status %s for details\n", g, g)
 	}
 	return groups.Check(cfg, failed...)
 }

@@ -31,7 +31,7 @@ func becomeFlusher() error {
 		err = syscall.Exec(bin, os.Args, os.Environ())
 	}
 	_ = unix.Prctl(unix.PR_SET_IO_FLUSHER, 0, 0, 0, 0) // one thread of many is of no use
-	return fmt.Errorf("execute the daemon again: %w", err)
+	return fmt.Errorf("re-execute redoubtd: %w", err)
 }
 
 // sayFlusher tells what it means that becomeFlusher has failed.
@@ -39,12 +39,12 @@ func sayFlusher(log *slog.Logger, err error) {
 	if err == nil {
 		return
 	}
-	hint := "disks that this host itself uses through /dev/nbdN can stand still when memory is short"
+	hint := "I/O on disks that are attached to this host as /dev/nbdN can hang when memory is low"
 	switch {
 	case errors.Is(err, unix.EPERM):
-		hint += "; give redoubtd CAP_SYS_RESOURCE (CapabilityBoundingSet= of its unit)"
+		hint += "; to prevent this, add CAP_SYS_RESOURCE to CapabilityBoundingSet= in redoubtd.service"
 	case errors.Is(err, unix.EINVAL):
-		hint += "; Linux 5.6 and later can prevent it"
+		hint += "; to prevent this, upgrade to Linux 5.6 or later"
 	}
-	log.Warn("the kernel does not know that this process serves disks (PR_SET_IO_FLUSHER)", "err", err, "hint", hint)
+	log.Warn("cannot register redoubtd with the kernel as a block device server (PR_SET_IO_FLUSHER)", "err", err, "hint", hint)
 }

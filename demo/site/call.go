@@ -62,7 +62,7 @@ func (s *Site) Call(ctx context.Context, n *Node, out proto.Message, args ...str
 		return err
 	}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, out); err != nil {
-		return fmt.Errorf("redoubt %s: answer is not the schema's: %w\n%.300s", strings.Join(args, " "), err, b)
+		return fmt.Errorf("redoubt %s: cannot decode the JSON output: %w\n%.300s", strings.Join(args, " "), err, b)
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (s *Site) Status(ctx context.Context, n *Node) (*adminv1.GetStatusResponse,
 			return st, g, nil
 		}
 	}
-	return st, nil, fmt.Errorf("%s does not know the group %s", n.Name, s.Group)
+	return st, nil, fmt.Errorf("%s does not list the group %s", n.Name, s.Group)
 }
 
 // Wait asks a node for its status until ok accepts it; the group is nil while
@@ -109,7 +109,7 @@ func (s *Site) Wait(ctx context.Context, n *Node, patience time.Duration, what s
 			return nil, dead
 		}
 		if ctx.Err() != nil || time.Now().After(deadline) {
-			return nil, fmt.Errorf("waited %s for: %s: %w", patience, what, errors.Join(ctx.Err(), err))
+			return nil, fmt.Errorf("timed out after %s waiting for %s: %w", patience, what, errors.Join(ctx.Err(), err))
 		}
 		select {
 		case <-ctx.Done():
@@ -125,7 +125,7 @@ func (s *Site) AnyTarget() (*Node, error) {
 			return t, nil
 		}
 	}
-	return nil, errors.New("no target is alive")
+	return nil, errors.New("no node is running")
 }
 
 // Node returns the node of this name.

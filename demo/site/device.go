@@ -19,7 +19,7 @@ type Device struct {
 	Path string // such as /dev/loop3
 	fuse string // folder in which nbdfuse shows the disk
 	cmd  *exec.Cmd
-	done chan struct{} // closed when nbdfuse has ended
+	done chan struct{} // closed when nbdfuse has exited
 }
 
 // AttachNBD makes a unix socket's export a block device. dir must not exist; it
@@ -51,13 +51,13 @@ func (d *Device) attach(ctx context.Context, file string) error {
 		}
 		select {
 		case <-d.done:
-			return errors.New("nbdfuse has ended")
+			return errors.New("nbdfuse has exited")
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(20 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			return errors.New("nbdfuse does not come up")
+			return errors.New("nbdfuse did not start in time")
 		}
 	}
 	out, err := command(ctx, "losetup", "-f", "--show", file)

@@ -22,7 +22,7 @@ func FindTree() (string, error) {
 			return dir, nil
 		}
 	}
-	return "", errors.New("no folder of 40 to 190 MB of real files found; tried " + fmt.Sprint(candidates))
+	return "", errors.New("found no directory with 40 to 190 MB of files to fill the demo disk; tried " + fmt.Sprint(candidates))
 }
 
 // treeSize adds up file sizes, in blocks of 4 KiB, and gives up above limit.

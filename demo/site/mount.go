@@ -15,7 +15,7 @@ import (
 // socket (root, /dev/fuse, loop devices, nbdfuse); the error says what is missing.
 func CanMount() error {
 	if os.Geteuid() != 0 {
-		return errors.New("not root")
+		return errors.New("mounting requires root")
 	}
 	for _, dev := range []string{"/dev/fuse", "/dev/loop-control"} {
 		if _, err := os.Stat(dev); err != nil {

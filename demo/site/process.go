@@ -21,7 +21,7 @@ type process struct {
 // Call or Wait.
 func (n *Node) Start() error {
 	if n.Alive() {
-		return fmt.Errorf("%s runs already", n.Name)
+		return fmt.Errorf("%s is already running", n.Name)
 	}
 	log, err := os.OpenFile(n.LogPath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -52,7 +52,7 @@ func (n *Node) Check() error {
 	}
 	select {
 	case <-n.proc.done:
-		return fmt.Errorf("%s has ended (%v); the end of its log:\n%s", n.Name, n.proc.err, n.LogTail(15))
+		return fmt.Errorf("%s has exited (%v); the last lines of its log:\n%s", n.Name, n.proc.err, n.LogTail(15))
 	default:
 		return nil
 	}
@@ -95,7 +95,7 @@ func (n *Node) Stop(patience time.Duration) error {
 		return n.proc.err
 	case <-time.After(patience):
 		n.Kill()
-		return fmt.Errorf("%s did not end within %s of SIGTERM", n.Name, patience)
+		return fmt.Errorf("%s did not exit within %s of SIGTERM", n.Name, patience)
 	}
 }
 

@@ -108,7 +108,7 @@ func New(ctx context.Context, o Options) (*Site, error) {
 func Again(o Options, ports []int) (*Site, error) {
 	o.defaults()
 	if len(ports) != o.Targets+2 {
-		return nil, fmt.Errorf("%d ports of a site with %d targets", len(ports), o.Targets)
+		return nil, fmt.Errorf("%d ports is the wrong number for a site with %d nodes", len(ports), o.Targets)
 	}
 	return lay(o, ports)
 }
@@ -130,11 +130,11 @@ func lay(o Options, ports []int) (*Site, error) {
 	s := &Site{Options: o, Ports: ports, hosts: o.Hosts, lastPort: new(slices.Max(ports))}
 	for _, p := range []string{"redoubt", "redoubtd"} {
 		if _, err := os.Stat(filepath.Join(o.BinDir, p)); err != nil {
-			return nil, fmt.Errorf("program missing (make build): %w", err)
+			return nil, fmt.Errorf("a program is missing; run make build: %w", err)
 		}
 	}
 	if len(o.Hosts) != 0 && len(o.Hosts) < o.Targets+1 {
-		return nil, fmt.Errorf("%d hosts for a source and %d targets", len(o.Hosts), o.Targets)
+		return nil, fmt.Errorf("%d test hosts is the wrong number for one protected host and %d nodes", len(o.Hosts), o.Targets)
 	}
 	s.Source, s.nbdPort = s.node("s1", ports[0]), ports[o.Targets+1]
 	for i := range o.Targets {
@@ -193,7 +193,7 @@ func (s *Site) NewTarget(ctx context.Context, at *Node) (*Node, error) {
 		return nil, err
 	}
 	if len(s.Hosts) > 0 && len(s.hosts) == 0 {
-		return nil, errors.New("no host is left for a further target")
+		return nil, errors.New("no test host is left for another node")
 	}
 	s.named++
 	n := s.node(fmt.Sprintf("t%d", s.named), ports[0])

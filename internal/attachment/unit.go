@@ -49,7 +49,7 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 	path := filepath.Join(unitDir, d.Unit())
 	_, absent := os.Stat(path)
 	if err := vfs.WriteAtomic(vfs.OS, path, fmt.Appendf(nil, unitText, d.Link(), commandLine(argv))); err != nil {
-		return &redoubt.Error{Op: "write unit", Object: path, Err: err, Hint: "it takes root, systemd and udev"}
+		return &redoubt.Error{Op: "write the systemd unit", Object: path, Err: err, Hint: "run the command as root, on a host with systemd and udev"}
 	}
 	err := errors.Join(os.Chmod(path, 0o644), run(ctx, "systemctl", "enable", "--now", d.Unit()))
 	if err == nil {
@@ -58,7 +58,7 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 	if absent != nil {
 		_ = d.removeUnit(context.WithoutCancel(ctx)) // err says more
 	}
-	return &redoubt.Error{Op: "attach", Object: d.Link(), Err: err, Hint: "it takes systemd, udev and the kernel's NBD: journalctl -u " + d.Unit()}
+	return &redoubt.Error{Op: "attach", Object: d.Link(), Err: err, Hint: "a persistent attachment needs systemd, udev and the kernel's NBD driver; for details, run journalctl -u " + d.Unit()}
 }
 
 // commandLine keeps systemd from splitting or expanding a word.

@@ -35,19 +35,19 @@ func loginFailure(stderr string, status int) *Failure {
 	said := lastLines(stderr, 2)
 	switch {
 	case strings.Contains(said, "Host key verification failed"):
-		return &Failure{Denied, said, "log in with ssh once, and compare the key that it shows with the host's"}
+		return &Failure{Denied, said, "log in once with ssh, and verify the host key that ssh shows"}
 	case strings.Contains(said, "sudo"):
 		return &Failure{Denied, said, "log in as root, or as a user who may run sudo without a password"}
 	case strings.Contains(said, "Permission denied"):
-		return &Failure{Denied, said, "no password is asked for: give the host your key with ssh-copy-id, and unlock it with ssh-add"}
+		return &Failure{Denied, said, "password logins are not supported; copy your ssh key to the host with ssh-copy-id, and unlock the key with ssh-add"}
 	case strings.Contains(said, "Too many authentication failures"):
-		return &Failure{Denied, said, "ssh offered too many keys: name the right one with IdentityFile and IdentitiesOnly in its configuration"}
+		return &Failure{Denied, said, "ssh offered too many keys: select the right one with IdentityFile and IdentitiesOnly in your ssh configuration"}
 	case strings.Contains(said, "Please login as"):
-		return &Failure{Denied, said, "name that user, as USER@HOST; the user must be allowed to run sudo without a password"}
+		return &Failure{Denied, said, "give the login name that the host asks for, as USER@HOST; the user must be allowed to run sudo without a password"}
 	case status != sshFailed && status >= 0: // negative: ssh was killed
-		return &Failure{Denied, cmp.Or(said, "the login ran no command"), "the host accepts the login but runs no command: log in with ssh to see why, for example an expired password"}
+		return &Failure{Denied, cmp.Or(said, "ssh logged in, but the host did not run the command"), "the host accepts the login but runs no command: log in with ssh to see why, for example an expired password"}
 	}
-	return &Failure{Unreachable, cmp.Or(said, "ssh ended without a message"), "check the name, the network, and that sshd runs there"}
+	return &Failure{Unreachable, cmp.Or(said, "ssh failed without an error message"), "check the host name and the network, and that sshd is running on the host"}
 }
 
 // scriptFailure takes the error and the hint of a redoubt command, or else the last

@@ -92,7 +92,7 @@ func (v *visit) survey(ctx context.Context) error {
 	v.begin(Survey)
 	if v.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, v.Timeout, &Failure{Unreachable, fmt.Sprint("no answer within ", v.Timeout), "--timeout gives it longer"})
+		ctx, cancel = context.WithTimeoutCause(ctx, v.Timeout, &Failure{Unreachable, fmt.Sprint("the host did not respond within ", v.Timeout), "increase --timeout to wait longer"})
 		defer cancel()
 	}
 	out, err := v.shell.run(ctx, nil, surveyScript, folders()...)

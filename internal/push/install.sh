@@ -30,7 +30,7 @@ deb)
 	# Also one that was removed: its data has stayed.
 	last=$(dpkg-query --show --showformat '${Version}' redoubt 2>/dev/null) || true
 	dpkg --compare-versions "${last%-*}" le "$3" ||
-		refuse "its version ${last%-*} is newer than $3" "name packages of that version with --packages"
+		refuse "the host's Redoubt version ${last%-*} is newer than $3" "set --packages to a directory with packages of the newer version"
 	logged dpkg --install "$package"
 	;;
 # rpm refuses an older package by itself. The package has no signature; its checksum was verified above.

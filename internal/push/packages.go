@@ -34,7 +34,7 @@ var sumLine = regexp.MustCompile(`(?m)([[:xdigit:]]{64})[ \t]+\*?(?:\./)?(redoub
 // OpenPackages verifies the packages in dir against its SHA256SUMS. One that is listed
 // but absent is missed only by a host that needs it.
 func OpenPackages(dir string) (*Packages, error) {
-	const where = `name a folder with the packages and their SHA256SUMS with --packages; "make package" builds them in dist`
+	const where = `set --packages to a directory with the packages and their SHA256SUMS; "make package" builds them in dist/`
 	refuse := func(err error, hint string) (*Packages, error) {
 		return nil, &redoubt.Error{Op: "read packages in", Object: dir, Err: err, Hint: hint}
 	}
@@ -52,14 +52,14 @@ func OpenPackages(dir string) (*Packages, error) {
 		case err != nil:
 			return refuse(err, "")
 		case !strings.EqualFold(f.sha256, sum):
-			return refuse(fmt.Errorf("%w: %s does not match SHA256SUMS", redoubt.ErrCorrupt, name), "fetch or build it again")
+			return refuse(fmt.Errorf("%w: %s does not match SHA256SUMS", redoubt.ErrCorrupt, name), "download or build the package again")
 		case p.Version != "" && p.Version != version:
-			return refuse(fmt.Errorf("%w: there are versions %s and %s", redoubt.ErrInvalid, p.Version, version), "keep one version in a folder")
+			return refuse(fmt.Errorf("%w: the directory has packages of two versions, %s and %s", redoubt.ErrInvalid, p.Version, version), "keep only one version in the directory")
 		}
 		p.Version, p.files[platform{format, arch}] = version, f
 	}
 	if len(p.files) == 0 {
-		return refuse(fmt.Errorf("%w: no .deb or .rpm that SHA256SUMS lists", redoubt.ErrNotFound), where)
+		return refuse(fmt.Errorf("%w: the directory has no .deb or .rpm file that is listed in SHA256SUMS", redoubt.ErrNotFound), where)
 	}
 	return p, nil
 }

@@ -52,22 +52,22 @@ func (s survey) needs(p *Packages, upgrade bool) (*packageFile, error) {
 	file, offered := p.files[s.platform]
 	switch {
 	case s.format == "":
-		return nil, &Failure{Unsupported, s.system + " is not of the Debian, Red Hat or SUSE family", `install there with "make install", then: redoubt join`}
+		return nil, &Failure{Unsupported, s.system + " is not of the Debian, Red Hat or SUSE family", `install Redoubt on that host with "make install", then run redoubt join`}
 	case !s.systemd:
-		return nil, &Failure{Unsupported, "systemd does not run there", `install there with "make install", then: redoubt join --no-start`}
+		return nil, &Failure{Unsupported, "systemd is not running on the host", `install Redoubt on that host with "make install", then run redoubt join --no-start`}
 	case s.unpackaged:
-		return nil, &Failure{OtherVersion, "it has /usr/local/bin/redoubtd, which is from no package", `docs/start/install.md tells how to go from "make install" to a package`}
+		return nil, &Failure{OtherVersion, "the host has /usr/local/bin/redoubtd, which was not installed from a package", `docs/start/install.md explains how to switch from "make install" to a package`}
 	case s.version == p.Version && s.intact:
 		return nil, nil
 	case s.version != "" && s.version != p.Version && !upgrade:
-		return nil, &Failure{OtherVersion, fmt.Sprintf("it has version %s, not %s", s.version, p.Version), "--upgrade replaces an older version"}
+		return nil, &Failure{OtherVersion, fmt.Sprintf("the host has Redoubt version %s, not %s", s.version, p.Version), "add --upgrade to replace an older version"}
 	case !offered:
-		return nil, &Failure{Unsupported, fmt.Sprintf("there is no .%s for %s among the packages", s.format, s.arch), `"make package" builds them for amd64 and arm64`}
+		return nil, &Failure{Unsupported, fmt.Sprintf("there is no .%s for %s among the packages", s.format, s.arch), `"make package" builds packages for amd64 and arm64`}
 	}
 	need := roomFactor * file.size
 	for _, folder := range folders() {
 		if free, known := s.free[folder]; known && free < need {
-			return nil, &Failure{Full, fmt.Sprintf("%s has %d MiB free, and %d MiB are needed", folder, free>>20, need>>20+1), "make room there"}
+			return nil, &Failure{Full, fmt.Sprintf("%s has %d MiB free, and %d MiB are needed", folder, free>>20, need>>20+1), "free some space in that directory on the host"}
 		}
 	}
 	return &file, nil

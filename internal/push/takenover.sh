@@ -6,6 +6,6 @@ for _ in $(seq 30); do
 	case " $runs " in *" $1 "*) exit 0 ;; esac
 	sleep 1
 done
-echo "error: version $1 is installed, but this goes on running: $runs" >&2
-echo "hint: a reload would have disconnected clients, or failed; finish the upgrade there with: systemctl reload redoubtd" >&2
+echo "error: version $1 is installed, but the previous daemon is still running: $runs" >&2
+echo "hint: a reload would have disconnected clients, or failed; to finish the upgrade, run on the host: systemctl reload redoubtd" >&2
 exit 1

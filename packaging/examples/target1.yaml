@@ -1,6 +1,6 @@
-# redoubtd on master target 1 of three. Copy to /etc/redoubt/redoubtd.yaml on
+# redoubtd on node 1 of three. Copy to /etc/redoubt/redoubtd.yaml on
 # t1; every key is explained in docs/reference/configuration.md.
-name: t1                        # = the name in the certificate
+name: t1                        # must match the name in the certificate
 advertise: t1.example.org:7700
 identity: /etc/redoubt/identity # redoubt ca issue --role target --name t1
 

@@ -1,6 +1,6 @@
-# redoubtd on master target 2 of three. Copy to /etc/redoubt/redoubtd.yaml on
+# redoubtd on node 2 of three. Copy to /etc/redoubt/redoubtd.yaml on
 # t2; every key is explained in docs/reference/configuration.md.
-name: t2                        # = the name in the certificate
+name: t2                        # must match the name in the certificate
 advertise: t2.example.org:7700
 identity: /etc/redoubt/identity # redoubt ca issue --role target --name t2
 

@@ -1,6 +1,6 @@
-# redoubtd on master target 3 of three. Copy to /etc/redoubt/redoubtd.yaml on
+# redoubtd on node 3 of three. Copy to /etc/redoubt/redoubtd.yaml on
 # t3; every key is explained in docs/reference/configuration.md.
-name: t3                        # = the name in the certificate
+name: t3                        # must match the name in the certificate
 advertise: t3.example.org:7700
 identity: /etc/redoubt/identity # redoubt ca issue --role target --name t3
 

@@ -10,8 +10,8 @@ homepage: https://github.com/redoubt-dr/redoubt
 license: Apache-2.0
 description: |
   disaster recovery for the disks of Linux hosts
-  Redoubt replicates every write to a secondary site, where any write and any
-  second of the retained history opens as a writable disk.
+  Redoubt replicates every write to a secondary site, where any retained
+  recovery point can be opened as a writable disk.
 depends: [systemd]
 # For the recovery check e2fsck, and for nbdfuse where the kernel has no NBD.
 overrides:

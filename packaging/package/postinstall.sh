@@ -6,7 +6,7 @@ case $1 in configure | [1-9]) ;; *) exit 0 ;; esac
 
 systemd-sysusers redoubt.conf
 systemd-tmpfiles --create redoubt.conf || true # it needs /proc, and runs again at boot
-/usr/share/redoubt/libvirt/allow-qemu || echo "redoubt: QEMU may not reach protected disks: see /usr/share/doc/redoubt/docs/guides/hypervisors.md"
+/usr/share/redoubt/libvirt/allow-qemu || echo "redoubt: could not install the AppArmor or SELinux rules that let QEMU use protected disks: see /usr/share/doc/redoubt/docs/guides/hypervisors.md"
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 
@@ -17,13 +17,13 @@ fi
 systemctl --quiet is-active redoubtd || exit 0
 
 later() {
-	echo "redoubt: the previous version goes on running: $1"
+	echo "redoubt: the previous version is still running: $1"
 	echo "Finish the upgrade with: systemctl reload redoubtd"
 	exit 0
 }
 disks=$(/usr/bin/redoubt --socket /run/redoubt/admin.sock --timeout 20s disk list) ||
-	later "it could not be asked for its clients."
-# Connections to a master target's exports, and those over TLS, are not handed over.
+	later "the daemon did not report whether clients are connected."
+# Connections to a node's exports, and those over TLS, are not handed over.
 cut=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 && ($4 != "production" || / nbds:/) { printf " %s/%s", $1, $2 }')
 [ -z "$cut" ] || later "a reload would disconnect clients of$cut."
-systemctl reload redoubtd || later "the new one would not start; journalctl -u redoubtd says why."
+systemctl reload redoubtd || later "the new version would not start; run journalctl -u redoubtd for details."

@@ -20,5 +20,5 @@ esac
 [ ! -d /var/lib/redoubt ] || echo "redoubt: journals and recovery points in /var/lib/redoubt are kept"
 [ ! -d /var/lib/redoubt-devices ] || echo "redoubt: the list of groups and devices in /var/lib/redoubt-devices is kept"
 if [ "$1" = purge ] && [ -d /var/lib/redoubt ]; then
-	echo "redoubt: to leave for good, delete what is kept; a node cannot become part of another site until then"
+	echo "redoubt: delete the kept directories if you no longer need them; until then, a node cannot join another site"
 fi

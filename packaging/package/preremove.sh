@@ -5,14 +5,14 @@ set -e
 case $1 in remove | 0) ;; *) exit 0 ;; esac
 
 refuse() {
-	echo "redoubt is not removed: $1" >&2
-	echo "Stop or unmount what uses the disks; then: systemctl stop redoubtd" >&2
+	echo "redoubt was not removed: $1" >&2
+	echo "Stop the programs that use the disks, unmount their file systems, and run: systemctl stop redoubtd" >&2
 	exit 1
 }
 if [ -d /run/systemd/system ]; then
 	if systemctl --quiet is-active redoubtd; then
 		disks=$(/usr/bin/redoubt --socket /run/redoubt/admin.sock --timeout 20s disk list) ||
-			refuse "its daemon could not be asked for its clients."
+			refuse "the daemon did not report whether clients are connected."
 		used=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 { printf " %s/%s", $1, $2 }')
 		[ -z "$used" ] || refuse "clients are connected to$used."
 	fi

@@ -1,7 +1,6 @@
-# A shop of two protection groups: a database, and a virtual machine that runs
-# from its exported disks. The scripts are in packaging/plans/scripts; they belong
-# into the folder that `scripts:` of t1's redoubtd.yaml names. docs/guides/recovery-plans.md explains
-# every key.
+# A recovery plan for a shop with two groups: a database, and a virtual machine that runs
+# from its exported disks. Copy the scripts from packaging/plans/scripts to the directory
+# that `scripts:` names in t1's redoubtd.yaml. docs/guides/recovery-plans.md explains every key.
 version: 1
 name: shop
 description: the shop's database and its web server, a virtual machine
@@ -15,7 +14,7 @@ stages:
     pre:
       - name: users-are-away
         confirm: |
-          Is the old site cut off from the users (power, switch, DNS)?
+          Is the primary site cut off from the users (power, switch, DNS)?
         timeout: 1h
         when: [unplanned]
     groups:
@@ -27,7 +26,7 @@ stages:
         timeout: 5m
         leave: true
       - name: users-come-back
-        confirm: Does the shop answer? Then lead the users here.
+        confirm: Does the shop respond? If so, redirect the users to this site.
         when: [planned, unplanned]
     cleanup:
       - name: power-off

@@ -1,4 +1,4 @@
-# A site policy: redoubt policy put gold.yaml. Every key but name may be left out.
+# A site policy. Store it with "redoubt policy put gold.yaml". Only the name is required.
 name: gold
 description: databases in production
 priority: 10
