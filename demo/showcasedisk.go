@@ -25,7 +25,7 @@ const (
 func (s *Showcase) makeDisk(ctx context.Context, name string) (image string, err error) {
 	tree, image := filepath.Join(s.Dir, name+".files"), filepath.Join(s.Dir, name+".img")
 	if _, err := os.Lstat(image); err == nil {
-		return "", errors.New(image + " is there already: use a new folder")
+		return "", errors.New(image + " already exists; use a new directory")
 	}
 	for path, text := range map[string]string{
 		"etc/hostname":        name + "\n",

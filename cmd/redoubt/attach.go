@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -72,6 +74,38 @@ does not support TLS, so nbds:// is refused.`,
 	c.Flags().BoolVar(&keep, "keep", false, "stay in the foreground, reconnect when needed, and detach on SIGTERM; used by the unit of --persistent")
 	c.MarkFlagsMutuallyExclusive("persistent", "keep", "reconnect")
 	return c
+}
+
+// attachPersistent has a unit run this command with --keep, now and at every boot.
+func (a *app) attachPersistent(c *cobra.Command, got attached) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	socket, local := strings.CutPrefix(a.server, "unix:")
+	if a.socket != "" {
+		socket = a.socket
+	} else if !local {
+		return usage(c, "omit --server", "--persistent works only with the daemon on this host")
+	}
+	if socket, err = filepath.Abs(socket); err != nil {
+		return err
+	}
+	argv := []string{self, "--socket", socket, "disk", "attach", "--keep"}
+	for _, name := range []string{"export", "device", "io-timeout", "dead-timeout", "block-size", "connections"} {
+		if f := c.Flags().Lookup(name); f.Changed {
+			argv = append(argv, "--"+name+"="+f.Value.String())
+		}
+	}
+	d := attachment.Disk{Group: got.Group, Name: got.Disk}
+	if err := d.Install(c.Context(), append(argv, "--", d.Group, d.Name)); err != nil {
+		return err
+	}
+	if !a.json {
+		fmt.Fprintf(a.err, "note: mount this device with these options in /etc/fstab: %s\n", d.MountOptions())
+	}
+	got.Device = d.Link()
+	return a.showAttached(got, false)
 }
 
 // mountOptions have a file system on a disk of this host's daemon unmounted before the

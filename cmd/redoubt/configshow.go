@@ -18,11 +18,7 @@ func showConfigCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show [GROUP]", Short: "show the running daemon's settings, and where each one comes from", Args: args("[GROUP]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			o, err := ask(c.Context(), a, (*admin.Client).GetConfig, &adminv1.GetConfigRequest{Group: optional(args, 0)})
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).GetConfig, &adminv1.GetConfigRequest{Group: optional(args, 0)}, func(w io.Writer, o *adminv1.GetConfigResponse) {
 				if len(args) > 0 {
 					printConfigured(w, o.Groups[0], all)
 					return

@@ -23,11 +23,7 @@ themselves; create other links on the node itself.`,
 			if err != nil || life <= 0 {
 				return usage(c, "for example, use --ttl 1h", "--ttl must be a positive duration")
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).InviteToConsole, &adminv1.InviteToConsoleRequest{Name: args[0], Role: role, Ttl: durationpb.New(life)})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintln(w, r.GetUrl()) })
+			return askAndShow(c.Context(), a, (*admin.Client).InviteToConsole, &adminv1.InviteToConsoleRequest{Name: args[0], Role: role, Ttl: durationpb.New(life)}, func(w io.Writer, r *adminv1.InviteToConsoleResponse) { fmt.Fprintln(w, r.GetUrl()) })
 		}),
 	}
 	c.Flags().StringVar(&role, "role", "viewer", "the person's `ROLE`: viewer, keeper or operator")
@@ -39,11 +35,7 @@ func consoleSignOut(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "sign-out NAME", Short: "end a person's console sessions on a node, and cancel their unused links", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).SignOutOfConsole, &adminv1.SignOutOfConsoleRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).SignOutOfConsole, &adminv1.SignOutOfConsoleRequest{Name: args[0]}, func(w io.Writer, r *adminv1.SignOutOfConsoleResponse) {
 				fmt.Fprintf(w, "console sessions and sign-in links of %s cancelled on this node: %d\n", args[0], r.GetEnded())
 			})
 		}),

@@ -31,11 +31,7 @@ you do not need its contents, use --zero to avoid the copy.`,
 				}
 				r.Size = uint64(n)
 			}
-			o, err := ask(c.Context(), a, (*admin.Client).GrowDisk, r)
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).GrowDisk, r, func(w io.Writer, o *adminv1.GrowDiskResponse) {
 				if o.Before == o.After {
 					fmt.Fprintf(w, "the size of disk %s is already %s; enlarge its image or device first\n", args[1], iec(o.After))
 					return

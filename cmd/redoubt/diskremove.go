@@ -20,11 +20,7 @@ disk.
 
 You cannot remove a group's last disk, or remove a disk during a copy or a failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			o, err := ask(c.Context(), a, (*admin.Client).RemoveDisk, &adminv1.RemoveDiskRequest{Group: args[0], Disk: args[1]})
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).RemoveDisk, &adminv1.RemoveDiskRequest{Group: args[0], Disk: args[1]}, func(w io.Writer, o *adminv1.RemoveDiskResponse) {
 				todo := "; now remove it from the configuration file"
 				if o.Forgotten {
 					todo = ""

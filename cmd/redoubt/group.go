@@ -15,11 +15,7 @@ func groupCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Short: "list the groups", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			st, err := ask(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(st, func(w io.Writer) { printGroups(w, st) })
+			return askAndShow(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}, printGroups)
 		}),
 	}
 	show := &cobra.Command{

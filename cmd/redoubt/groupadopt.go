@@ -2,23 +2,18 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/setup"
 )
 
 func adoptGroupCommand(a *app) *cobra.Command {
@@ -45,7 +40,7 @@ requires --overwrite. Otherwise, use the original disks of the lost host.`,
 			if err := nameDisks(c, r.Disks, w); err != nil {
 				return err
 			}
-			created, err := prepareImages(r.Disks, w, create)
+			created, err := setup.PrepareImages(r.Disks, w, create)
 			if err != nil {
 				return a.withoutImages(created, err)
 			}
@@ -95,55 +90,6 @@ func nameDisks(c *cobra.Command, disks []*adminv1.ConfiguredDisk, w *adminv1.Wai
 		return usage(c, "give one path for each disk: "+spec.Command(), "group %s has the disks %s", w.Name, spec.DiskList(iec))
 	}
 	return nil
-}
-
-// prepareImages checks that each disk is there and has its old size, or creates it. It returns the
-// files that it has created, also with an error.
-func prepareImages(disks []*adminv1.ConfiguredDisk, w *adminv1.WaitingGroup, create bool) (created []string, _ error) {
-	for _, d := range disks {
-		size := w.Disks[slices.IndexFunc(w.Disks, func(k *adminv1.WaitingDisk) bool { return k.Name == d.Name })].Size
-		_, err := os.Lstat(d.Path)
-		missing := &redoubt.Error{Op: "find disk", Object: d.Path, Err: redoubt.ErrNotFound}
-		switch {
-		case !errors.Is(err, fs.ErrNotExist):
-			if err := checkSize(d, size); err != nil {
-				return created, err
-			}
-			continue
-		case !w.FailedOver:
-			missing.Hint = fmt.Sprintf("if the disk is lost, run redoubt failover unplanned %[1]s and redoubt failover commit %[1]s at the secondary site, then this command with --create", w.Name)
-		case strings.HasPrefix(d.Path, "/dev/"):
-			missing.Hint = fmt.Sprintf("create a device of %d bytes", size)
-		case !create:
-			missing.Hint = "check the path, or add --create for an empty image"
-		default:
-			f, err := os.OpenFile(d.Path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-			if err != nil {
-				return created, &redoubt.Error{Op: "create image", Err: err, Hint: "its folder must exist"}
-			}
-			created = append(created, d.Path)
-			if err := errors.Join(f.Truncate(int64(size)), f.Sync(), f.Close(), vfs.OS.SyncDir(filepath.Dir(d.Path))); err != nil {
-				return created, err
-			}
-			continue
-		}
-		return created, missing
-	}
-	return created, nil
-}
-
-func checkSize(d *adminv1.ConfiguredDisk, want uint64) error {
-	f, err := os.OpenFile(d.Path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil || uint64(size) == want {
-		return err
-	}
-	return &redoubt.Error{Op: "use", Object: d.Path, Err: fmt.Errorf("it has %d bytes, and disk %s has %d: %w", size, d.Name, want, redoubt.ErrInvalid),
-		Hint: "use an image, a partition or a logical volume of exactly that size; redoubt disk grow enlarges it after the failback"}
 }
 
 // withoutImages removes the images of a command that was refused, and returns the refusal.

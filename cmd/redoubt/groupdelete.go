@@ -20,11 +20,7 @@ journal. The secondary site keeps the group as unprotected, with its name and re
 The command does not work for groups in the configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
-			o, err := ask(c.Context(), a, (*admin.Client).DeleteGroup, r)
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).DeleteGroup, r, func(w io.Writer, o *adminv1.DeleteGroupResponse) {
 				fmt.Fprintf(w, "deleted group %s on this host; its recovery points stay at the secondary site\n", r.Group)
 				if o.Complete {
 					fmt.Fprintf(w, "these images contain every write and are free for other use: %s\n", strings.Join(o.Paths, ", "))

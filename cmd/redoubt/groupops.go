@@ -25,11 +25,7 @@ will last. After a failover, the command pauses reverse replication.
 Run it at either site. On the host it takes effect at once, even if the secondary site is
 unreachable.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).PauseGroup, &adminv1.PauseGroupRequest{Group: args[0], Reason: reason})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).PauseGroup, &adminv1.PauseGroupRequest{Group: args[0], Reason: reason}, func(w io.Writer, r *adminv1.PauseGroupResponse) {
 				printOutcome(w, r.Outcome)
 				if r.JournalLastsSeconds != nil {
 					fmt.Fprintf(w, "journal space lasts about %s\n", span(time.Duration(*r.JournalLastsSeconds*float64(time.Second))))
@@ -67,11 +63,7 @@ while the group has a hold or an open test failover. Branches saved on the host 
 unreadable, so export them first. Afterwards another host can use the group's name.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
-			o, err := ask(c.Context(), a, (*admin.Client).UnprotectGroup, r)
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).UnprotectGroup, r, func(w io.Writer, o *adminv1.UnprotectGroupResponse) {
 				printOutcome(w, o.Outcome)
 				if r.DeletePoints {
 					fmt.Fprintf(w, "deleting %d segments (%s in total on all nodes); run redoubt status %s to see the progress\n", o.DeletedSegments, iec(o.DeletedBytes), args[0])

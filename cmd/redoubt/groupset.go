@@ -28,11 +28,7 @@ a,b. The command does not work for groups in the configuration file.`,
 			if len(r.Settings)+len(r.Labels)+len(r.Unset)+len(r.Unlabel) == 0 {
 				return usage(c, "give KEY=VALUE, --unset, --label or --unlabel", "no setting or label to change was given")
 			}
-			o, err := ask(c.Context(), a, (*admin.Client).ChangeGroup, r)
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) { printConfigured(w, o.Group, false) })
+			return askAndShow(c.Context(), a, (*admin.Client).ChangeGroup, r, func(w io.Writer, o *adminv1.ChangeGroupResponse) { printConfigured(w, o.Group, false) })
 		}),
 	}
 	f.declareLabels(c)

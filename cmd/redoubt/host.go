@@ -28,11 +28,7 @@ func hostList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list hosts and people, including those waiting for approval", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListHosts, &adminv1.ListHostsRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).ListHosts, &adminv1.ListHostsRequest{}, func(w io.Writer, r *adminv1.ListHostsResponse) {
 				t := newTable(w, "NAME", "ROLE", "STATE", "GROUPS", "EXPIRES", "ADDRESSES", "LABELS", "KEY")
 				for _, h := range r.GetHosts() {
 					expires := ""
@@ -59,11 +55,9 @@ func shownName(h *adminv1.Host) string {
 
 // tellHost makes a call about one host, and says what that is now.
 func tellHost[Q any](ctx context.Context, a *app, is string, call func(*admin.Client, context.Context, Q) (*adminv1.HostResponse, error), q Q) error {
-	r, err := ask(ctx, a, call, q)
-	if err != nil {
-		return err
-	}
-	return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "%s: %s %s\n", is, r.GetHost().GetRole(), shownName(r.GetHost())) })
+	return askAndShow(ctx, a, call, q, func(w io.Writer, r *adminv1.HostResponse) {
+		fmt.Fprintf(w, "%s: %s %s\n", is, r.GetHost().GetRole(), shownName(r.GetHost()))
+	})
 }
 
 func hostVerb(a *app, verb, short, is string, call func(*admin.Client, context.Context, *adminv1.HostRequest) (*adminv1.HostResponse, error)) *cobra.Command {

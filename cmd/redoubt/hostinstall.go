@@ -2,16 +2,12 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"os/exec"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/redoubt-dr/redoubt"
@@ -19,6 +15,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/push"
+	"github.com/redoubt-dr/redoubt/internal/setup"
 )
 
 // installTokenLife need only last from a token's creation until its host has asked.
@@ -51,7 +48,7 @@ fails, the others continue. Run the command again to complete the remaining step
 	f := c.Flags()
 	f.StringVar(&h.folder, "packages", ".", "`DIR` that holds the .deb and .rpm files and their SHA256SUMS")
 	f.StringVar(&h.role, "role", "source", "the `ROLE`: source (protected host), target (secondary node), runner or relay")
-	(*relayFlag)(&h.Relays).define(c)
+	relayFlag(c, (*setup.Relays)(&h.Relays))
 	f.StringArrayVar(&h.Protect, "protect", nil, "protect the disk `[NAME=]/PATH` on each host; repeatable")
 	f.StringVar(&h.Group, "group", "", "`NAME` of the group for these disks, with a single host only (default: the host's name)")
 	f.StringToStringVar(&h.labels, "label", nil, "give the hosts the label `KEY=VALUE`; repeatable")
@@ -101,13 +98,8 @@ func (h *hostInstall) prepare(ctx context.Context, a *app) (err error) {
 	if h.Packages, err = push.OpenPackages(h.folder); err != nil {
 		return err
 	}
-	if _, err := exec.LookPath("ssh"); err != nil {
-		return &redoubt.Error{Op: "find", Object: "ssh", Err: redoubt.ErrNotFound, Hint: "install OpenSSH's client"}
-	}
-	if h.SSHConfig != "" {
-		if _, err := os.Stat(h.SSHConfig); err != nil {
-			return err
-		}
+	if err := h.CheckSSH(); err != nil {
+		return err
 	}
 	h.Timeout = a.timeout
 	h.WithToken = func(ctx context.Context, join func(string) error) error { return h.withToken(ctx, *a, join) }
@@ -132,33 +124,11 @@ func (h *hostInstall) withToken(ctx context.Context, a app, join func(token stri
 
 func (h *hostInstall) run(ctx context.Context, a *app, hosts []string) error {
 	progress := newInstallProgress(a, hosts, len(h.Protect) > 0)
-	results := make([]push.Result, len(hosts))
-	var g errgroup.Group
-	g.SetLimit(h.parallel)
-	for i, host := range hosts {
-		g.Go(func() error {
-			results[i] = h.Run(ctx, host, func(s push.Step) { progress.begin(host, s) })
-			progress.end(results[i])
-			return nil
-		})
-	}
-	_ = g.Wait()
+	results, failed := h.RunAll(ctx, hosts, h.parallel, progress.begin, progress.end)
 	if a.json {
 		if err := a.printJSON(map[string]any{"hosts": results}); err != nil {
 			return err
 		}
 	}
-	var left []string
-	for _, r := range results {
-		if r.Failure != nil {
-			left = append(left, fmt.Sprintf("%s (%s)", r.Host, r.Failure.Reason))
-		}
-	}
-	if len(left) == 0 {
-		return nil
-	}
-	return &redoubt.Error{
-		Op: "install", Err: fmt.Errorf("%d of %d hosts not finished: %s", len(left), len(hosts), strings.Join(left, ", ")),
-		Hint: "the same command again does what is still missing",
-	}
+	return failed
 }

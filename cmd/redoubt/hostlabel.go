@@ -19,11 +19,7 @@ func hostLabelCommand(a *app) *cobra.Command {
 			if err := parseHostLabels(c, args, q); err != nil {
 				return err
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).LabelHost, q)
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).LabelHost, q, func(w io.Writer, r *adminv1.LabelHostResponse) {
 				fmt.Fprintf(w, "host %s: %s\n", q.Name, labelsOr(r.Labels, "no labels"))
 				if len(args) > 1 {
 					printPolicyChanges(w, r.Changes, q.DryRun)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -12,11 +11,12 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/setup"
 )
 
 func joinCommand(a *app) *cobra.Command {
 	var replace bool
-	m := &machine{app: a}
+	m := &memberSetup{app: a}
 	c := &cobra.Command{
 		Use: "join TOKEN", Short: "join the secondary site in the role that the token grants", Args: args("TOKEN"),
 		Long: `Creates a private key and gets a certificate for it from the site, waiting for an operator's
@@ -29,20 +29,22 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 			if err != nil {
 				return err
 			}
-			if err := m.survey(c, token.Role, token.Nodes); err != nil {
+			if err := m.prepare(c, token.Role, token.Nodes); err != nil {
 				return err
 			}
-			token.Nodes = m.registrars
 			ctx := c.Context()
 			if c.Flags().Changed("timeout") && a.timeout > 0 { // an operator may take longer than its default
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithTimeout(ctx, a.timeout)
 				defer cancel()
 			}
-			if err := m.join(ctx, token, replace); err != nil {
+			waiting := func(name string, key pki.Fingerprint) {
+				fmt.Fprintf(a.err, "waiting for approval of the key %s; run on a node: redoubt host approve %s\n", key, name)
+			}
+			if err := m.Join(ctx, token, replace, waiting); err != nil {
 				return err
 			}
-			runs, err := m.setUp(ctx, replace)
+			runs, err := m.startDaemon(ctx, replace)
 			if err != nil {
 				return err
 			}
@@ -53,7 +55,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 		}),
 	}
 	m.flags(c)
-	m.relays.define(c)
+	relayFlag(c, &m.Relays)
 	c.Flags().BoolVar(&replace, "replace", false, "replace the existing key and certificate with new ones")
 	return c
 }
@@ -69,50 +71,8 @@ func readToken(c *cobra.Command, arg string) (enrol.Token, error) {
 	return enrol.ParseToken(string(b))
 }
 
-// join leaves a valid certificate of the token's site in the identity's folder.
-func (m *machine) join(ctx context.Context, token enrol.Token, replace bool) error {
-	cred, err := m.credentials()
-	switch {
-	case replace || cred == nil && err == nil:
-		if err := m.checkDataDir(token.Authority); err != nil {
-			return err
-		}
-		err = m.newcomer().Join(ctx, token, func(name string, key pki.Fingerprint) {
-			fmt.Fprintf(m.err, "waiting for approval of the key %s; at a node: redoubt host approve %s\n", key, name)
-		})
-		if err == nil {
-			cred, err = pki.Load(m.identity)
-		}
-	case err == nil && cred.Identity().Role != token.Role:
-		err = otherRole(token.Role, m.identity+" is of "+cred.Identity().String())
-	}
-	if err != nil {
-		return err
-	}
-	name := cred.Identity().Name
-	if m.configured && m.name != name {
-		return &redoubt.Error{Op: "join as", Object: name, Err: fmt.Errorf("%s has the name %s: %w", m.config, m.name, redoubt.ErrInvalid), Hint: "change it there, and run this again"}
-	}
-	if err = enrol.Renew(ctx, cred, token.Nodes, token.Authority); errors.Is(err, redoubt.ErrDenied) {
-		return &redoubt.Error{Op: "join", Err: fmt.Errorf("the certificate in %s is from another site than the token, or is refused there: %w", m.identity, err),
-			Hint: "to give it up for a new one: redoubt join --replace TOKEN; if the site knows this name, with a token of --name " + name}
-	} else if err != nil {
-		return err
-	}
-	m.name, m.nodes = name, cred.Trust().Nodes
-	if m.role == pki.RoleClient {
-		return pki.LinkForNBD(m.identity)
-	}
-	return m.relays.checkNames(ctx, cred)
-}
-
-func otherRole(role pki.Role, here string) error {
-	return &redoubt.Error{Op: "set up the role", Object: string(role), Err: fmt.Errorf("%s, another role: %w", here, redoubt.ErrDenied),
-		Hint: "take a token of that role; a second role on one machine needs its own --identity and --config"}
-}
-
 func renewCommand(a *app) *cobra.Command {
-	var relays relayFlag
+	var relays setup.Relays
 	c := &cobra.Command{
 		Use: "renew", Short: "renew the certificate in --identity, even if it has expired", Args: args(),
 		Long: `Use it for people and NBD clients that joined with a token. redoubtd renews its own certificate
@@ -128,7 +88,7 @@ automatically.`,
 			if len(cred.Trust().Nodes) == 0 {
 				return &redoubt.Error{Op: "renew the certificate in", Object: a.identity, Err: fmt.Errorf("the certificate was issued by hand and cannot be renewed automatically: %w", redoubt.ErrState), Hint: "issue a new certificate as described in docs/guides/certificates.md"}
 			}
-			if err := enrol.Renew(c.Context(), cred, relays.or(cred.Trust().Nodes), ""); err != nil {
+			if err := enrol.Renew(c.Context(), cred, relays.Or(cred.Trust().Nodes), ""); err != nil {
 				return err
 			}
 			ends := cred.Certificate().Leaf.NotAfter
@@ -139,6 +99,6 @@ automatically.`,
 			return nil
 		}),
 	}
-	relays.define(c)
+	relayFlag(c, &relays)
 	return c
 }

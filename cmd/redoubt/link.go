@@ -25,11 +25,7 @@ the share of idle hosts. Planned failovers are not limited.`,
 		Example: `  redoubt link set wan 10MiB
   redoubt link set berlin 'mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin' --label site=berlin`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).SetLink, &adminv1.SetLinkRequest{Name: args[0], Limit: args[1], Labels: labels})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printLinks(w, r.Links) })
+			return askAndShow(c.Context(), a, (*admin.Client).SetLink, &adminv1.SetLinkRequest{Name: args[0], Limit: args[1], Labels: labels}, func(w io.Writer, r *adminv1.SetLinkResponse) { printLinks(w, r.Links) })
 		}),
 	}
 	c.Flags().StringToStringVar(&labels, "label", nil, "limit only hosts with the label `KEY=VALUE`; repeatable")
@@ -40,11 +36,7 @@ func linkListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the bandwidth limits and the hosts that each applies to", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListLinks, &adminv1.ListLinksRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printLinks(w, r.Links) })
+			return askAndShow(c.Context(), a, (*admin.Client).ListLinks, &adminv1.ListLinksRequest{}, func(w io.Writer, r *adminv1.ListLinksResponse) { printLinks(w, r.Links) })
 		}),
 	}
 }
@@ -53,11 +45,7 @@ func linkDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "delete a bandwidth limit", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).DeleteLink, &adminv1.DeleteLinkRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "link %s is deleted\n", args[0]) })
+			return askAndShow(c.Context(), a, (*admin.Client).DeleteLink, &adminv1.DeleteLinkRequest{Name: args[0]}, func(w io.Writer, _ *adminv1.DeleteLinkResponse) { fmt.Fprintf(w, "link %s is deleted\n", args[0]) })
 		}),
 	}
 }

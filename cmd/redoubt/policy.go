@@ -111,11 +111,7 @@ progress. Use - as FILE to read standard input.`,
 			if q.Text, err = readPolicy(args[0]); err != nil {
 				return err
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).PutPolicy, q)
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).PutPolicy, q, func(w io.Writer, r *adminv1.PutPolicyResponse) {
 				fmt.Fprintf(w, "policy %s, version %d\n", r.Name, r.Version)
 				printPolicyChanges(w, r.Changes, false)
 			})
@@ -150,11 +146,7 @@ func policyVersionsCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "versions NAME", Short: "list a policy's versions, with their times and authors", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).GetPolicy, &adminv1.GetPolicyRequest{Name: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).GetPolicy, &adminv1.GetPolicyRequest{Name: args[0]}, func(w io.Writer, r *adminv1.GetPolicyResponse) {
 				t := newTable(w, "VERSION", "TIME", "BY", "DELETED")
 				for _, v := range r.Versions {
 					t.row(number(v.Version), stamp(v.At), v.By, yes(v.Deleted))
@@ -172,11 +164,7 @@ func policyDeleteCommand(a *app) *cobra.Command {
 		Long: `Its groups then follow the other policies that match them, or the defaults.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			q.Name = args[0]
-			r, err := ask(c.Context(), a, (*admin.Client).DeletePolicy, q)
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).DeletePolicy, q, func(w io.Writer, r *adminv1.DeletePolicyResponse) {
 				if !q.DryRun {
 					fmt.Fprintf(w, "policy %s is deleted\n", q.Name)
 				}
@@ -196,11 +184,7 @@ func policyAcceptCommand(a *app) *cobra.Command {
 labels select a shorter retention, it takes effect only after this command. Recovery points
 outside the new retention are then deleted permanently.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: dryRun})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printPolicyChanges(w, r.Changes, dryRun) })
+			return askAndShow(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: dryRun}, func(w io.Writer, r *adminv1.AcceptPolicyResponse) { printPolicyChanges(w, r.Changes, dryRun) })
 		}),
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")

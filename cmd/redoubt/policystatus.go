@@ -16,11 +16,7 @@ func policyListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the policies, and how many groups have applied each", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{}, func(w io.Writer, r *adminv1.ListPoliciesResponse) {
 				t := newTable(w, "POLICY", "VERSION", "PRIORITY", "HOSTS", "GROUPS", "APPLIED")
 				for _, p := range r.Policies {
 					t.row(p.Name, number(p.Version), fmt.Sprint(p.Priority), labelsOr(p.HostLabels, "all"), labelsOr(p.GroupLabels, "all"), fmt.Sprintf("%d/%d", p.Applied, p.Groups))
@@ -35,11 +31,7 @@ func policyStatusCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "list the group settings that differ from their policy, with the reasons", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{}, func(w io.Writer, r *adminv1.ListPoliciesResponse) {
 				if len(r.Exceptions) > 0 {
 					t := newTable(w, "GROUP", "HOST", "KEY", "POLICY", "STATE")
 					for _, x := range r.Exceptions {
@@ -57,11 +49,7 @@ func policyExplainCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "explain GROUP", Short: "show which policies match a group, and the resulting settings", Args: args("GROUP"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ExplainPolicy, &adminv1.ExplainPolicyRequest{Group: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { printExplanation(w, r) })
+			return askAndShow(c.Context(), a, (*admin.Client).ExplainPolicy, &adminv1.ExplainPolicyRequest{Group: args[0]}, func(w io.Writer, r *adminv1.ExplainPolicyResponse) { printExplanation(w, r) })
 		}),
 	}
 }

@@ -60,11 +60,7 @@ configuration file.`,
 			if err != nil {
 				return err
 			}
-			o, err := ask(c.Context(), a, (*admin.Client).ChangeGroup, &adminv1.ChangeGroupRequest{Group: args[0], Disks: disks})
-			if err != nil {
-				return err
-			}
-			return a.show(o, func(w io.Writer) { printServed(w, o.Group) })
+			return askAndShow(c.Context(), a, (*admin.Client).ChangeGroup, &adminv1.ChangeGroupRequest{Group: args[0], Disks: disks}, func(w io.Writer, o *adminv1.ChangeGroupResponse) { printServed(w, o.Group) })
 		}),
 	}
 	f.declareRaw(c)
@@ -76,11 +72,7 @@ func (a *app) createGroup(c *cobra.Command, r *adminv1.CreateGroupRequest, paths
 		return err
 	}
 	r.OnlyEmpty = a.interactive() && !f.overwrite // scripts get a warning instead
-	o, err := ask(c.Context(), a, (*admin.Client).CreateGroup, r)
-	if err != nil {
-		return err
-	}
-	return a.show(o, func(w io.Writer) { printServed(w, o.Group) })
+	return askAndShow(c.Context(), a, (*admin.Client).CreateGroup, r, func(w io.Writer, o *adminv1.CreateGroupResponse) { printServed(w, o.Group) })
 }
 
 func printConfiguredDisks(w io.Writer, g *adminv1.ConfiguredGroup) {

@@ -48,11 +48,9 @@ failover.`,
 			if host == "" || group == "" {
 				return usage(c, "run redoubt relay list to see the HOST/GROUP of each spool", "%q is not HOST/GROUP", args[0])
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).DropSpool, &adminv1.DropSpoolRequest{Host: host, Group: group, Force: force})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "dropped %s of %s\n", iec(r.Bytes), args[0]) })
+			return askAndShow(c.Context(), a, (*admin.Client).DropSpool, &adminv1.DropSpoolRequest{Host: host, Group: group, Force: force}, func(w io.Writer, r *adminv1.DropSpoolResponse) {
+				fmt.Fprintf(w, "dropped %s of %s\n", iec(r.Bytes), args[0])
+			})
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "delete even if the relay may hold the only copy of these writes")

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -24,20 +23,20 @@ const authorityFlag = "use the CA in `FILE`, from \"redoubt ca delegate\" (defau
 
 func siteInit(a *app) *cobra.Command {
 	var authority string
-	m := &machine{app: a}
+	m := &memberSetup{app: a}
 	c := &cobra.Command{
 		Use: "init", Short: "create the secondary site, with this computer as its first node", Args: args(),
 		Long: `Creates the site's CA and this node's certificate and configuration, enables and starts
 redoubtd, and prints the join commands for the other nodes and the first host. Run it again to
 complete an interrupted setup or to get new tokens.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			if err := m.survey(c, pki.RoleTarget, nil); err != nil {
+			if err := m.prepare(c, pki.RoleTarget, nil); err != nil {
 				return err
 			}
-			if err := m.found(authority); err != nil {
+			if err := m.CreateSite(authority); err != nil {
 				return err
 			}
-			runs, err := m.setUp(c.Context(), false)
+			runs, err := m.startDaemon(c.Context(), false)
 			if err != nil {
 				return err
 			}
@@ -52,34 +51,8 @@ complete an interrupted setup or to get new tokens.`,
 	return c
 }
 
-// found makes the identity of a site's first node, unless an earlier run has.
-func (m *machine) found(authority string) error {
-	cred, err := m.credentials()
-	switch {
-	case err != nil:
-		return err
-	case cred != nil && cred.Identity().Role == pki.RoleTarget && cred.Trust().Signer != "":
-		m.name = cred.Identity().Name
-		return nil
-	case cred != nil || m.configured:
-		return &redoubt.Error{Op: "found site", Err: fmt.Errorf("this machine has a certificate in %s, or %s: %w", m.identity, m.config, redoubt.ErrExists),
-			Hint: "move both away to begin again; a site that was set up by hand gets an authority by redoubt site rotate: docs/guides/certificates.md"}
-	}
-	if err := m.checkDataDir(""); err != nil {
-		return err
-	}
-	signer, err := pki.NewSigner(time.Now())
-	if authority != "" {
-		signer, err = pki.ReadSigner(authority)
-	}
-	if err != nil {
-		return err
-	}
-	return m.newcomer().Found(signer)
-}
-
 // invite prints tokens for two more nodes and for the first host.
-func (m *machine) invite(ctx context.Context) error {
+func (m *memberSetup) invite(ctx context.Context) error {
 	token := func(role pki.Role, uses uint32) (text string, err error) {
 		err = m.await(ctx, func(ctx context.Context, c *admin.Client) error {
 			r, err := c.CreateToken(ctx, &adminv1.CreateTokenRequest{Role: string(role), Uses: uses, Approved: true, Ttl: durationpb.New(time.Hour)})
@@ -97,7 +70,7 @@ func (m *machine) invite(ctx context.Context) error {
 		return err
 	}
 	if m.json {
-		return m.printJSON(map[string]string{"name": m.name, "advertise": m.advertise, "node_token": node, "host_token": host})
+		return m.printJSON(map[string]string{"name": m.Name, "advertise": m.Advertise, "node_token": node, "host_token": host})
 	}
 	fmt.Fprintf(m.out, `%s runs the secondary site at %s.
 
@@ -108,7 +81,7 @@ Then on a host whose disks you want to protect:
   redoubt join %s
 
 Keep these tokens secret. They expire in one hour. For more tokens, run redoubt token create.
-`, m.name, m.advertise, node, host)
+`, m.Name, m.Advertise, node, host)
 	return nil
 }
 
@@ -128,11 +101,7 @@ at each step.`,
 				}
 				q.Authority = s.Encode()
 			}
-			r, err := ask(c.Context(), a, (*admin.Client).RotateAuthority, q)
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).RotateAuthority, q, func(w io.Writer, r *adminv1.RotateAuthorityResponse) {
 				fmt.Fprintf(w, "%s\nThe rotation continues automatically. Run redoubt host list to see its progress.\n", rotation(r.GetAuthority()))
 			})
 		}),

@@ -29,11 +29,7 @@ name of another known person, can be created only on a node.`,
 				return usage(c, "for example, use --ttl 7d --uses 20", "--ttl must be a positive duration, and --uses must be at least 1")
 			}
 			q.Ttl = durationpb.New(life)
-			r, err := ask(c.Context(), a, (*admin.Client).CreateToken, q)
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintln(w, r.GetToken()) })
+			return askAndShow(c.Context(), a, (*admin.Client).CreateToken, q, func(w io.Writer, r *adminv1.CreateTokenResponse) { fmt.Fprintln(w, r.GetToken()) })
 		}),
 	}
 	f := c.Flags()
@@ -50,11 +46,7 @@ func tokenList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "list the tokens, without their secrets", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).ListTokens, &adminv1.ListTokensRequest{})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) {
+			return askAndShow(c.Context(), a, (*admin.Client).ListTokens, &adminv1.ListTokensRequest{}, func(w io.Writer, r *adminv1.ListTokensResponse) {
 				t := newTable(w, "ID", "ROLE", "USED", "EXPIRES", "APPROVED", "NAME", "LABELS", "BY")
 				for _, k := range r.GetTokens() {
 					t.row(k.Id, k.Role, fmt.Sprintf("%d of %d", k.Used, k.Uses), k.Expires.AsTime().Format("2006-01-02T15:04Z"), yes(k.Approved), k.Name, labelsOr(k.Labels, ""), k.By)
@@ -69,11 +61,7 @@ func tokenDelete(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete ID", Short: "delete a token; hosts that joined with it are not affected", Args: args("ID"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).DeleteToken, &adminv1.DeleteTokenRequest{Id: args[0]})
-			if err != nil {
-				return err
-			}
-			return a.show(r, func(w io.Writer) { fmt.Fprintf(w, "token %s is deleted\n", args[0]) })
+			return askAndShow(c.Context(), a, (*admin.Client).DeleteToken, &adminv1.DeleteTokenRequest{Id: args[0]}, func(w io.Writer, _ *adminv1.DeleteTokenResponse) { fmt.Fprintf(w, "token %s is deleted\n", args[0]) })
 		}),
 	}
 }

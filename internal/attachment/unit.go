@@ -1,10 +1,12 @@
 package attachment
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -46,6 +48,11 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 	if err := d.valid(); err != nil {
 		return err
 	}
+	if os.Geteuid() == 0 { // for other users the unit cannot be written, which is the better error
+		if err := requireNBD(ctx, "/proc/devices"); err != nil {
+			return err
+		}
+	}
 	path := filepath.Join(unitDir, d.Unit())
 	_, absent := os.Stat(path)
 	if err := vfs.WriteAtomic(vfs.OS, path, fmt.Appendf(nil, unitText, d.Link(), commandLine(argv))); err != nil {
@@ -59,6 +66,24 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 		_ = d.removeUnit(context.WithoutCancel(ctx)) // err says more
 	}
 	return &redoubt.Error{Op: "attach", Object: d.Link(), Err: err, Hint: "a persistent attachment needs systemd, udev and the kernel's NBD driver; for details, run journalctl -u " + d.Unit()}
+}
+
+// requireNBD loads the kernel's NBD driver if the list of drivers lacks it. Without this check
+// the operator would only learn from systemctl that the unit has failed.
+func requireNBD(ctx context.Context, devices string) error {
+	missing := func() bool {
+		list, err := os.ReadFile(devices)
+		return err == nil && !strings.Contains(string(list), " nbd\n")
+	}
+	if !missing() {
+		return nil
+	}
+	out, err := exec.CommandContext(ctx, "modprobe", "nbd").CombinedOutput()
+	if err == nil || !missing() {
+		return nil
+	}
+	return &redoubt.Error{Op: "attach disk", Err: fmt.Errorf("this kernel has no NBD driver (modprobe nbd: %s): %w", cmp.Or(strings.TrimSpace(string(out)), err.Error()), redoubt.ErrUnavailable),
+		Hint: "install the kernel's modules, or use nbdfuse to access the disk as a file; see docs/guides/attach.md"}
 }
 
 // commandLine keeps systemd from splitting or expanding a word.

@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -71,6 +74,46 @@ func (in *Installation) Run(ctx context.Context, host string, progress func(Step
 	}
 	v.result.Step = Done
 	return v.result
+}
+
+// CheckSSH checks that ssh and its configuration file exist.
+func (in *Installation) CheckSSH() error {
+	if _, err := exec.LookPath("ssh"); err != nil {
+		return &redoubt.Error{Op: "find", Object: "ssh", Err: redoubt.ErrNotFound, Hint: "install the OpenSSH client"}
+	}
+	if in.SSHConfig == "" {
+		return nil
+	}
+	_, err := os.Stat(in.SSHConfig)
+	return err
+}
+
+// RunAll calls Run for the hosts, at most parallel at a time. Its error lists those that failed.
+func (in *Installation) RunAll(ctx context.Context, hosts []string, parallel int, begin func(host string, s Step), end func(Result)) ([]Result, error) {
+	results := make([]Result, len(hosts))
+	var g errgroup.Group
+	g.SetLimit(parallel)
+	for i, host := range hosts {
+		g.Go(func() error {
+			results[i] = in.Run(ctx, host, func(s Step) { begin(host, s) })
+			end(results[i])
+			return nil
+		})
+	}
+	_ = g.Wait() // failures are in the results
+	var failed []string
+	for _, r := range results {
+		if r.Failure != nil {
+			failed = append(failed, fmt.Sprintf("%s (%s)", r.Host, r.Failure.Reason))
+		}
+	}
+	if len(failed) == 0 {
+		return results, nil
+	}
+	return results, &redoubt.Error{
+		Op: "install Redoubt", Err: fmt.Errorf("%d of %d hosts not finished: %s", len(failed), len(hosts), strings.Join(failed, ", ")),
+		Hint: "fix the problems, and run the same command again to complete the remaining steps",
+	}
 }
 
 // visit is one run at one host.

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/states"
+)
+
+// memberSetup is the command line and the output of "site init" and "join".
+type memberSetup struct {
+	*app
+	setup.Member
+	noStart bool
+}
+
+func (m *memberSetup) flags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&m.Name, "name", "", "this computer's `NAME` at the site (default: its short host name)")
+	f.StringVar(&m.Advertise, "advertise", "", "the `HOST[:PORT]` at which both sites reach this computer (default: one of its IP addresses)")
+	f.StringVar(&m.Listen, "listen", "", "the `ADDRESS` for redoubtd to listen on (configuration key listen)")
+	f.StringVar(&m.DataDir, "data-dir", "", "`DIR` for redoubtd's data (configuration key data_dir)")
+	f.StringVar(&m.RunDir, "run-dir", "", "`DIR` for redoubtd's sockets (configuration key run_dir)")
+	f.StringVar(&m.ConfigPath, "config", config.DefaultPath, "the configuration `FILE`, written unless it exists; another path implies --no-start")
+	f.BoolVar(&m.noStart, "no-start", false, "do not enable or start the systemd unit")
+}
+
+func relayFlag(c *cobra.Command, relays *setup.Relays) {
+	c.Flags().Var(relays, "relay", "reach the secondary site through this relay; repeatable")
+}
+
+func (m *memberSetup) prepare(c *cobra.Command, role pki.Role, nodes []string) error {
+	if !role.RunsDaemon() && m.identity == defaultIdentity {
+		return usage(c, "give a directory for the certificate with --identity DIR", "the token is for the role %s, which must not use the daemon's certificate directory", role)
+	}
+	m.Role, m.Identity = role, m.identity
+	m.UsageError = func(hint, format string, v ...any) error { return usage(c, hint, format, v...) }
+	return m.Prepare(nodes)
+}
+
+// startDaemon writes the configuration, has systemd start the daemon, and reports whether it runs.
+func (m *memberSetup) startDaemon(ctx context.Context, reload bool) (runs bool, err error) {
+	if !m.Role.RunsDaemon() {
+		return false, nil
+	}
+	cfg, err := m.WriteConfig()
+	if err != nil {
+		return false, err
+	}
+	m.socket = cfg.AdminSocket()
+	if m.HasUnit() && !m.noStart {
+		if err := setup.StartUnit(ctx, reload); err != nil {
+			return false, err
+		}
+	} else if _, err := ask(ctx, m.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}); err != nil {
+		return false, nil
+	}
+	return true, m.await(ctx, m.isReady)
+}
+
+// isReady returns nil when the daemon answers and, if it is a node, is a full member.
+func (m *memberSetup) isReady(ctx context.Context, c *admin.Client) error {
+	st, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{})
+	if err != nil || m.Role != pki.RoleTarget {
+		return err
+	}
+	if findNode(st, m.Name).GetState() == states.NodeActive {
+		return nil
+	}
+	return fmt.Errorf("this node is not an active member yet; check that the other nodes can reach it at %s: %w", m.Advertise, redoubt.ErrUnavailable)
+}
+
+// await repeats try while the local daemon is unavailable, for at most --timeout.
+func (m *memberSetup) await(ctx context.Context, try func(context.Context, *admin.Client) error) error {
+	c, err := m.dial()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	began := time.Now()
+	for ctx, w := range m.poll(ctx, "redoubtd", "", 200*time.Millisecond) {
+		one, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err = try(one, c)
+		cancel()
+		if exitCode(err) != exitUnavailable {
+			return err
+		}
+		if m.timeout > 0 && time.Since(began) > m.timeout {
+			break
+		}
+		w.report("%v", err)
+	}
+	return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: setup.StartHint}
+}
+
+// report prints the result of the setup, and the next step.
+func (m *memberSetup) report(ctx context.Context, runs bool) error {
+	var waiting []*adminv1.WaitingGroup
+	if runs && m.Role == pki.RoleSource {
+		// The host has joined even if this fails, and redoubt status names the groups too.
+		r, _ := ask(ctx, m.app, (*admin.Client).GetConfig, &adminv1.GetConfigRequest{AskSite: true})
+		waiting = r.GetWaiting()
+	}
+	if m.json {
+		doc := map[string]any{"name": m.Name, "role": m.Role, "advertise": m.Advertise, "identity": m.Identity, "running": runs}
+		var names []string
+		for _, w := range waiting {
+			names = append(names, w.Name)
+			doc["waiting_groups"] = names
+		}
+		return m.printJSON(doc)
+	}
+	switch {
+	case !m.Role.RunsDaemon():
+		fmt.Fprintf(m.out, "%s has joined as %s; its certificate is in %s\n", m.Name, m.Role, m.Identity)
+	case !runs:
+		fmt.Fprintf(m.out, "%s is set up as %s at %s. To start the daemon, run: redoubtd --config %s\n", m.Name, m.Role, m.Advertise, m.ConfigPath)
+	case len(waiting) > 0:
+		fmt.Fprintf(m.out, "%s has joined as a source at %s.\n", m.Name, m.Advertise)
+		printWaiting(m.out, waiting)
+	case m.Role == pki.RoleSource:
+		fmt.Fprintf(m.out, "%s has joined as a source at %s. To protect a disk, run: redoubt protect PATH\n", m.Name, m.Advertise)
+	case m.Role == pki.RoleRelay:
+		fmt.Fprintf(m.out, "%[1]s has joined as a relay at %[2]s. Next, run on each host: redoubt join --relay %[1]s@%[2]s TOKEN\n", m.Name, m.Advertise)
+	case m.Role == pki.RoleRunner:
+		fmt.Fprintf(m.out, "%s has joined as a runner at %s. Next, run on a node: redoubt vm check\n", m.Name, m.Advertise)
+	default:
+		fmt.Fprintf(m.out, "%s is a node of the secondary site at %s\n", m.Name, m.Advertise)
+	}
+	return nil
+}

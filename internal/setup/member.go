@@ -1,0 +1,206 @@
+// Package setup makes this computer a member of a secondary site: as its first node, as a
+// further daemon, or as the holder of a person's certificate.
+//
+// The steps are Prepare, then CreateSite or Join, then WriteConfig and StartUnit. Prepare
+// changes nothing, and finds what it can before a single-use token is spent. Every step can
+// be repeated, so a second run completes an interrupted one. An existing configuration is
+// never changed, and an existing certificate is replaced only on request.
+package setup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/config"
+)
+
+// StartHint is the hint for a daemon that does not start.
+const StartHint = "run journalctl -u redoubtd to see why, fix the problem, and run this command again without --replace"
+
+// Member is the computer or person that is being set up. The exported fields come from the
+// command line; Prepare completes them from the existing configuration or the defaults.
+type Member struct {
+	Name, Advertise, Listen string
+	DataDir, RunDir         string
+	ConfigPath              string
+	Identity                string // the directory of its key and certificate
+	Relays                  Relays
+	Role                    pki.Role
+
+	// UsageError returns the error for a mistake on the command line.
+	UsageError func(hint, format string, v ...any) error
+
+	nodes        []string // of the site; empty if this member creates the site
+	registrars   []string // the nodes or relays from which it requests its certificate
+	configured   bool     // ConfigPath existed before
+	dataDirInUse string   // data_dir of the configuration, with its default
+}
+
+// Prepare completes and checks the settings for joining these nodes, or for a new site if there are none.
+func (m *Member) Prepare(nodes []string) (err error) {
+	m.nodes, m.registrars = nodes, m.Relays.Or(nodes)
+	if len(m.Relays) > 0 && m.Role.RunsDaemon() && m.Role != pki.RoleSource {
+		return m.UsageError("omit --relay", "the token is for the role %s, which must reach the nodes directly", m.Role)
+	}
+	host, _ := os.Hostname() // without one the name is refused below
+	host, _, _ = strings.Cut(host, ".")
+	if !m.Role.RunsDaemon() {
+		m.Name = cmp.Or(m.Name, host)
+		return nil
+	}
+	if cfg, err := config.Load(m.ConfigPath); err == nil {
+		return m.useConfig(cfg)
+	} else if errors.Is(err, fs.ErrPermission) {
+		return &redoubt.Error{Op: "read", Object: m.ConfigPath, Err: redoubt.ErrDenied, Hint: "run this command as root"}
+	} else if !errors.Is(err, redoubt.ErrNotFound) {
+		return err
+	}
+	m.Name = cmp.Or(m.Name, host)
+	if m.Identity, err = filepath.Abs(m.Identity); err != nil {
+		return err
+	}
+	if err := m.findAddress(); err != nil {
+		return err
+	}
+	cfg, err := config.Parse(m.configuration())
+	if err != nil {
+		return &redoubt.Error{Op: "create", Object: m.ConfigPath, Err: err, Hint: "correct the flags that set these keys; --help lists them"}
+	}
+	m.dataDirInUse = cfg.DataDir
+	return nil
+}
+
+// useConfig takes the settings from an existing configuration. Flags must not contradict it.
+func (m *Member) useConfig(cfg *config.Config) error {
+	if !slices.Contains(cfg.Roles(), string(m.Role)) || m.Role == pki.RoleRelay && len(cfg.Roles()) > 1 {
+		return otherRole(m.Role, m.ConfigPath+" configures a "+strings.Join(cfg.Roles(), " and "))
+	}
+	for _, f := range []struct{ name, given, configured string }{
+		{"name", m.Name, cfg.Name}, {"advertise", m.Advertise, cfg.Advertise}, {"listen", m.Listen, cfg.Listen},
+		{"data-dir", m.DataDir, cfg.DataDir}, {"run-dir", m.RunDir, cfg.RunDir},
+	} {
+		if f.given != "" && f.given != f.configured && !strings.HasPrefix(f.configured, f.given+":") {
+			return m.UsageError("change the configuration file, or omit the flag", "--%s differs from %s in %s", f.name, f.configured, m.ConfigPath)
+		}
+	}
+	m.configured, m.Name, m.Advertise, m.Identity = true, cfg.Name, cfg.Advertise, cfg.Identity
+	m.dataDirInUse = cfg.DataDir
+	if m.Role == pki.RoleSource {
+		return m.useConfiguredRelays(cfg.Source.Targets)
+	}
+	return nil
+}
+
+// findAddress completes Advertise with a host and a port.
+func (m *Member) findAddress() error {
+	if _, port, err := net.SplitHostPort(m.Advertise); err == nil {
+		if m.Listen == "" && port != config.DefaultPort {
+			m.Listen = "0.0.0.0:" + port
+		}
+		return nil
+	}
+	host, port, _ := net.SplitHostPort(m.Listen)
+	if net.ParseIP(host).IsUnspecified() {
+		host = ""
+	}
+	if host = cmp.Or(m.Advertise, host); host == "" {
+		host = ownAddress(m.registrars)
+	}
+	if host == "" {
+		return &redoubt.Error{Op: "find this computer's IP address", Err: redoubt.ErrNotFound, Hint: "give the address with --advertise HOST"}
+	}
+	m.Advertise = net.JoinHostPort(host, cmp.Or(port, config.DefaultPort))
+	return nil
+}
+
+// ownAddress returns the local address that routes to the nodes, or else the first global one.
+func ownAddress(nodes []string) string {
+	for _, node := range nodes {
+		_, node = netmux.Split(node)
+		if c, err := net.DialTimeout("udp", node, 5*time.Second); err == nil { // asks for a route, and sends nothing
+			defer c.Close()
+			return c.LocalAddr().(*net.UDPAddr).IP.String()
+		}
+	}
+	all, _ := net.InterfaceAddrs()
+	for _, a := range all {
+		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
+			return n.IP.String()
+		}
+	}
+	return ""
+}
+
+// configuration returns the text of redoubtd.yaml.
+func (m *Member) configuration() []byte {
+	b := []byte("# Every key is explained in docs/reference/configuration.md.\n")
+	for _, kv := range [][2]string{{"name", m.Name}, {"advertise", m.Advertise}, {"listen", m.Listen}, {"data_dir", m.DataDir}, {"run_dir", m.RunDir}, {"identity", m.Identity}} {
+		if kv[1] != "" {
+			b = fmt.Appendf(b, "%s: %q\n", kv[0], kv[1])
+		}
+	}
+	switch {
+	case m.Role == pki.RoleSource, m.Role == pki.RoleRunner, m.Role == pki.RoleRelay:
+		b = fmt.Appendf(b, "%s:\n  targets:\n", m.Role)
+	case len(m.nodes) > 0:
+		b = append(b, "target:\n  join:\n"...)
+	default:
+		b = fmt.Appendf(b, "target:\n  bootstrap:\n    - {name: %q, address: %q}\n", m.Name, m.Advertise)
+	}
+	for _, relay := range m.Relays {
+		b = fmt.Appendf(b, "    - %q\n", netmux.RelayPrefix+relay)
+	}
+	for _, addr := range m.nodes {
+		if addr != m.Advertise {
+			b = fmt.Appendf(b, "    - %q\n", addr)
+		}
+	}
+	return b
+}
+
+// WriteConfig writes the configuration unless one exists, and returns what the daemon will load.
+func (m *Member) WriteConfig() (*config.Config, error) {
+	if !m.configured {
+		if err := errors.Join(vfs.MakeDir(vfs.OS, filepath.Dir(m.ConfigPath), 1), vfs.WriteOutput(m.ConfigPath, m.configuration(), 0o600, true)); err != nil {
+			return nil, err
+		}
+	}
+	return config.Load(m.ConfigPath)
+}
+
+// HasUnit reports whether systemd is running, and its unit would use this member's configuration.
+func (m *Member) HasUnit() bool {
+	_, err := os.Stat("/run/systemd/system")
+	return err == nil && m.ConfigPath == config.DefaultPath
+}
+
+// StartUnit enables and starts redoubtd. With reload, a running daemon loads its new key.
+func StartUnit(ctx context.Context, reload bool) error {
+	// For a node that runs as the user redoubt; without the package there is no such file.
+	_ = exec.CommandContext(ctx, "systemd-tmpfiles", "--create", "redoubt.conf").Run()
+	start := "start"
+	if reload {
+		start = "reload-or-restart"
+	}
+	for _, verb := range []string{"enable", start} {
+		if out, err := exec.CommandContext(ctx, "systemctl", verb, "redoubtd.service").CombinedOutput(); err != nil {
+			return &redoubt.Error{Op: "run systemctl " + verb, Object: "redoubtd", Err: fmt.Errorf("%w: %s", err, bytes.TrimSpace(out)), Hint: StartHint}
+		}
+	}
+	return nil
+}
