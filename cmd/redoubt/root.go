@@ -24,8 +24,11 @@ func newRoot(a *app) *cobra.Command {
 Write a recovery point (--at) as latest, latest-app (the newest application-consistent
 bookmark), latest-crash, an RFC 3339 time such as 2026-11-22T22:15:03.25Z, unix:NANOSECONDS,
 lsn:N, EPOCH:LSN or bookmark:NAME.`,
-		Args: cobra.ArbitraryArgs,
-		RunE: needsSubcommand,
+		Version:       thisVersion().Version,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Args:          cobra.ArbitraryArgs,
+		RunE:          needsSubcommand,
 	}
 	root.SetVersionTemplate(thisVersion().line())
 	f := root.PersistentFlags()
