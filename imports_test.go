@@ -33,6 +33,7 @@ var importTable = []importRule{
 	{"internal/document", []string{".", "cluster/catalog"}},
 	{"internal/groupspec", with(libraries, "cluster/catalog")},
 	{"internal/enrol", with(libraries, "cluster")},
+	{"internal/setup", with(libraries, "admin/v1", "cluster", "internal/config", "internal/enrol")},
 	{"internal/oracle", []string{"."}},
 	{"internal/vm", libraries},
 	{"internal/vm/move", with(libraries, "internal/vm", "admin")},

@@ -126,7 +126,7 @@ func TestOnlyTheExpectedFailureIsADetection(t *testing.T) {
 	}{
 		"the assertion":             {assertion + end, failed, true},
 		"a pass":                    {assertion + "--- PASS: TestX (1.00s)\n", nil, false},
-		"a wait that timed out":     {"    x_test.go:9: waited 45s for: the initial copy\n" + end, failed, false},
+		"a wait that timed out":     {"    x_test.go:9: timed out after 45s waiting for the first copy\n" + end, failed, false},
 		"the test binary timed out": {"panic: test timed out after 10m0s\n", failed, false},
 		"the text in a daemon log":  {"    x_test.go:9: ---- t1\n        msg=\"it has CHANGED\"\n" + end, failed, false},
 	} {

@@ -80,7 +80,7 @@ func TestEnrolment(t *testing.T) {
 	b.until(func() bool { return b.site.Call(b.ctx, t1, nil, "host", "approve", host.Name) == nil })
 	b.must(<-joined)
 	b.enrol(host, "join", token)
-	b.failsWith("another role")(b.setUp(host, "join", first["node_token"]))
+	b.failsWith("a different role")(b.setUp(host, "join", first["node_token"]))
 	for _, n := range b.site.Targets[1:] {
 		b.enrol(n, "join", first["node_token"])
 	}

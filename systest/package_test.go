@@ -38,7 +38,7 @@ func TestPackages(t *testing.T) {
 	disk := s.dial("/run/redoubt/web.sock")
 	stop := s.keepWriting(disk)
 	s.do("echo 'misspelt: key' >>/etc/redoubt/redoubtd.yaml")
-	s.says("dpkg -i /srv/new/*.deb", "the new one would not start")
+	s.says("dpkg -i /srv/new/*.deb", "the new version would not start")
 	s.runs("1.0.0")
 	s.do("sed -i /misspelt/d /etc/redoubt/redoubtd.yaml && dpkg -i /srv/new/*.deb")
 	s.runs("1.0.1")

@@ -78,7 +78,7 @@ nbd: {clients: [vm1]}
 
 	b.say(h, "group", "set", "db", "journal.max=256MiB")
 	for _, n := range []*site.Node{h, b.node} {
-		b.shows(n, "journal.max gold@1 16MiB deviation: it is 256MiB (set on the host)", "policy", "explain", "db")
+		b.shows(n, "journal.max gold@1 16MiB deviation: currently 256MiB (set on the host)", "policy", "explain", "db")
 	}
 
 	b.say(b.node, "policy", "put", b.file(strings.Replace(gold, "segment: 1MiB", "segment: 2MiB", 1)), "--replaces", "1")
@@ -218,7 +218,7 @@ func (b *policyBed) shows(n *site.Node, words string, args ...string) {
 
 func (b *policyBed) applied(groups, of int) {
 	b.Helper()
-	b.shows(b.node, fmt.Sprintf("as their policies say: %d of %d ", groups, of), "policy", "status")
+	b.shows(b.node, fmt.Sprintf("comply with their policies: %d of %d ", groups, of), "policy", "status")
 }
 
 // journals does not wait for the size: only for the host to answer.

@@ -71,7 +71,7 @@ func TestPushInstallation(t *testing.T) {
 	got = f.push(1, all)
 	got["off"].refused(t, "unreachable", "Connection refused")
 	got["full"].refused(t, "full", "/var/tmp has 0 MiB free")
-	got["old"].refused(t, "version", "it has version 1.0.0, not 1.0.1")
+	got["old"].refused(t, "version", "the host has Redoubt version 1.0.0, not 1.0.1")
 	f["full"].do("test ! -e /usr/bin/redoubt")
 	f["old"].says("! redoubt disk list | grep nbd && redoubt version", "redoubt 1.0.0 ")
 	for _, h := range hosts[3:] {

@@ -48,12 +48,12 @@ func TestEnrolmentThroughARelay(t *testing.T) {
 
 	enrol(t1, "site", "init")
 	token := b.token(t1, "--role", "relay", "--approved")
-	b.failsWith("a route of its own")(setUp(relay, "join", token, via))
+	b.failsWith("must reach the nodes directly")(setUp(relay, "join", token, via))
 	enrol(relay, "join", token)
 
 	token = b.token(t1, "--approved")
 	b.failsWith("NAME@HOST")(setUp(host, "join", token, "--relay", relay.Addr))
-	b.failsWith("relay/relay1 answers there")(setUp(host, "join", token, "--relay", "typo@"+relay.Addr))
+	b.failsWith("the relay at this address is relay/relay1")(setUp(host, "join", token, "--relay", "typo@"+relay.Addr))
 	enrol(host, "join", token, via)
 	ok(setUp(host, "join", token)) // by its configuration
 	ok(at(host, "renew", via))

@@ -286,7 +286,7 @@ func TestStartingOver(t *testing.T) {
 	for _, c := range []typed{{"t1", "redoubt site init"}, {"t2", "redoubt join NODE-TOKEN"}, {"t3", "redoubt join NODE-TOKEN"}} {
 		n, err := r.site.Node(c.machine)
 		r.must(err)
-		r.refuses(c, "it holds node "+n.Name+" of another site")
+		r.refuses(c, "the directory holds node "+n.Name+" of another site")
 		r.must(os.Rename(n.Dir+"/data", n.Dir+"/data.old"))
 		r.noteTokens(r.run(c)) // the refusal has not used the token up
 	}
@@ -297,7 +297,7 @@ func TestStartingOver(t *testing.T) {
 	rejoin := func() {
 		r.reinstallHost()
 		r.fill["TOKEN"] = strings.TrimSpace(r.run(typed{"t1", "redoubt token create --name host1"}))
-		r.shows(r.run(typed{"host1", "redoubt join TOKEN"}), "Group shop waits")
+		r.shows(r.run(typed{"host1", "redoubt join TOKEN"}), "Group shop is waiting")
 	}
 	adopt := typed{"host1", "redoubt group adopt shop /srv/images/data.img"}
 	rejoin()

@@ -100,7 +100,7 @@ func TestSeedMishaps(t *testing.T) {
 	stop := b.background()
 	older, file := b.exportSeed("older"), b.exportSeed("seed")
 	b.must(stop())
-	b.refusal(b.site.Source, "name a new file", "seed", "export", groupName, file)
+	b.refusal(b.site.Source, "choose a new file name", "seed", "export", groupName, file)
 	whole, err := os.ReadFile(file)
 	b.must(err)
 	damaged := slices.Clone(whole)

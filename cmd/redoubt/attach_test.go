@@ -9,12 +9,12 @@ import (
 
 // Who attaches a disk by hand learns how to mount it; scripts get the device alone.
 func TestAttachedDiskTellsMountOptions(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/reference/configuration.md")
+	doc, err := os.ReadFile("../../docs/guides/attach.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(doc), "  "+mountOptions+"  ") {
-		t.Errorf("docs/reference/configuration.md has other options than %s", mountOptions)
+	if !strings.Contains(string(doc), mountOptions) {
+		t.Errorf("docs/guides/attach.md has other options than %s", mountOptions)
 	}
 	for _, c := range []struct {
 		what   string

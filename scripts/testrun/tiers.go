@@ -153,7 +153,7 @@ var tiers = []*group{
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},
 		code: []string{
-			"internal/vm/", "cmd/redoubt/vm", "cmd/redoubt/machine", "internal/daemon/runner.go",
+			"internal/vm/", "cmd/redoubt/vm", "internal/daemon/runner.go",
 			"internal/daemon/service/home.go", "internal/daemon/service/runners.go", "internal/daemon/service/preflight", "blockdev/alone.go",
 			"packaging/libvirt/", "systest/virt/", "systest/vmbed_test.go", "systest/vmmovebed_test.go",
 			"systest/vmcorpus", "systest/testdata/machines/",
@@ -180,7 +180,7 @@ var tiers = []*group{
 		},
 		code: []string{
 			"packaging/package/", "packaging/redoubt", "packaging/target.conf", "scripts/package.sh",
-			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go",
+			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "internal/setup/",
 			"systest/boot/", "systest/boot_test.go", "systest/fleet_test.go", "Makefile",
 		},
 	},

@@ -35,5 +35,5 @@ test("screenshots", async ({ page, site }) => {
   await expect(await page.request.post("/redoubt.admin.v1.AdminService/StartPlan", { data: start })).toBeOK();
   await page.goto("/#/runs/webshop/1");
   await expect(page.getByRole("button", { name: "Confirm", exact: true })).toBeVisible();
-  await shoot("plan", "Does the shop answer?", 920);
+  await shoot("plan", "Does the shop respond?", 920);
 });
