@@ -199,7 +199,7 @@ func (d *drill) leave() {
 		d.run(c)
 		if strings.Contains(c.line, "group delete") {
 			d.refuses(forget, "the group still has recovery points")
-			d.shows(d.run(typed{"t1", "redoubt status"}), "to remove it: redoubt group unprotect shop --delete-points")
+			d.shows(d.run(typed{"t1", "redoubt status"}), "to remove the group, run redoubt group unprotect shop --delete-points")
 		}
 	}
 	d.imageIs(d.dir+"/srv/images/data.img", hashOf(d.image))
