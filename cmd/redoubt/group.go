@@ -33,7 +33,7 @@ func groupCommand(a *app) *cobra.Command {
 
 func printGroup(w io.Writer, n *adminv1.NodeInfo, g *adminv1.Group) {
 	fields(w,
-		"group", g.Id+" ("+g.Uuid+"), seen as "+g.Role,
+		"group", g.Id+" ("+g.Uuid+"), local role "+g.Role,
 		"state", g.State,
 		"health", g.GetHealth().GetLevel(),
 		"allowed now", strings.Join(g.AllowedOperations, ", "),
