@@ -15,18 +15,18 @@ import (
 func (s *Server) Adopt(h handover.Conn) error {
 	fail := func(err error, hint string) error {
 		h.End()
-		return &redoubt.Error{Op: "take over NBD connection to", Object: h.Export, Err: err, Hint: hint}
+		return &redoubt.Error{Op: "take over, after a restart, the NBD connection to", Object: h.Export, Err: err, Hint: hint}
 	}
 	s.mu.Lock()
 	e, ok := s.exports[h.Export]
 	s.mu.Unlock()
 	switch {
 	case h.FD < 0:
-		return fail(fmt.Errorf("its socket did not arrive: %w", redoubt.ErrNotFound), "is FileDescriptorStoreMax of the unit large enough?")
+		return fail(fmt.Errorf("the client's socket was not passed on to the new process: %w", redoubt.ErrNotFound), "check that FileDescriptorStoreMax in the systemd unit is large enough")
 	case !ok:
-		return fail(errNoExport, "the configuration has changed; the client must connect again")
+		return fail(errNoExport, "the configuration has changed; the NBD client must reconnect")
 	case e.Volume.Disk().Size != h.Size:
-		return fail(fmt.Errorf("the disk has %d bytes, the client knows %d: %w", e.Volume.Disk().Size, h.Size, redoubt.ErrState), "the client must connect again")
+		return fail(fmt.Errorf("the disk has %d bytes, but the NBD client expects %d: %w", e.Volume.Disk().Size, h.Size, redoubt.ErrState), "the NBD client must reconnect")
 	}
 	if err := plausible(h); err != nil {
 		return fail(err, "")
@@ -47,14 +47,14 @@ func plausible(h handover.Conn) error {
 	w := h.Write
 	if w == nil {
 		if len(h.Left) >= requestLen {
-			return fmt.Errorf("%d bytes are left of a request: %w", len(h.Left), redoubt.ErrCorrupt)
+			return fmt.Errorf("the state saved for the restart has too much unparsed request data (%d bytes): %w", len(h.Left), redoubt.ErrCorrupt)
 		}
 		return nil
 	}
 	// The length of a refused request may be anything.
 	inside := redoubt.Extent{Off: w.Off, Len: w.Left}.Within(h.Size) && w.Left <= MaxPayload
 	if w.Left == 0 || w.Errno == 0 && !inside || uint64(len(h.Left)) > pieceMax {
-		return fmt.Errorf("part write of %d bytes at %d, %d bytes are there: %w", w.Left, w.Off, len(h.Left), redoubt.ErrCorrupt)
+		return fmt.Errorf("the state saved for the restart has an invalid unfinished write (%d bytes at offset %d, %d bytes received): %w", w.Left, w.Off, len(h.Left), redoubt.ErrCorrupt)
 	}
 	return nil
 }
@@ -66,9 +66,9 @@ func (s *Server) adopt(nc net.Conn, e Export, h handover.Conn) error {
 	case s.closed || s.retiring:
 		return redoubt.ErrClosed
 	case s.between != nil || s.exports[e.Name].Era != e.Era:
-		return eraOver(e.Name, e.Era+" is over", "the client must connect again")
+		return eraOver(e.Name, "export generation "+e.Era+" has ended", "the NBD client must reconnect")
 	case s.admitted >= s.o.MaxConns:
-		return fmt.Errorf("%d connections are served: %w", s.admitted, redoubt.ErrState)
+		return fmt.Errorf("the limit of %d NBD connections is reached: %w", s.admitted, redoubt.ErrState)
 	}
 	c := &conn{srv: s, raw: nc, nc: nc, lobby: &lobby{}, export: e, admitted: true, structured: h.Structured, allocation: h.Allocation, taken: &h}
 	if who := guestOf(nc, e.Name); s.guests.enter(who, e.Era, true) == nil {

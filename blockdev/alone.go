@@ -29,7 +29,7 @@ func writers(path string) bool {
 	return errors.Is(err, unix.EAGAIN) && unix.Fstatfs(fd, &st) == nil && leaseTells(uint32(st.Type))
 }
 
-const lockedHint = "is another redoubtd, or an NBD server, using this image?"
+const lockedHint = "check whether another redoubtd or an NBD server is using this image"
 
 // locked reports whether another Image has the file at path. It does not open the file for
 // writing, which that Image would report as interference.
@@ -66,26 +66,26 @@ func (im *Image) alone(written bool) error {
 		return &redoubt.Error{Op: "open disk", Object: im.path, Hint: hint, Err: err}
 	}
 	if err := unix.Flock(im.fd, unix.LOCK_EX|unix.LOCK_NB); err != nil && !im.device {
-		return fail(fmt.Errorf("locked by another program: %w: %w", redoubt.ErrState, err), lockedHint)
+		return fail(fmt.Errorf("the image is locked by another program: %w: %w", redoubt.ErrState, err), lockedHint)
 	}
 	// Of the open file, so that it ends with it; length 0 is up to any end.
 	switch err := unix.FcntlFlock(uintptr(im.fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); {
 	case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EACCES):
-		return fail(fmt.Errorf("locked by another program: %w: %w", redoubt.ErrState, err),
-			"a virtual machine or a tool of QEMU uses it; shut that down, and give the machine the export in place of "+im.path)
+		return fail(fmt.Errorf("the image is locked by another program: %w: %w", redoubt.ErrState, err),
+			"a VM or a QEMU tool is using the image; stop it, and configure the VM to use Redoubt's NBD export instead of "+im.path)
 	case err != nil && !im.device:
-		return fail(err, "the file system must have locks")
+		return fail(err, "the file system of the image must support file locks")
 	}
 	if im.device {
 		return nil // O_EXCL has found the others
 	}
 	if dev := loopDevice(im.path); dev != "" {
-		return fail(fmt.Errorf("used through %s: %w", dev, redoubt.ErrState),
-			"unmount what is mounted from it, take its line out of /etc/fstab, and give the device back with: losetup -d "+dev+"; its users must go through the export instead")
+		return fail(fmt.Errorf("the image is in use through %s: %w", dev, redoubt.ErrState),
+			"unmount the loop device, remove its line from /etc/fstab, and detach it with: losetup -d "+dev+"; then use Redoubt's NBD export instead")
 	}
 	if written {
-		return fail(fmt.Errorf("another program has it open for writing: %w", redoubt.ErrState),
-			"end that program, or the mount; losetup and fuser "+im.path+" name it; its users must go through the export instead")
+		return fail(fmt.Errorf("another program has the image open for writing: %w", redoubt.ErrState),
+			"find the program or mount with losetup and fuser "+im.path+" and stop it; then use Redoubt's NBD export instead")
 	}
 	return nil
 }

@@ -102,7 +102,7 @@ func TestImageOfAVirtualMachine(t *testing.T) {
 			t.Fatal("qemu-storage-daemon does not serve")
 		}
 	}
-	refused(t, path, "virtual machine")
+	refused(t, path, "a VM or a QEMU tool")
 	vm.Process.Kill()
 	vm.Wait()
 

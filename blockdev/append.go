@@ -220,7 +220,7 @@ func changes(k redoubt.Kind, data int) bool {
 // that many bytes of data, fits its disk.
 func (g *Group) check(w *redoubt.Write, data int) error {
 	if !w.Kind.Valid() {
-		return &redoubt.Error{Op: "take write", Object: w.LSN.String(), Err: fmt.Errorf("%s: %w", w.Kind, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "accept the write", Object: w.LSN.String(), Err: fmt.Errorf("the record type is unknown (%s): %w", w.Kind, redoubt.ErrInvalid)}
 	}
 	if w.Kind.Shapes() {
 		return g.checkShape(w, data)
@@ -228,12 +228,12 @@ func (g *Group) check(w *redoubt.Write, data int) error {
 	if w.Kind == redoubt.KindBaseline || w.Kind == redoubt.KindBookmark {
 		return nil
 	}
-	if _, err := g.disk("take write", w.Disk, w.Extent); err != nil {
+	if _, err := g.disk("accept the write", w.Disk, w.Extent); err != nil {
 		return err
 	}
 	if (w.Kind == redoubt.KindWrite || data > 0) && uint64(data) != w.Extent.Len {
-		return &redoubt.Error{Op: "take write", Object: w.LSN.String(),
-			Err: fmt.Errorf("%d bytes for %s: %w", data, w.Extent, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "accept the write", Object: w.LSN.String(),
+			Err: fmt.Errorf("%d bytes of data do not match the disk range %s: %w", data, w.Extent, redoubt.ErrInvalid)}
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 		}
 	}
 	if o.Reconnect && o.Device == "" {
-		return "", &redoubt.Error{Op: "reconnect", Object: o.Export, Err: redoubt.ErrInvalid, Hint: "say which device has lost its connection"}
+		return "", &redoubt.Error{Op: "reconnect", Object: o.Export, Err: redoubt.ErrInvalid, Hint: "specify the NBD device that has lost its connection"}
 	}
 	k, err := dialKernel()
 	if err != nil {
@@ -82,7 +82,7 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 		if i == 0 {
 			first = got
 		} else if got.flags&flagMultiConn == 0 || got.size != first.size {
-			return "", &redoubt.Error{Op: "attach", Object: o.Export, Err: fmt.Errorf("server does not allow several connections: %w", redoubt.ErrInvalid)}
+			return "", &redoubt.Error{Op: "attach", Object: o.Export, Err: fmt.Errorf("the NBD server does not allow several connections: %w", redoubt.ErrInvalid)}
 		}
 		m.fds = append(m.fds, int(f.Fd()))
 	}
@@ -104,7 +104,7 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 		}
 	}
 	if m.index < 0 {
-		return "", &redoubt.Error{Op: "attach", Object: o.Export, Err: errors.New("the kernel did not say which device it chose")}
+		return "", &redoubt.Error{Op: "attach", Object: o.Export, Err: errors.New("the kernel did not report which NBD device it chose")}
 	}
 	return devicePath(m.index), nil
 }
@@ -138,7 +138,7 @@ func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 	}
 	nc, err := dial(ctx)
 	if err != nil {
-		return nil, agreed{}, &redoubt.Error{Op: "connect to export", Object: o.Export, Err: err, Hint: "is redoubtd running, and its NBD socket where you say?"}
+		return nil, agreed{}, &redoubt.Error{Op: "connect to export", Object: o.Export, Err: err, Hint: "check that redoubtd is running and that the path of its NBD socket is correct"}
 	}
 	defer nc.Close()
 	if t, ok := ctx.Deadline(); ok {
@@ -150,7 +150,7 @@ func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 	}
 	sock, ok := nc.(interface{ File() (*os.File, error) })
 	if !ok {
-		return nil, agreed{}, &redoubt.Error{Op: "attach", Object: o.Export, Err: fmt.Errorf("%T is no plain socket: %w", nc, redoubt.ErrInvalid)}
+		return nil, agreed{}, &redoubt.Error{Op: "attach", Object: o.Export, Err: fmt.Errorf("the kernel needs a plain socket, but the connection is a %T: %w", nc, redoubt.ErrInvalid)}
 	}
 	f, err := sock.File()
 	return f, got, err
@@ -162,8 +162,8 @@ func Detach(dev string) error {
 	return withDevice(dev, func(k *kernel, index int) error {
 		f, err := os.OpenFile(dev, os.O_RDWR|unix.O_EXCL, 0)
 		if errors.Is(err, unix.EBUSY) {
-			return &redoubt.Error{Op: "detach", Object: dev, Err: fmt.Errorf("it is in use: %w", redoubt.ErrState),
-				Hint: "unmount what is mounted from it first; --force takes it from its users, and what they have not synced is lost"}
+			return &redoubt.Error{Op: "detach", Object: dev, Err: fmt.Errorf("the device is in use: %w", redoubt.ErrState),
+				Hint: "unmount the device first; --force detaches it while it is in use, and writes that were not synced are lost"}
 		}
 		if err != nil {
 			return k.disconnect(index) // says more
@@ -171,7 +171,7 @@ func Detach(dev string) error {
 		defer f.Close() // later, so that nobody mounts it meanwhile
 		if err := f.Sync(); err != nil {
 			return &redoubt.Error{Op: "detach", Object: dev, Err: err,
-				Hint: "what was written last cannot be written out: connect it again with redoubt disk attach --reconnect, or give it up with --force"}
+				Hint: "the latest writes cannot be flushed; reconnect the device with redoubt disk attach --reconnect, or discard them with --force"}
 		}
 		return k.disconnect(index)
 	})

@@ -147,7 +147,7 @@ func (c *conn) parse() error {
 		}
 		req, ok := parseRequest(c.in.b[c.r:])
 		if !ok {
-			return fmt.Errorf("request without the magic number, %#x: %w", c.in.b[c.r:c.r+4], redoubt.ErrInvalid)
+			return fmt.Errorf("the NBD request has the wrong magic number %#x: %w", c.in.b[c.r:c.r+4], redoubt.ErrInvalid)
 		}
 		c.r += requestLen
 		req.at = c.now

@@ -215,7 +215,7 @@ func TestCrowd(t *testing.T) {
 	if limit := int64(crowdDeaf(n))*(2<<20) + int64(n)*(64<<10); mem1-mem0 > limit {
 		t.Errorf("%d MiB more memory, want at most %d MiB", (mem1-mem0)>>20, limit>>20)
 	}
-	eventually(t, "the deaf are thrown out", func() bool { return sv.log.has("does not take its answers") })
+	eventually(t, "the deaf are thrown out", func() bool { return sv.log.has("has stopped reading replies") })
 	eventually(t, "the others rest", func() bool { return memory()-mem0 < int64(n)*(24<<10)+16<<20 })
 	t.Logf("afterwards: memory +%d MiB, %d connections", (memory()-mem0)>>20, sv.s.Conns())
 	cmd.Process.Kill()

@@ -32,7 +32,7 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 	}
 	if hello.OldstyleMagic != protocol.NEGOTIATION_MAGIC_OLDSTYLE || hello.OptionMagic != protocol.NEGOTIATION_MAGIC_OPTION ||
 		hello.HandshakeFlags&protocol.NEGOTIATION_HANDSHAKE_FLAG_FIXED_NEWSTYLE == 0 {
-		return fail(fmt.Errorf("not an NBD server of the fixed newstyle kind: %w", redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the server does not support NBD with the fixed newstyle handshake: %w", redoubt.ErrInvalid))
 	}
 	b := binary.BigEndian.AppendUint32(nil, uint32(hello.HandshakeFlags&(protocol.NEGOTIATION_HANDSHAKE_FLAG_FIXED_NEWSTYLE|handshakeNoZeroes)))
 	b, _ = binary.Append(b, binary.BigEndian, protocol.NegotiationOptionHeader{OptionMagic: protocol.NEGOTIATION_MAGIC_OPTION,
@@ -52,7 +52,7 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 			return fail(err)
 		}
 		if h.ReplyMagic != protocol.NEGOTIATION_MAGIC_REPLY || h.Length > maxOption {
-			return fail(fmt.Errorf("bad reply: %w", redoubt.ErrInvalid))
+			return fail(fmt.Errorf("the NBD server sent a malformed reply: %w", redoubt.ErrInvalid))
 		}
 		data := make([]byte, h.Length)
 		if _, err := io.ReadFull(nc, data); err != nil {
@@ -66,7 +66,7 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 		case h.Type == protocol.NEGOTIATION_TYPE_REPLY_ERR_UNKNOWN:
 			return fail(redoubt.ErrNotFound)
 		default:
-			return fail(fmt.Errorf("refused with %#x %.200q: %w", h.Type, data, redoubt.ErrInvalid))
+			return fail(fmt.Errorf("the NBD server refused with error %#x %.200q: %w", h.Type, data, redoubt.ErrInvalid))
 		}
 	}
 }

@@ -46,8 +46,8 @@ func (s *Server) Begin(era func(export string) string, change func()) {
 		if _, ok := next[c.export.Name]; ok {
 			gone = append(gone, c)
 			if c.joined && c.who.PID == 0 {
-				c.complain("NBD client sent away: another writer follows", "export", c.export.Name, "era", c.export.Era,
-					"hint", "stop it: it cannot be told from a new client when it connects again by itself")
+				c.complain("disconnecting an NBD client, because the disk gets a different writer", "export", c.export.Name, "era", c.export.Era,
+					"hint", "stop the client: if it reconnects automatically, redoubtd cannot distinguish it from a new client")
 			}
 			c.sendAway()
 		}
@@ -99,7 +99,7 @@ func (s *Server) take(c *conn, name, era string) error {
 			case !ok:
 				return &redoubt.Error{Op: "find export", Object: name, Err: errNoExport}
 			case era != "" && era != e.Era:
-				return eraOver(name, fmt.Sprintf("%s is over, this is %s", era, e.Era), "unmount what used it, and connect to "+name+" again")
+				return eraOver(name, fmt.Sprintf("export generation %s has ended; the current one is %s", era, e.Era), "unmount any file system on the disk, and connect to "+name+" again")
 			}
 			c.export = e
 			return nil

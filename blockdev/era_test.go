@@ -52,10 +52,10 @@ func TestNoClientSeesTwoEras(t *testing.T) {
 	if !old.ended() {
 		t.Fatal("a connection goes on in another era")
 	}
-	if _, err := sv.try(t, "d1"); err == nil || !strings.Contains(err.Error(), "connected in one") {
+	if _, err := sv.try(t, "d1"); err == nil || !strings.Contains(err.Error(), "connected in export generation one") {
 		t.Errorf("a program that lost its connection to another era is served again: %v", err)
 	}
-	if _, err := sv.try(t, "d1@one"); err == nil || !strings.Contains(err.Error(), "one is over") {
+	if _, err := sv.try(t, "d1@one"); err == nil || !strings.Contains(err.Error(), "one has ended") {
 		t.Errorf("the era that is over: %v", err)
 	}
 	if out, err := exec.Command("nbdinfo", "--size", "nbd+unix:///d1?socket="+sv.sock).CombinedOutput(); err != nil && !errors.Is(err, exec.ErrNotFound) {

@@ -49,8 +49,8 @@ func (im *Image) CheckRaw() error {
 			return err
 		}
 		if bytes.Equal(got, []byte(f.magic)) {
-			return &redoubt.Error{Op: "open disk", Object: im.path, Err: fmt.Errorf("it holds a disk in the format %s, not the disk's own bytes: %w", f.name, redoubt.ErrInvalid),
-				Hint: fmt.Sprintf("make a raw image of it: qemu-img convert -f %s -O raw %s NEW; if it is one, and its content only looks so, say format: raw in the disk's configuration, or --raw", f.qemu, im.path)}
+			return &redoubt.Error{Op: "open disk", Object: im.path, Err: fmt.Errorf("the image is in %s format, but Redoubt needs a raw image: %w", f.name, redoubt.ErrInvalid),
+				Hint: fmt.Sprintf("convert the image with: qemu-img convert -f %s -O raw %s NEW; if it is already raw and only looks like this format, set format: raw in the disk's configuration, or use --raw", f.qemu, im.path)}
 		}
 	}
 	return nil

@@ -168,14 +168,14 @@ func checkMember(m Member, known []*Volume) error {
 	}
 	switch size := m.Backing.Size(); {
 	case m.Disk.ID == 0 || slices.ContainsFunc(known, func(v *Volume) bool { return v.disk.info.ID == m.Disk.ID }):
-		return fail(fmt.Errorf("disk id %d is 0 or used twice: %w", m.Disk.ID, redoubt.ErrInvalid), "")
+		return fail(fmt.Errorf("disk number %d is 0 or used twice: %w", m.Disk.ID, redoubt.ErrInvalid), "")
 	case size != m.Disk.Size || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize:
-		return fail(fmt.Errorf("its backing has %d bytes, the disk %d: %w", size, m.Disk.Size, redoubt.ErrState),
-			"a protected disk cannot be resized behind Redoubt's back")
+		return fail(fmt.Errorf("the image has %d bytes, but the protected disk has %d: %w", size, m.Disk.Size, redoubt.ErrState),
+			"a protected disk must not be resized outside Redoubt")
 	}
 	for _, v := range known {
 		if v.disk.info.Name == m.Disk.Name {
-			return fail(fmt.Errorf("name used twice: %w", redoubt.ErrInvalid), "")
+			return fail(fmt.Errorf("the disk name is used twice: %w", redoubt.ErrInvalid), "")
 		}
 	}
 	return nil
@@ -248,7 +248,7 @@ func (g *Group) fail(op string, err error) {
 		hint = cmp.Or(redoubt.Hint(err), hint)
 	}
 	g.failed = &redoubt.Error{Op: op, Err: fmt.Errorf("%w: %w", redoubt.ErrFailed, err), Hint: hint}
-	g.log.Error("group failed; no write succeeds until it is opened again", "op", op, "err", err)
+	g.log.Error("the group has failed; all writes fail until it is reopened", "op", op, "err", err)
 	g.wake()
 }
 

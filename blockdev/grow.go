@@ -13,7 +13,7 @@ import (
 func (g *Group) checkShape(w *redoubt.Write, data int) error {
 	d, size := g.byID(w.Disk), w.Extent.Off
 	if w.Disk == 0 || d == nil && w.Kind != redoubt.KindLeave || w.Extent.Len != 0 || data > 0 || size == 0 || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize {
-		return &redoubt.Error{Op: "take " + w.Kind.String(), Object: w.LSN.String(), Err: fmt.Errorf("disk %d to %d bytes: %w", w.Disk, size, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "apply the " + w.Kind.String() + " record", Object: w.LSN.String(), Err: fmt.Errorf("the change of disk %d, with a size of %d bytes, is not valid: %w", w.Disk, size, redoubt.ErrInvalid)}
 	}
 	return nil
 }
@@ -37,7 +37,7 @@ func (g *Group) MakeRoom(id redoubt.DiskID, size uint64) error {
 	}
 	im, ok := g.byID(id).backing.(*Image)
 	if !ok || im.device {
-		return fmt.Errorf("its device has only %d bytes", room)
+		return fmt.Errorf("the disk's block device has only %d bytes", room)
 	}
 	if err := im.use("enlarge disk"); err != nil {
 		return err
@@ -54,7 +54,7 @@ func (g *Group) resizer(id redoubt.DiskID) (resizer, error) {
 	if r, ok := d.backing.(resizer); ok {
 		return r, nil
 	}
-	return nil, &redoubt.Error{Op: "grow disk", Object: d.info.Name, Err: redoubt.ErrState, Hint: "only disks at the source grow"}
+	return nil, &redoubt.Error{Op: "grow disk", Object: d.info.Name, Err: redoubt.ErrState, Hint: "disks can be enlarged only on the protected host"}
 }
 
 // Grow makes a disk larger and discards what its backing holds in the new range: a resize
@@ -95,7 +95,7 @@ func (g *Group) Resize(id redoubt.DiskID, from, to uint64, done func() error) er
 	}
 	d := g.byID(id)
 	if from > to || to > redoubt.MaxDiskSize || to%redoubt.SectorSize != 0 {
-		return &redoubt.Error{Op: "grow disk", Object: d.info.Name, Err: fmt.Errorf("from %d to %d bytes: %w", from, to, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "grow disk", Object: d.info.Name, Err: fmt.Errorf("a disk cannot be resized from %d to %d bytes: %w", from, to, redoubt.ErrInvalid)}
 	}
 	if err := r.Resize(to); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (g *Group) BackingData(id redoubt.DiskID, e redoubt.Extent) (data []redoubt
 // what no history holds. Clients may not write, and nobody replicates meanwhile.
 // It is durable on return.
 func (g *Group) Blank(ctx context.Context, id redoubt.DiskID, from uint64) error {
-	d, err := g.disk("blank disk", id, redoubt.Extent{Off: from})
+	d, err := g.disk("zero the end of disk", id, redoubt.Extent{Off: from})
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (g *Group) Blank(ctx context.Context, id redoubt.DiskID, from uint64) error
 		err = d.backing.Sync()
 	}
 	if err != nil {
-		g.fail("blank disk "+d.info.Name, err)
+		g.fail("zero the end of disk "+d.info.Name, err)
 	}
 	return err
 }

@@ -66,7 +66,7 @@ func openGuests(path string, log *slog.Logger) *guests {
 		err = json.Unmarshal(b, &f)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("it is not known which programs were connected before", "file", path, "err", err)
+		log.Warn("cannot read the list of NBD clients that were connected before the restart", "file", path, "err", err)
 	}
 	if f.Boot == bootID() {
 		for _, e := range f.Guests {
@@ -87,8 +87,8 @@ func (g *guests) enter(who guest, era string, named bool) error {
 	v := g.seen[who]
 	if v != nil && v.Era != era {
 		if !named && who.alive() {
-			return eraOver(who.Export, fmt.Sprintf("%s was connected in %s, which is over, and may hold what it knew of the disk then", who, v.Era),
-				"stop or unmount what uses the disk, and restart that program; one that keeps nothing connects to "+who.Export+eraSign)
+			return eraOver(who.Export, fmt.Sprintf("%s was connected in export generation %s, which has ended, and may have outdated disk contents in its cache", who, v.Era),
+				"stop or unmount everything that uses the disk, and restart that program; a program that caches nothing can connect to "+who.Export+eraSign)
 		}
 		v = nil
 	}
@@ -137,7 +137,7 @@ func (g *guests) save() {
 		err = os.Rename(g.path+".new", g.path)
 	}
 	if err != nil {
-		g.log.Warn("which programs are connected will not be known after a restart", "file", g.path, "err", err)
+		g.log.Warn("cannot save the list of connected NBD clients; they will not be recognised after a restart", "file", g.path, "err", err)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // errLeft means that the client ended the handshake in an orderly way.
-var errLeft = errors.New("client left")
+var errLeft = errors.New("the NBD client disconnected")
 
 // contextAllocation is the one meta context that is served; its id is 1.
 const (
@@ -48,7 +48,7 @@ func (c *conn) handshake() error {
 	}
 	known := uint32(protocol.NEGOTIATION_HANDSHAKE_FLAG_FIXED_NEWSTYLE | handshakeNoZeroes)
 	if flags&^known != 0 {
-		return fmt.Errorf("unknown client flags %#x: %w", flags, redoubt.ErrInvalid)
+		return fmt.Errorf("the NBD client sent the unknown flags %#x: %w", flags, redoubt.ErrInvalid)
 	}
 	noZeroes := flags&uint32(handshakeNoZeroes) != 0
 	for range maxOptions {
@@ -82,7 +82,7 @@ func (c *conn) handshake() error {
 			}
 		}
 	}
-	return fmt.Errorf("more than %d options: %w", maxOptions, redoubt.ErrInvalid)
+	return fmt.Errorf("the NBD client sent more than %d options: %w", maxOptions, redoubt.ErrInvalid)
 }
 
 // readOption returns the next option; data is nil if it was too long and skipped.
@@ -93,9 +93,9 @@ func (c *conn) readOption() (id uint32, data []byte, err error) {
 	}
 	switch {
 	case h.OptionMagic != protocol.NEGOTIATION_MAGIC_OPTION:
-		return 0, nil, fmt.Errorf("option has magic %#x: %w", h.OptionMagic, redoubt.ErrInvalid)
+		return 0, nil, fmt.Errorf("an NBD option has the wrong magic number %#x: %w", h.OptionMagic, redoubt.ErrInvalid)
 	case h.Length > maxSkip:
-		return 0, nil, fmt.Errorf("option of %d bytes: %w", h.Length, redoubt.ErrInvalid)
+		return 0, nil, fmt.Errorf("an NBD option is too large (%d bytes): %w", h.Length, redoubt.ErrInvalid)
 	case h.Length > maxOption:
 		_, err := io.CopyN(io.Discard, c.nc, int64(h.Length))
 		return h.ID, nil, err
@@ -113,9 +113,9 @@ func (c *conn) option(id uint32, data []byte, noZeroes bool) (out []byte, next s
 	invalid := reply(id, repErrInvalid)
 	if c.tooEarly(id) {
 		if id == optExportName { // has no error reply
-			return nil, leave, &redoubt.Error{Op: "choose export", Hint: "use nbds:// and a client certificate", Err: fmt.Errorf("without TLS: %w", redoubt.ErrDenied)}
+			return nil, leave, &redoubt.Error{Op: "choose export", Hint: "use nbds:// and a client certificate", Err: fmt.Errorf("the NBD client did not start TLS: %w", redoubt.ErrDenied)}
 		}
-		return reply(id, repErrTLS, []byte("TLS first: use STARTTLS, nbds://")), more, nil
+		return reply(id, repErrTLS, []byte("TLS is required: use STARTTLS (nbds://)")), more, nil
 	}
 	switch id {
 	case optExportName:

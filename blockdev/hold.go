@@ -28,13 +28,13 @@ type Hold struct {
 // wait and have no answer.
 func (g *Group) Hold(limit time.Duration) (*Hold, error) {
 	if limit <= 0 || limit > MaxHold {
-		return nil, &redoubt.Error{Op: "hold writes", Object: limit.String(), Err: redoubt.ErrInvalid, Hint: "more than 0, at most " + MaxHold.String()}
+		return nil, &redoubt.Error{Op: "pause writes for", Object: limit.String(), Err: redoubt.ErrInvalid, Hint: "the pause must be longer than 0 and at most " + MaxHold.String()}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case g.closed:
-		return nil, &redoubt.Error{Op: "hold writes", Err: redoubt.ErrClosed}
+		return nil, &redoubt.Error{Op: "pause writes", Err: redoubt.ErrClosed}
 	case g.failed != nil:
 		return nil, g.failed
 	}
@@ -60,8 +60,8 @@ func (h *Hold) Check() error {
 	if !h.over.Load() {
 		return nil
 	}
-	return &redoubt.Error{Op: "hold writes", Err: fmt.Errorf("the limit of %s is over: %w", h.limit, redoubt.ErrUnavailable),
-		Hint: "the writes went on; try again when hosts and network are less busy"}
+	return &redoubt.Error{Op: "pause writes", Err: fmt.Errorf("writes were paused for longer than the limit of %s: %w", h.limit, redoubt.ErrUnavailable),
+		Hint: "writes have resumed; try again when the hosts and the network are less busy"}
 }
 
 // end reports whether it was this call that ended the hold.

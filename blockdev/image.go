@@ -45,7 +45,7 @@ func OpenImage(path string, wantSize uint64) (*Image, error) {
 		return nil, err
 	}
 	if !device && locked(path) {
-		return fail(fmt.Errorf("locked by another program: %w: %w", redoubt.ErrState, unix.EWOULDBLOCK), lockedHint)
+		return fail(fmt.Errorf("the image is locked by another program: %w: %w", redoubt.ErrState, unix.EWOULDBLOCK), lockedHint)
 	}
 	written := !device && writers(path)
 	flags := os.O_RDWR
@@ -54,7 +54,7 @@ func OpenImage(path string, wantSize uint64) (*Image, error) {
 	}
 	f, err := os.OpenFile(path, flags, 0)
 	if errors.Is(err, unix.EBUSY) {
-		return fail(fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device is mounted or used by another program; its users must go through the export instead")
+		return fail(fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device is mounted or used by another program; stop that, and use Redoubt's NBD export instead")
 	}
 	if err != nil {
 		return fail(err, "")
@@ -81,7 +81,7 @@ func (im *Image) claim(wantSize uint64, written bool) error {
 			return fail(err, "")
 		}
 		if ro != 0 { // opening it for writing succeeds all the same
-			return fail(fmt.Errorf("the device is read-only: %w", redoubt.ErrInvalid), "make it writable first, with blockdev --setrw or at its storage")
+			return fail(fmt.Errorf("the device is read-only: %w", redoubt.ErrInvalid), "make the device writable with blockdev --setrw, or on its storage system")
 		}
 	}
 	size, err := im.measure()
@@ -94,9 +94,9 @@ func (im *Image) claim(wantSize uint64, written bool) error {
 		if err := im.CheckRaw(); err != nil {
 			return err // another size would not mend it
 		}
-		return fail(fmt.Errorf("size %d bytes: %w", size, redoubt.ErrInvalid), fmt.Sprintf("the size must be a multiple of %d, up to %d", redoubt.SectorSize, uint64(redoubt.MaxDiskSize)))
+		return fail(fmt.Errorf("an image size of %d bytes is not supported: %w", size, redoubt.ErrInvalid), fmt.Sprintf("the size must be a multiple of %d, up to %d", redoubt.SectorSize, uint64(redoubt.MaxDiskSize)))
 	case wantSize != 0 && wantSize != size:
-		return fail(fmt.Errorf("size is %d bytes, expected %d: %w", size, wantSize, redoubt.ErrState), "the image was resized or replaced behind Redoubt's back")
+		return fail(fmt.Errorf("the image's size is %d bytes, expected %d: %w", size, wantSize, redoubt.ErrState), "the image was resized or replaced outside Redoubt")
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (im *Image) measure() (uint64, error) {
 // Sector returns the size in bytes of the device's logical sectors if it is not
 // redoubt.SectorSize; else, and for a file, 0.
 func (im *Image) Sector() uint32 {
-	if !im.device || im.use("look at disk") != nil {
+	if !im.device || im.use("inspect disk") != nil {
 		return 0
 	}
 	defer im.life.RUnlock()
@@ -140,7 +140,7 @@ func (im *Image) Size() uint64 { return im.size.Load() }
 // Measure returns the size in bytes that the file or device has at present; it
 // may have grown since it was opened.
 func (im *Image) Measure() (uint64, error) {
-	if err := im.use("measure disk"); err != nil {
+	if err := im.use("get the size of disk"); err != nil {
 		return 0, err
 	}
 	defer im.life.RUnlock()
@@ -155,7 +155,7 @@ func (im *Image) Resize(size uint64) error {
 		return err
 	}
 	if size > have || size%redoubt.SectorSize != 0 {
-		return &redoubt.Error{Op: "resize disk", Object: im.path, Err: fmt.Errorf("%d of %d bytes: %w", size, have, redoubt.ErrInvalid), Hint: "enlarge the image or device first"}
+		return &redoubt.Error{Op: "resize disk", Object: im.path, Err: fmt.Errorf("the new size of %d bytes is not a whole number of sectors, or exceeds the image's %d bytes: %w", size, have, redoubt.ErrInvalid), Hint: "enlarge the image or device first"}
 	}
 	im.size.Store(size)
 	return nil
@@ -198,7 +198,7 @@ func (im *Image) readError(err error) error {
 		err = fmt.Errorf("unexpected end of the image: %w", redoubt.ErrCorrupt)
 		if have, e := im.measure(); e == nil && have < im.Size() {
 			err = fmt.Errorf("the image was truncated from %d to %d bytes: %w", im.Size(), have, redoubt.ErrCorrupt)
-			hint = "the data that was cut off is only at the secondary now; redoubt status shows how to recover"
+			hint = "the truncated data now exists only at the secondary site; redoubt status shows how to recover it"
 		}
 	}
 	return &redoubt.Error{Op: "read disk", Object: im.path, Err: err, Hint: hint}
@@ -229,7 +229,7 @@ func (im *Image) Prefetch(e redoubt.Extent) {
 
 // WriteAt writes p at off.
 func (im *Image) WriteAt(p []byte, off uint64) error {
-	if err := im.use("write disk"); err != nil {
+	if err := im.use("write to disk"); err != nil {
 		return err
 	}
 	defer im.life.RUnlock()
@@ -245,7 +245,7 @@ func (im *Image) writeAt(fd int, p []byte, off uint64) error {
 			continue
 		}
 		if err != nil {
-			return &redoubt.Error{Op: "write disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "write to disk", Object: im.path, Err: err}
 		}
 		p, off = p[n:], off+uint64(n)
 	}
@@ -255,7 +255,7 @@ func (im *Image) writeAt(fd int, p []byte, off uint64) error {
 // WritevAt writes bufs, at most 1024 of them, one after the other at off. It
 // may change the slice bufs.
 func (im *Image) WritevAt(bufs [][]byte, off uint64) error {
-	if err := im.use("write disk"); err != nil {
+	if err := im.use("write to disk"); err != nil {
 		return err
 	}
 	defer im.life.RUnlock()
@@ -267,7 +267,7 @@ func (im *Image) WritevAt(bufs [][]byte, off uint64) error {
 			continue
 		}
 		if err != nil {
-			return &redoubt.Error{Op: "write disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "write to disk", Object: im.path, Err: err}
 		}
 		off += uint64(n)
 		for len(bufs) > 0 && n >= len(bufs[0]) {

@@ -16,7 +16,7 @@ func (im *Image) NextData(from uint64) (redoubt.Extent, bool) {
 		return redoubt.Extent{}, false
 	}
 	rest := redoubt.Extent{Off: from, Len: im.size.Load() - from}
-	if im.noSeek.Load() || im.use("map disk") != nil {
+	if im.noSeek.Load() || im.use("find the allocated ranges of disk") != nil {
 		return rest, true
 	}
 	defer im.life.RUnlock()

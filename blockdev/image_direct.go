@@ -21,7 +21,7 @@ type directFile struct {
 // prefersDirect implements directWriter. Pages that the cache has cost nothing but
 // the copy, and somebody may read them again. Linux tells which these are since 6.5.
 func (im *Image) prefersDirect(e redoubt.Extent) bool {
-	if im.use("look at disk") != nil {
+	if im.use("inspect disk") != nil {
 		return false
 	}
 	defer im.life.RUnlock()
@@ -56,7 +56,7 @@ func (im *Image) coherent() bool {
 
 // writeDirect implements directWriter.
 func (im *Image) writeDirect(p []byte, off uint64) error {
-	if err := im.use("write disk"); err != nil {
+	if err := im.use("write to disk"); err != nil {
 		return err
 	}
 	defer im.life.RUnlock()
@@ -65,7 +65,7 @@ func (im *Image) writeDirect(p []byte, off uint64) error {
 	err := im.writeAt(im.direct.fd, p, off)
 	if errors.Is(err, unix.EINVAL) { // it wants another alignment
 		im.direct.usable.Store(false)
-		return &redoubt.Error{Op: "write disk directly", Object: im.path, Err: errors.ErrUnsupported}
+		return &redoubt.Error{Op: "write with direct I/O to disk", Object: im.path, Err: errors.ErrUnsupported}
 	}
 	return err
 }

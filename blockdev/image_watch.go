@@ -73,12 +73,12 @@ func (im *Image) Watch(m *Monitor) error {
 	defer im.life.Unlock()
 	size, err := im.measure()
 	if err != nil {
-		return &redoubt.Error{Op: "watch disk", Object: im.path, Err: err}
+		return &redoubt.Error{Op: "detect writes by other programs to disk", Object: im.path, Err: err}
 	}
 	im.watch, w.largest = w, size
 	w.takeStamp()
 	if w.events, err = m.subscribe(im.fd); err != nil {
-		return &redoubt.Error{Op: "watch disk", Object: im.path, Err: fmt.Errorf("%w: %w", errors.ErrUnsupported, err),
+		return &redoubt.Error{Op: "detect writes by other programs to disk", Object: im.path, Err: fmt.Errorf("%w: %w", errors.ErrUnsupported, err),
 			Hint: "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches"}
 	}
 	w.renewBudget(false)
@@ -198,7 +198,7 @@ func (w *imageWatch) beginSync() (done func()) {
 
 // writesPaused implements pauser.
 func (im *Image) writesPaused() {
-	if im.use("look at disk") != nil {
+	if im.use("inspect disk") != nil {
 		return
 	}
 	defer im.life.RUnlock()

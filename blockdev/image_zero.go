@@ -24,7 +24,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 	if e.Empty() {
 		return nil
 	}
-	if err := im.use("zero disk"); err != nil {
+	if err := im.use("zero a range of disk"); err != nil {
 		return err
 	}
 	defer im.life.RUnlock()
@@ -36,7 +36,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 			return nil
 		}
 		if !cannot(err) {
-			return &redoubt.Error{Op: "punch disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "discard a range of disk", Object: im.path, Err: err}
 		}
 		if !once(err) {
 			im.noPunch.Store(true)
@@ -48,7 +48,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 			return nil
 		}
 		if !cannot(err) {
-			return &redoubt.Error{Op: "zero disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "zero a range of disk", Object: im.path, Err: err}
 		}
 		if !once(err) {
 			im.noZero.Store(true)
@@ -69,7 +69,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 // free, as mkfs and fstrim do, would have all of that written.
 func (im *Image) ZeroesFast() bool {
 	var st unix.Stat_t
-	if !im.device || im.use("look at disk") != nil {
+	if !im.device || im.use("inspect disk") != nil {
 		return true
 	}
 	defer im.life.RUnlock()

@@ -23,8 +23,8 @@ type kernel struct {
 
 func dialKernel() (*kernel, error) {
 	unavailable := func(err error) error {
-		return &redoubt.Error{Op: "reach the kernel's NBD", Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err),
-			Hint: "this kernel has no NBD driver loaded: try \"modprobe nbd\"; without it use the export's socket directly (qemu, nbdfuse, libnbd)"}
+		return &redoubt.Error{Op: "use the kernel's NBD driver", Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err),
+			Hint: "the kernel's NBD driver is not loaded; run \"modprobe nbd\", or use the export's socket directly with qemu, nbdfuse or libnbd"}
 	}
 	nl, err := genetlink.Dial(nil)
 	if err != nil {
@@ -60,10 +60,10 @@ func (k *kernel) reconnect(m connectMessage, size uint64, warn func(string)) err
 	dev := devicePath(m.index)
 	was, err := readAttached(m.index)
 	if err != nil {
-		return &redoubt.Error{Op: "reconnect", Object: dev, Err: err, Hint: "redoubt disk attach without --reconnect attaches it"}
+		return &redoubt.Error{Op: "reconnect", Object: dev, Err: err, Hint: "to attach the device, run redoubt disk attach without --reconnect"}
 	}
 	if err := was.same(m.backend, size); err != nil {
-		return &redoubt.Error{Op: "reconnect", Object: dev, Err: err, Hint: "what is mounted from the device would be written to another disk: name its own, or unmount it, detach it and attach this one again"}
+		return &redoubt.Error{Op: "reconnect", Object: dev, Err: err, Hint: "a file system mounted from the device would write to another disk; specify the disk that the device was attached to, or unmount and detach the device and then attach this disk"}
 	}
 	if doubt := was.doubt(); doubt != "" && warn != nil {
 		warn(dev + ": " + doubt)
@@ -92,7 +92,7 @@ func readAttached(index int) (a attachedDevice, err error) {
 		return a, err
 	}
 	if sectors == 0 {
-		return a, fmt.Errorf("it is not attached: %w", redoubt.ErrState)
+		return a, fmt.Errorf("the device is not attached: %w", redoubt.ErrState)
 	}
 	a.size = sectors * redoubt.SectorSize
 	b, err = os.ReadFile(sys + "/backend")
@@ -109,9 +109,9 @@ func readAttached(index int) (a attachedDevice, err error) {
 func (a attachedDevice) same(backend string, size uint64) error {
 	switch {
 	case a.backend != "" && a.backend != backend:
-		return fmt.Errorf("it was attached to %q, and this is %q: %w", a.backend, backend, redoubt.ErrState)
+		return fmt.Errorf("the device was attached to %q, not to %q: %w", a.backend, backend, redoubt.ErrState)
 	case size < a.size, size > a.size && a.backend == "":
-		return fmt.Errorf("it was attached to a disk of %d bytes, and this one has %d: %w", a.size, size, redoubt.ErrState)
+		return fmt.Errorf("the device was attached to a disk of %d bytes, but this disk has %d: %w", a.size, size, redoubt.ErrState)
 	}
 	return nil
 }
@@ -121,8 +121,8 @@ func (a attachedDevice) doubt() string {
 	if a.backend != "" {
 		return ""
 	}
-	return "the kernel does not know which disk it was attached to, so only the size was compared: if this is another disk, " +
-		"or there was a failover since, what is mounted from the device damages it; then redoubt disk detach --force, and attach it again"
+	return "the kernel does not know which disk the device was attached to, so only the size was compared; if this is another disk, " +
+		"or there has been a failover since, a mounted file system will corrupt the disk: in that case run redoubt disk detach --force and attach the disk again"
 }
 
 // KernelDevices lists the kernel's NBD devices.
@@ -154,11 +154,11 @@ func kernelError(op, dev string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
-		e.Err, e.Hint = fmt.Errorf("%w: %w", redoubt.ErrDenied, err), "the kernel wants root (CAP_SYS_ADMIN) for that"
+		e.Err, e.Hint = fmt.Errorf("%w: %w", redoubt.ErrDenied, err), "managing NBD devices requires root (CAP_SYS_ADMIN)"
 	case errors.Is(err, unix.EBUSY):
-		e.Err, e.Hint = fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device is in use; detach it, or let the kernel choose one"
+		e.Err, e.Hint = fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device is in use; detach it, or let the kernel choose a free device"
 	case errors.Is(err, unix.ENOSPC):
-		e.Err, e.Hint = fmt.Errorf("%w: %w", redoubt.ErrState, err), "no connection of the device was lost, there is nothing to replace"
+		e.Err, e.Hint = fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device has not lost its connection, so it does not need to reconnect"
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENODEV):
 		e.Err = fmt.Errorf("%w: %w", redoubt.ErrNotFound, err)
 	}
@@ -171,7 +171,7 @@ func deviceIndex(dev string) (int, error) {
 	s, ok := strings.CutPrefix(dev, "/dev/nbd")
 	n, err := strconv.ParseUint(s, 10, 20)
 	if !ok || err != nil {
-		return 0, &redoubt.Error{Op: "check device", Object: dev, Hint: "a device is /dev/nbd0, /dev/nbd1 and so on", Err: redoubt.ErrInvalid}
+		return 0, &redoubt.Error{Op: "check device", Object: dev, Hint: "the device must be /dev/nbd0, /dev/nbd1 and so on", Err: redoubt.ErrInvalid}
 	}
 	return int(n), nil
 }

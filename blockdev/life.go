@@ -48,7 +48,7 @@ func (c *conn) run() {
 	}
 	c.vol.g.chunks.retire(c.in)
 	if err == nil || left(err) {
-		c.log.Info("NBD client left", "handed_over", err == nil, "sent_away", c.sentAway.Load())
+		c.log.Info("NBD client disconnected", "handed_over", err == nil, "sent_away", c.sentAway.Load())
 		c.bye()
 	} else {
 		c.complain("NBD connection closed", "err", err)

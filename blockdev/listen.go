@@ -19,21 +19,21 @@ import (
 // is redoubt.ErrExists.
 func ListenUnix(path string) (net.Listener, error) {
 	fail := func(err error, hint string) (net.Listener, error) {
-		return nil, &redoubt.Error{Op: "listen", Object: path, Hint: hint, Err: err}
+		return nil, &redoubt.Error{Op: "listen on", Object: path, Hint: hint, Err: err}
 	}
 	if len(path) > 107 {
-		return fail(fmt.Errorf("path of a unix socket is longer than 107 bytes: %w", redoubt.ErrInvalid), "choose a shorter directory")
+		return fail(fmt.Errorf("the path of the Unix socket is longer than 107 bytes: %w", redoubt.ErrInvalid), "choose a directory with a shorter path")
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return fail(err, "")
 	}
 	if st, err := os.Lstat(path); err == nil {
 		if st.Mode()&os.ModeSocket == 0 {
-			return fail(fmt.Errorf("not a socket: %w", redoubt.ErrExists), "")
+			return fail(fmt.Errorf("the path is taken by a file that is not a socket: %w", redoubt.ErrExists), "")
 		}
 		if nc, err := net.DialTimeout("unix", path, time.Second); err == nil {
 			nc.Close()
-			return fail(fmt.Errorf("another process serves it: %w", redoubt.ErrExists), "is another redoubtd running?")
+			return fail(fmt.Errorf("another process is listening on the socket: %w", redoubt.ErrExists), "check whether another redoubtd is running")
 		}
 		if err := os.Remove(path); err != nil {
 			return fail(err, "")

@@ -18,7 +18,7 @@ type lobby struct {
 func (s *Server) enter(c *conn) {
 	if old, full := c.lobby.Enter(c, &c.place, s.o.MaxHandshakes); full {
 		old.giveUp()
-		s.handshakes.Warn(s.log, time.Now(), "NBD handshake abandoned: too many at once", "peer", peerName(old.raw), "limit", s.o.MaxHandshakes)
+		s.handshakes.Warn(s.log, time.Now(), "too many NBD handshakes at once, closing the oldest", "peer", peerName(old.raw), "limit", s.o.MaxHandshakes)
 	}
 }
 
@@ -33,8 +33,8 @@ func (s *Server) admit(c *conn) error {
 	case !c.place.Taken(): // given up meanwhile
 		return &redoubt.Error{Op: "admit NBD client", Object: peerName(c.raw), Err: redoubt.ErrClosed}
 	case s.admitted >= s.o.MaxConns:
-		return &redoubt.Error{Op: "admit NBD client", Object: peerName(c.raw), Err: fmt.Errorf("%d connections are served: %w", s.admitted, redoubt.ErrState),
-			Hint: "close connections that are not needed, or let clients use fewer"}
+		return &redoubt.Error{Op: "admit NBD client", Object: peerName(c.raw), Err: fmt.Errorf("the limit of %d NBD connections is reached: %w", s.admitted, redoubt.ErrState),
+			Hint: "close unneeded NBD connections, or configure the clients to open fewer"}
 	}
 	c.place.Leave()
 	c.admitted = true

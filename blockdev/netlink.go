@@ -105,7 +105,7 @@ func decodeIndex(b []byte) (int, error) {
 		return 0, err
 	}
 	if index < 0 {
-		return 0, fmt.Errorf("the kernel's answer names no device")
+		return 0, fmt.Errorf("the kernel's reply does not name an NBD device")
 	}
 	return index, nil
 }

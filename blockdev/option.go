@@ -18,7 +18,7 @@ const (
 	maxQueries = 64       // in one META_CONTEXT option
 )
 
-var errBadOption = errors.New("malformed option")
+var errBadOption = errors.New("malformed NBD option")
 
 // infoOption is the data of OPT_INFO and OPT_GO.
 type infoOption struct {

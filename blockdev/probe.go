@@ -40,7 +40,7 @@ func ReadFirst(ctx context.Context, socket, export string) (size uint64, err err
 		return fail(err)
 	}
 	if h.ReplyMagic != protocol.TRANSMISSION_MAGIC_REPLY || h.Handle != handle || h.Error != 0 {
-		return fail(fmt.Errorf("answer %#x, error %d: %w", h.ReplyMagic, h.Error, redoubt.ErrUnavailable))
+		return fail(fmt.Errorf("the NBD read failed (reply magic %#x, error %d): %w", h.ReplyMagic, h.Error, redoubt.ErrUnavailable))
 	}
 	if _, err := io.CopyN(io.Discard, nc, redoubt.SectorSize); err != nil {
 		return fail(err)

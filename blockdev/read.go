@@ -125,7 +125,7 @@ func (c *conn) readWait(b []byte, req request) []byte {
 // readFailed counts a failure of the backing at off and returns the answer to req.
 func (c *conn) readFailed(b []byte, req request, off uint64, err error) []byte {
 	c.vol.disk.count.errors.Add(1)
-	c.log.Warn("read failed", "off", off, "of", req.off, "len", req.len, "err", err)
+	c.log.Warn("cannot read the disk for an NBD client", "off", off, "of", req.off, "len", req.len, "err", err)
 	return c.appendRefusal(b[:0], req, errnoOf(err))
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // errRetired ends the reader loop between two requests, for Server.Retire.
-var errRetired = errors.New("connection is handed over")
+var errRetired = errors.New("the NBD connection is being passed to the restarted daemon")
 
 // lobbyGrace is what handshakes get to be finished before Retire ends them.
 const lobbyGrace = 200 * time.Millisecond
@@ -50,7 +50,7 @@ func (s *Server) Retire(patience time.Duration) []handover.Conn {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for c := range s.conns {
-			c.complain("NBD connection closed: it did not come to a request boundary in time", "patience", patience)
+			c.complain("closing an NBD connection, because its current request did not finish in time for the restart", "patience", patience)
 			c.giveUp()
 		}
 	})
@@ -104,11 +104,11 @@ func (c *conn) handOver() error {
 		return errLeft
 	}
 	if err := c.vol.g.Err(); err != nil {
-		return fmt.Errorf("not handed over: %w", err)
+		return fmt.Errorf("the NBD connection cannot be kept across the restart: %w", err)
 	}
 	sock, ok := c.raw.(syscall.Conn)
 	if !ok {
-		return &redoubt.Error{Op: "hand over", Object: fmt.Sprintf("%T", c.raw), Err: redoubt.ErrInvalid}
+		return &redoubt.Error{Op: "keep across the restart a connection of type", Object: fmt.Sprintf("%T", c.raw), Err: redoubt.ErrInvalid}
 	}
 	h := handover.Conn{Export: c.export.Name, Size: c.vol.Disk().Size, Structured: c.structured, Allocation: c.allocation,
 		Left: bytes.Clone(c.in.b[c.r:c.w])}

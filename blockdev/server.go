@@ -211,7 +211,7 @@ func (s *Server) Serve(l net.Listener) error { return s.serve(l, nil) }
 // STARTTLS is served to them before TLS is on.
 func (s *Server) ServeTLS(l net.Listener, sec Security) error {
 	if sec.Config == nil {
-		return &redoubt.Error{Op: "serve NBD on", Object: l.Addr().String(), Hint: "TLS needs a configuration", Err: redoubt.ErrInvalid}
+		return &redoubt.Error{Op: "serve NBD on", Object: l.Addr().String(), Hint: "the listener has no TLS configuration", Err: redoubt.ErrInvalid}
 	}
 	return s.serve(l, &sec)
 }

@@ -88,9 +88,9 @@ func TestHandshakeBadClients(t *testing.T) {
 		send  []byte
 		log   string
 	}{
-		"unknown flags": {flags: 0x100, log: "unknown client flags"},
-		"bad magic":     {flags: 3, send: bytes.Repeat([]byte{0x41}, 16), log: "option has magic"},
-		"huge option":   {flags: 3, send: option(7, nil)[:12:12], log: "option of 4294967295 bytes"},
+		"unknown flags": {flags: 0x100, log: "sent the unknown flags"},
+		"bad magic":     {flags: 3, send: bytes.Repeat([]byte{0x41}, 16), log: "option has the wrong magic"},
+		"huge option":   {flags: 3, send: option(7, nil)[:12:12], log: "option is too large (4294967295 bytes)"},
 		"no export":     {flags: 3, send: option(optExportName, []byte("nope")), log: "no such export"},
 		"silence":       {flags: 3, log: "timeout"},
 		"endless":       {flags: 3, send: bytes.Repeat(option(77, nil), maxOptions+1), log: "more than 128 options"},
@@ -168,7 +168,7 @@ func TestErrorsStayInSync(t *testing.T) {
 	}
 	c.send(bytes.Repeat([]byte{0x11}, requestLen))
 	c.gone()
-	if !sv.log.has("request without the magic number") {
+	if !sv.log.has("request has the wrong magic number") {
 		t.Error("the reason was not logged")
 	}
 }

@@ -37,13 +37,13 @@ func findImage(path string) (device bool, err error) {
 	st, err := os.Stat(path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return fail(fmt.Errorf("%w: %w", redoubt.ErrNotFound, err), "is its file system mounted? a disk that was never protected is made first, for example with: truncate -s 10G "+path+"; never put an empty file in the place of one that was")
+		return fail(fmt.Errorf("%w: %w", redoubt.ErrNotFound, err), "check that the image's file system is mounted; for a new disk, create the image first, for example with: truncate -s 10G "+path+"; never replace the image of a disk that is already protected with an empty file")
 	case err != nil:
 		return fail(err, "")
 	}
 	device = st.Mode()&os.ModeDevice != 0 && st.Mode()&os.ModeCharDevice == 0
 	if !device && !st.Mode().IsRegular() {
-		return fail(fmt.Errorf("neither a regular file nor a block device: %w", redoubt.ErrInvalid), "")
+		return fail(fmt.Errorf("the image is neither a regular file nor a block device: %w", redoubt.ErrInvalid), "")
 	}
 	return device, nil
 }

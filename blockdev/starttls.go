@@ -59,7 +59,7 @@ func (c *conn) startTLS() error {
 	if c.sec.Guard != nil {
 		log := c.log
 		c.release = c.sec.Guard(t.ConnectionState(), func(why error) {
-			log.Warn("NBD connection ended: its client may not open it any more", "err", why, "hint", redoubt.Hint(why))
+			log.Warn("closing an NBD connection, because the client's certificate is no longer accepted", "err", why, "hint", redoubt.Hint(why))
 			c.giveUp()
 		})
 	}

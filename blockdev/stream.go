@@ -28,7 +28,7 @@ func (c *conn) stream(req request) error {
 			if off == req.off {
 				return c.push(refusal)
 			}
-			return &redoubt.Error{Op: "read", Object: c.export.Name, Err: fmt.Errorf("at %d, in the middle of an answer: %w", off, err)}
+			return &redoubt.Error{Op: "read", Object: c.export.Name, Err: fmt.Errorf("the read failed at offset %d, after part of the NBD reply was sent: %w", off, err)}
 		}
 		n := uint64(len(b) - head)
 		if off == req.off {

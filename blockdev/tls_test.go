@@ -367,7 +367,7 @@ func TestTLSWatch(t *testing.T) {
 		c.send(header(0, cmdRead, i, 0, 16<<20))
 	}
 	eventually(t, "the deaf client is thrown out", func() bool { return sv.s.Conns() == 0 })
-	if !sv.log.has("does not take its answers") {
+	if !sv.log.has("has stopped reading replies") {
 		t.Error("the log does not say why")
 	}
 	half := dialTCP(t, addr)

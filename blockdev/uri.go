@@ -25,7 +25,7 @@ func (o *AttachOptions) SetURI(uri string) error {
 	fail := func(err error, hint string) error {
 		return &redoubt.Error{Op: "read NBD address", Object: uri, Err: err, Hint: hint}
 	}
-	const forms = "an address is nbd://HOST[:PORT]/EXPORT or nbd+unix:///EXPORT?socket=PATH"
+	const forms = "the address must be nbd://HOST[:PORT]/EXPORT or nbd+unix:///EXPORT?socket=PATH"
 	u, err := url.Parse(uri)
 	if err != nil {
 		return fail(fmt.Errorf("%w: %w", redoubt.ErrInvalid, err), forms)
@@ -34,8 +34,8 @@ func (o *AttachOptions) SetURI(uri string) error {
 	socket := u.Query().Get("socket")
 	switch {
 	case u.Scheme == "nbds" || u.Scheme == "nbds+unix":
-		return fail(fmt.Errorf("the kernel's NBD client speaks no TLS: %w", redoubt.ErrInvalid),
-			"attach it where the daemon runs, or use the address with nbdfuse or qemu, or through a tunnel to the daemon's loopback address")
+		return fail(fmt.Errorf("the kernel's NBD client does not support TLS: %w", redoubt.ErrInvalid),
+			"attach the disk on the computer that runs redoubtd, open the address with nbdfuse or qemu, or use a tunnel to the daemon's loopback address")
 	case u.Scheme == "nbd" && u.Hostname() != "" && socket == "":
 		port := u.Port()
 		if port == "" {

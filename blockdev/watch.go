@@ -64,7 +64,7 @@ func (s *Server) look(c *conn, now time.Time) {
 	if v := c.pulse.sent.Load(); v != w.sent || w.sentAt.IsZero() {
 		w.sent, w.sentAt = v, now
 	} else if v&pulseBusy != 0 && now.Sub(w.sentAt) >= s.o.StallTimeout {
-		c.complain("NBD client does not take its answers", "for", now.Sub(w.sentAt))
+		c.complain("disconnecting an NBD client that has stopped reading replies", "for", now.Sub(w.sentAt))
 		c.giveUp()
 		return
 	}
@@ -78,7 +78,7 @@ func (s *Server) look(c *conn, now time.Time) {
 	case v&pulseBusy == 0:
 	case v&pulseMidway != 0:
 		if quiet >= s.o.StallTimeout {
-			c.complain("NBD client does not send the rest of a request", "for", quiet)
+			c.complain("disconnecting an NBD client that stopped in the middle of a request", "for", quiet)
 			c.giveUp()
 		}
 	case v&pulseRest == 0 && quiet >= s.o.IdleAfter:

@@ -45,7 +45,7 @@ func TestClientThatStopsReading(t *testing.T) {
 				}
 			}
 			eventually(t, "the connection is closed", func() bool { return sv.s.Conns() == 0 })
-			if !sv.log.has("does not take its answers") {
+			if !sv.log.has("has stopped reading replies") {
 				t.Errorf("the log does not say why:\n%s", sv.log.b.String())
 			}
 		})
@@ -102,7 +102,7 @@ func TestHalfRequest(t *testing.T) {
 		c := sv.client(t, "d1")
 		c.send(b)
 		c.gone()
-		if !sv.log.has("does not send the rest") {
+		if !sv.log.has("stopped in the middle of a request") {
 			t.Errorf("%s: the log does not say why", name)
 		}
 	}

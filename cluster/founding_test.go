@@ -131,7 +131,7 @@ func TestStrangeClusterIsRefused(t *testing.T) {
 		l = s.nodes[1]
 	}
 	s.eventually(func() bool { // the one that leads logs it
-		return slices.ContainsFunc(s.nodes, func(h *host) bool { return h != f && strings.Contains(h.log.String(), "of cluster") })
+		return slices.ContainsFunc(s.nodes, func(h *host) bool { return h != f && strings.Contains(h.log.String(), "belongs to cluster") })
 	}, "being refused")
 	s.eventually(func() bool { return !l.node.Alive(f.id) }, "the stranger is not taken for the node")
 	if _, ok := f.node.Catalog().Group("g"); ok {

@@ -82,7 +82,7 @@ func TestStrangerDoesNotVote(t *testing.T) {
 	h := s.inPlaceOf(b, "n4")
 	h.open()
 	c.isolate(false)
-	s.eventually(func() bool { return strings.Contains(c.log.String(), "target/n4 answers there") }, "seeing who is there")
+	s.eventually(func() bool { return strings.Contains(c.log.String(), "a different daemon, target/n4") }, "seeing who is there")
 	if c.node.IsLeader() {
 		t.Error("it leads with the vote of a stranger")
 	}

@@ -13,7 +13,7 @@ func TestPlacesOfOneHost(t *testing.T) {
 	s := NewServer(nil, nil)
 	a, b := pki.Identity{Role: pki.RoleSource, Name: "a"}, pki.Identity{Role: pki.RoleSource, Name: "b"}
 	var release func()
-	for range maxEach {
+	for range maxPerPeer {
 		var err error
 		if release, err = s.admit(a); err != nil {
 			t.Fatal(err)

@@ -15,12 +15,10 @@ import (
 // Client asks one server. Questions are asked and answers taken by one
 // goroutine, in order; several may be under way.
 type Client struct {
-	conn net.Conn
-	r    wire.Reader
+	conn *wire.Conn
 	end  context.CancelFunc
 	stop func() bool
 	wg   sync.WaitGroup
-	wmu  sync.Mutex
 
 	direct *direct // in place of all the above, for a store in this process
 
@@ -28,24 +26,20 @@ type Client struct {
 	hashBytes uint64 // of answers so far
 }
 
-// NewClient begins to speak on conn, which it owns from now on, also when it
-// fails. The end of ctx ends the connection.
+// NewClient starts the protocol on conn, which it owns from now on, even if it
+// fails. The connection is closed when ctx is done.
 func NewClient(ctx context.Context, conn net.Conn) (*Client, error) {
 	ctx, end := context.WithCancel(ctx)
-	c := &Client{conn: conn, end: end}
-	c.r = wire.Reader{R: wire.IdleReader{Conn: conn, Timeout: silence, Done: ctx.Done()}, Max: maxAnswer}
+	c := &Client{conn: newConn(conn, maxResponse), end: end}
 	c.stop = context.AfterFunc(ctx, func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(openTimeout))
-	err := wire.WritePreface(conn, tag())
-	if err == nil {
-		err = wire.ReadPreface(conn, tag())
-	}
-	if err != nil {
+	if err := c.conn.Greet(); err != nil {
 		c.Close()
-		return nil, c.lost(err)
+		return nil, c.unavailable(err)
 	}
 	_ = conn.SetDeadline(time.Time{})
-	c.wg.Go(func() { keepAlive(ctx, c.write) })
+	c.conn.SetIdleTimeout(idleTimeout, ctx.Done())
+	c.wg.Go(func() { c.conn.Heartbeat(ctx, heartbeatInterval, frameAlive, nil) })
 	return c, nil
 }
 
@@ -61,39 +55,36 @@ func (c *Client) Close() {
 	c.wg.Wait()
 }
 
-func (c *Client) lost(err error) error {
-	return &redoubt.Error{Op: "compare with", Object: c.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
+func (c *Client) unavailable(err error) error {
+	return &redoubt.Error{Op: "compare disks with", Object: c.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
 }
 
 func (c *Client) write(typ uint8, body []byte) error {
 	if c.direct != nil {
 		return c.direct.write(typ, body)
 	}
-	c.wmu.Lock()
-	defer c.wmu.Unlock()
-	_ = c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	if err := wire.WriteFrame(c.conn, typ, body); err != nil {
-		return c.lost(err)
+	if err := c.conn.Send(typ, body); err != nil {
+		return c.unavailable(err)
 	}
 	return nil
 }
 
-// take returns the body of the next answer, which must be of type typ.
+// take returns the body of the next answer, which must be of type want.
 func (c *Client) take(want uint8) ([]byte, error) {
 	if c.direct != nil {
 		return c.direct.take(want)
 	}
 	for {
-		typ, b, err := c.r.Next()
+		typ, b, err := c.conn.Receive()
 		switch {
+		case typ == frameError:
+			return nil, err
 		case err != nil:
-			return nil, c.lost(err)
+			return nil, c.unavailable(err)
 		case typ == frameAlive:
 			continue
-		case typ == frameError:
-			return nil, wire.DecodeError("compare with", c.conn.RemoteAddr().String(), b)
 		case typ != want:
-			return nil, wire.BadFrame("type %d instead of %d", typ, want)
+			return nil, wire.BadFrame("received message type %d instead of %d", typ, want)
 		}
 		c.hashBytes += uint64(len(b)) + wire.HeaderLen
 		return b, nil
@@ -119,7 +110,7 @@ func (c *Client) Open(a Ask) (Opened, error) {
 
 // AskSums asks for the sums of count chunks of a disk. Every server answers for WindowChunks.
 func (c *Client) AskSums(slot int, d redoubt.DiskID, first uint64, count int) error {
-	return c.write(frameSums, sumsAsked{uint8(slot), d, first, uint32(count)}.encode())
+	return c.write(frameSums, sumsRequest{uint8(slot), d, first, uint32(count)}.encode())
 }
 
 // TakeSums takes the answer to the oldest AskSums; out has as many places as
@@ -197,7 +188,7 @@ func (c *Client) ask(slot int, d redoubt.DiskID, ws []want) ([]byte, error) {
 		n += w.answerLen()
 	}
 	if len(b) != n {
-		return nil, wire.BadFrame("%d bytes of sums instead of %d", len(b), n)
+		return nil, wire.BadFrame("the peer sent %d bytes of checksums instead of %d", len(b), n)
 	}
 	return b, nil
 }
@@ -205,7 +196,7 @@ func (c *Client) ask(slot int, d redoubt.DiskID, ws []want) ([]byte, error) {
 // Report tells the server what was found; it is stored on return. Of the extents
 // only those are said that fit into a question.
 func (c *Client) Report(r Record) error {
-	b, err := r.encode(maxQuestion)
+	b, err := r.encode(maxRequest)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 
 // direct answers a Client's requests in the caller's goroutine, without a connection.
 type direct struct {
-	server  *asked
+	server  *serverConn
 	answers []frame // not yet taken
 }
 
@@ -20,7 +20,7 @@ type frame struct {
 
 // NewDirectClient returns a client of a store in this process, which sees it as peer.
 func NewDirectClient(ctx context.Context, st Store, peer pki.Identity) *Client {
-	return &Client{direct: &direct{server: &asked{store: st, peer: peer, ctx: ctx}}}
+	return &Client{direct: &direct{server: &serverConn{store: st, peer: peer, ctx: ctx}}}
 }
 
 func (d *direct) write(typ uint8, body []byte) error {
@@ -33,7 +33,7 @@ func (d *direct) write(typ uint8, body []byte) error {
 
 func (d *direct) take(want uint8) ([]byte, error) {
 	if len(d.answers) == 0 || d.answers[0].typ != want {
-		return nil, wire.BadFrame("no answer of type %d is pending", want)
+		return nil, wire.BadFrame("internal error: no response of type %d is pending", want)
 	}
 	body := d.answers[0].body
 	d.answers = d.answers[1:]

@@ -60,7 +60,7 @@ type readRequest struct {
 // call sends a request as JSON and returns the body of its answer.
 func (c *Client) call(typ uint8, request any, answer uint8) ([]byte, error) {
 	if c.revision < 1 {
-		return nil, &redoubt.Error{Op: "compare", Err: fmt.Errorf("the other site runs an older redoubtd: %w", redoubt.ErrVersion), Hint: "upgrade it"}
+		return nil, &redoubt.Error{Op: "compare disks", Err: fmt.Errorf("the other site runs an older redoubtd that does not support this request: %w", redoubt.ErrVersion), Hint: "upgrade Redoubt at the other site"}
 	}
 	b, err := json.Marshal(request)
 	if err != nil {
@@ -84,14 +84,14 @@ func (c *Client) Tell(s Standing) error {
 	return err
 }
 
-func (p *asked) noteStanding(b []byte) error {
+func (p *serverConn) noteStanding(b []byte) error {
 	s, err := wire.DecodeJSON[Standing](b)
 	if err != nil {
 		return err
 	}
 	store, ok := p.store.(StandingStore)
 	if !ok || len(s.Suspicion) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0 {
-		return wire.BadFrame("unexpected or oversized standing")
+		return wire.BadFrame("the verification status sent by the peer is unexpected or too large")
 	}
 	return store.NoteStanding(p.ctx, p.peer, p.group, s)
 }
@@ -111,17 +111,17 @@ func (c *Client) Save(extents []DiskExtent) (name string, err error) {
 	return name, nil
 }
 
-func (p *asked) save(b []byte) ([]byte, error) {
+func (p *serverConn) save(b []byte) ([]byte, error) {
 	r, err := wire.DecodeJSON[saveRequest](b)
 	if err != nil {
 		return nil, err
 	}
 	if p.toSave = append(p.toSave, r.Extents...); len(p.toSave) > MaxSaved || p.slot[slotBase] == nil {
-		return nil, wire.BadFrame("cannot save %d extents", len(p.toSave))
+		return nil, wire.BadFrame("cannot save %d disk ranges: there are too many, or no disks are open", len(p.toSave))
 	}
 	saver, ok := p.slot[slotBase].image.(Saver)
 	if !ok {
-		return nil, wire.BadFrame("this side does not save blocks")
+		return nil, wire.BadFrame("the peer asked to save differing blocks, which this daemon does not do")
 	}
 	if r.More {
 		return nil, nil
@@ -136,25 +136,25 @@ func (p *asked) save(b []byte) ([]byte, error) {
 func (c *Client) Read(slot int, x DiskExtent) ([]byte, error) {
 	b, err := c.call(frameRead, readRequest{Slot: slot, DiskExtent: x}, frameData)
 	if err == nil && uint64(len(b)) != x.Extent.Len {
-		err = wire.BadFrame("%d bytes instead of %d", len(b), x.Extent.Len)
+		err = wire.BadFrame("the peer returned %d bytes instead of %d", len(b), x.Extent.Len)
 	}
 	return slices.Clone(b), err
 }
 
-func (p *asked) read(b []byte) ([]byte, error) {
+func (p *serverConn) read(b []byte) ([]byte, error) {
 	r, err := wire.DecodeJSON[readRequest](b)
 	if err != nil {
 		return nil, err
 	}
 	if r.Slot < 0 || r.Slot >= slots {
-		return nil, wire.BadFrame("slot %d", r.Slot)
+		return nil, wire.BadFrame("the comparison request names the invalid slot %d", r.Slot)
 	}
-	o, disk, err := p.of(uint8(r.Slot), r.Disk)
+	o, disk, err := p.diskInSlot(uint8(r.Slot), r.Disk)
 	if err != nil {
 		return nil, err
 	}
 	if !o.readable || r.Extent.Len > MaxRead || !r.Extent.Within(disk.Size) {
-		return nil, wire.BadFrame("cannot read %s of disk %s", r.Extent, disk.Name)
+		return nil, wire.BadFrame("the peer may not read range %s of disk %s", r.Extent, disk.Name)
 	}
 	data := make([]byte, r.Extent.Len)
 	return data, o.image.Read(p.ctx, disk.ID, data, r.Extent.Off)

@@ -23,9 +23,9 @@ type opened struct {
 // keptTrees bounds the memory for trees: one is about 9 KiB.
 const keptTrees = 2 * WindowChunks
 
-func (p *asked) open(a Ask) ([]byte, error) {
+func (p *serverConn) open(a Ask) ([]byte, error) {
 	if a.Slot < 0 || a.Slot >= slots || p.group != "" && p.group != a.Group {
-		return nil, wire.BadFrame("slot %d of group %s", a.Slot, a.Group)
+		return nil, wire.BadFrame("the comparison request names an invalid slot (%d) or a second group (%s)", a.Slot, a.Group)
 	}
 	if err := redoubt.ValidName("group", string(a.Group)); err != nil {
 		return nil, err
@@ -64,24 +64,24 @@ func isReadable(im Image) bool {
 	return ok && r.Readable()
 }
 
-// of returns the image in a slot, and the disk.
-func (p *asked) of(slot uint8, d redoubt.DiskID) (*opened, redoubt.Disk, error) {
+// diskInSlot returns the image in a slot, and the disk.
+func (p *serverConn) diskInSlot(slot uint8, d redoubt.DiskID) (*opened, redoubt.Disk, error) {
 	if o := p.slot[slot]; o != nil {
 		disks := o.image.Disks()
 		if i := slices.IndexFunc(disks, func(k redoubt.Disk) bool { return k.ID == d }); i >= 0 {
 			return o, disks[i], nil
 		}
 	}
-	return nil, redoubt.Disk{}, &redoubt.Error{Op: "compare", Object: d.String(), Err: fmt.Errorf("no such disk is open: %w", redoubt.ErrNotFound)}
+	return nil, redoubt.Disk{}, &redoubt.Error{Op: "compare", Object: d.String(), Err: fmt.Errorf("the disk is not part of this comparison: %w", redoubt.ErrNotFound)}
 }
 
-func (p *asked) sums(q sumsAsked) ([]byte, error) {
-	o, disk, err := p.of(q.slot, q.disk)
+func (p *serverConn) sums(q sumsRequest) ([]byte, error) {
+	o, disk, err := p.diskInSlot(q.slot, q.disk)
 	if err != nil {
 		return nil, err
 	}
 	if n := chunks(disk.Size); q.first+uint64(q.count) > n {
-		return nil, wire.BadFrame("chunks up to %d of %d", q.first+uint64(q.count), n)
+		return nil, wire.BadFrame("the peer requested checksums up to chunk %d, but the disk has %d chunks", q.first+uint64(q.count), n)
 	}
 	out := make([]Sum, q.count)
 	o.at, o.trees = disk.ID, map[uint64]*Tree{}
@@ -103,15 +103,15 @@ func (o *opened) keep(d redoubt.DiskID, c uint64, t *Tree) {
 	o.trees[c] = t
 }
 
-func (p *asked) detail(slot uint8, d redoubt.DiskID, ws []want) ([]byte, error) {
-	o, disk, err := p.of(slot, d)
+func (p *serverConn) detail(slot uint8, d redoubt.DiskID, ws []want) ([]byte, error) {
+	o, disk, err := p.diskInSlot(slot, d)
 	if err != nil {
 		return nil, err
 	}
 	var out []byte
 	for _, w := range ws {
 		if w.chunk >= chunks(disk.Size) {
-			return nil, wire.BadFrame("chunk %d of %d", w.chunk, chunks(disk.Size))
+			return nil, wire.BadFrame("the peer requested the checksums of chunk %d, but the disk has %d chunks", w.chunk, chunks(disk.Size))
 		}
 		t := o.trees[w.chunk]
 		if o.at != d || t == nil {

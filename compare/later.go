@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 )
 
 // again looks at the blocks that were put off, until none is left or they have
@@ -63,7 +63,7 @@ func (v *verification) putOff(extents []DiskExtent) {
 // awaitServer reports whether the server receives, by the deadline, all that has been written here so far.
 func (v *verification) awaitServer(ctx context.Context, deadline time.Time) (bool, error) {
 	head, last, moved := v.o.Writes.Newest().LSN, redoubt.LSN(0), time.Now()
-	for wait := time.Millisecond; ; wait = min(2*wait, settlePause) {
+	for delay := (backoff.Delay{Min: time.Millisecond, Max: settlePause}); ; {
 		at, err := v.renew()
 		if err != nil || at >= head {
 			return err == nil, err
@@ -74,7 +74,7 @@ func (v *verification) awaitServer(ctx context.Context, deadline time.Time) (boo
 		if !time.Now().Before(deadline) || time.Since(moved) >= stalled {
 			return false, nil
 		}
-		if err := uptime.Sleep(ctx, wait); err != nil {
+		if err := delay.Wait(ctx); err != nil {
 			return false, err
 		}
 	}

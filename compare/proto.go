@@ -3,6 +3,7 @@ package compare
 import (
 	"encoding/binary"
 	"math/bits"
+	"net"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -48,17 +49,19 @@ const (
 	sumsLen = 15
 	wantLen = 10
 
-	maxQuestion = 64 << 10
-	maxAnswer   = WindowChunks*(chunkLeafs*shortLen) + 64<<10
+	maxRequest  = 64 << 10
+	maxResponse = WindowChunks*(chunkLeafs*shortLen) + 64<<10
 
-	aliveEvery = 5 * time.Second
-	// silence of the peer for so long ends a connection.
-	silence      = 30 * time.Second
+	heartbeatInterval = 5 * time.Second
+	// idleTimeout ends a connection on which nothing arrives.
+	idleTimeout  = 30 * time.Second
 	openTimeout  = 30 * time.Second
 	writeTimeout = 20 * time.Second
 )
 
-func tag() wire.Tag { return wire.Tag{'C', 'O', 'M', 'P'} }
+func newConn(c net.Conn, maxBody int) *wire.Conn {
+	return wire.NewConn(c, wire.Options{Tag: wire.Tag{'C', 'O', 'M', 'P'}, MaxBody: maxBody, WriteTimeout: writeTimeout, ErrorFrame: frameError, Op: "compare disks with"})
+}
 
 // Ask opens a group's disks at a position.
 type Ask struct {
@@ -102,27 +105,27 @@ type want struct {
 	nodes uint16
 }
 
-// sumsAsked is a question for the sums of whole chunks.
-type sumsAsked struct {
+// sumsRequest is a question for the sums of whole chunks.
+type sumsRequest struct {
 	slot  uint8
 	disk  redoubt.DiskID
 	first uint64
 	count uint32
 }
 
-func (q sumsAsked) encode() []byte {
+func (q sumsRequest) encode() []byte {
 	b := binary.LittleEndian.AppendUint16([]byte{q.slot}, uint16(q.disk))
 	b = binary.LittleEndian.AppendUint64(b, q.first)
 	return binary.LittleEndian.AppendUint32(b, q.count)
 }
 
-func decodeSums(b []byte) (q sumsAsked, err error) {
+func decodeSums(b []byte) (q sumsRequest, err error) {
 	if len(b) != sumsLen {
-		return q, wire.BadFrame("a question of %d bytes", len(b))
+		return q, wire.BadFrame("the comparison request is malformed (%d bytes)", len(b))
 	}
-	q = sumsAsked{slot: b[0], disk: redoubt.DiskID(binary.LittleEndian.Uint16(b[1:])), first: binary.LittleEndian.Uint64(b[3:]), count: binary.LittleEndian.Uint32(b[11:])}
+	q = sumsRequest{slot: b[0], disk: redoubt.DiskID(binary.LittleEndian.Uint16(b[1:])), first: binary.LittleEndian.Uint64(b[3:]), count: binary.LittleEndian.Uint32(b[11:])}
 	if q.slot >= slots || q.count == 0 || q.count > wideWindow || q.first > redoubt.MaxDiskSize/ChunkSize {
-		return q, wire.BadFrame("%d chunks from %d on", q.count, q.first)
+		return q, wire.BadFrame("the comparison request for %d chunks starting at chunk %d is out of range", q.count, q.first)
 	}
 	return q, nil
 }
@@ -138,13 +141,13 @@ func encodeWants(slot uint8, d redoubt.DiskID, ws []want) []byte {
 
 func decodeWants(b []byte) (slot uint8, d redoubt.DiskID, ws []want, err error) {
 	if len(b) < 3+wantLen || (len(b)-3)%wantLen != 0 || len(b) > 3+WindowChunks*wantLen || b[0] >= slots {
-		return 0, 0, nil, wire.BadFrame("a question of %d bytes", len(b))
+		return 0, 0, nil, wire.BadFrame("the comparison request is malformed (%d bytes)", len(b))
 	}
 	slot, d = b[0], redoubt.DiskID(binary.LittleEndian.Uint16(b[1:]))
 	for b = b[3:]; len(b) > 0; b = b[wantLen:] {
 		w := want{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint16(b[8:])}
 		if w.chunk > redoubt.MaxDiskSize/ChunkSize {
-			return 0, 0, nil, wire.BadFrame("chunk %d", w.chunk)
+			return 0, 0, nil, wire.BadFrame("the comparison request for chunk %d is out of range", w.chunk)
 		}
 		ws = append(ws, w)
 	}
@@ -186,7 +189,7 @@ func decodeRuns(b []byte, zero Sum, out []Sum) error {
 		kind, n := b[0], binary.LittleEndian.Uint32(b[1:])
 		b = b[runHead:]
 		if n == 0 || uint64(n) > uint64(len(out)) || kind > runSums || kind == runSums && uint64(len(b)) < uint64(n)*uint64(len(zero)) {
-			return wire.BadFrame("a run of %d chunks", n)
+			return wire.BadFrame("the peer's list of checksums has a malformed section of %d chunks", n)
 		}
 		for i := range out[:n] {
 			if out[i] = zero; kind == runSums {
@@ -196,7 +199,7 @@ func decodeRuns(b []byte, zero Sum, out []Sum) error {
 		out = out[n:]
 	}
 	if len(b) != 0 || len(out) != 0 {
-		return wire.BadFrame("%d chunks have no sum", len(out))
+		return wire.BadFrame("the peer's list of checksums has the wrong length (%d chunks have no checksum)", len(out))
 	}
 	return nil
 }

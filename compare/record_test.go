@@ -17,8 +17,8 @@ func TestLongestRecord(t *testing.T) {
 	for range MaxExtents {
 		r.Extents = append(r.Extents, DiskExtent{math.MaxUint16, redoubt.Extent{Off: math.MaxUint64, Len: math.MaxUint64}})
 	}
-	b, err := r.encode(maxQuestion)
-	if err != nil || len(b) > maxQuestion {
+	b, err := r.encode(maxRequest)
+	if err != nil || len(b) > maxRequest {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
 	got, err := wire.DecodeJSON[Record](b)
@@ -26,7 +26,7 @@ func TestLongestRecord(t *testing.T) {
 		t.Errorf("%d extents, %v", len(got.Extents), err)
 	}
 	r.Extents = r.Extents[:3]
-	b, err = r.encode(maxQuestion)
+	b, err = r.encode(maxRequest)
 	if got, _ := wire.DecodeJSON[Record](b); err != nil || !slices.Equal(got.Extents, r.Extents) {
 		t.Errorf("%+v, %v", got.Extents, err)
 	}

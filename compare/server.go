@@ -41,9 +41,9 @@ type Store interface {
 // 6 MiB of memory.
 const maxClients = 16
 
-// maxEach is how many of them one host may have, so that it does not keep the
+// maxPerPeer is how many of them one host may have, so that it does not keep the
 // others from being compared.
-const maxEach = maxClients / 4
+const maxPerPeer = maxClients / 4
 
 // Server answers clients. Its methods may be called concurrently.
 type Server struct {
@@ -55,20 +55,20 @@ type Server struct {
 
 	acceptor netmux.Acceptor
 
-	mu   sync.Mutex
-	each map[pki.Identity]int // connections that have a slot
+	mu      sync.Mutex
+	perPeer map[pki.Identity]int // connections that have a slot
 }
 
 // NewServer returns a server that does nothing until Serve.
 func NewServer(st Store, log *slog.Logger) *Server {
 	ctx, end := context.WithCancel(context.Background())
-	return &Server{store: st, log: log, ctx: ctx, end: end, slots: make(chan struct{}, maxClients), each: map[pki.Identity]int{}}
+	return &Server{store: st, log: log, ctx: ctx, end: end, slots: make(chan struct{}, maxClients), perPeer: map[pki.Identity]int{}}
 }
 
 // Serve accepts until l or the server is closed, then returns nil. Connections
 // must have Identity() pki.Identity, as netmux.Conn has.
 func (s *Server) Serve(l net.Listener) error {
-	return s.acceptor.Serve("accept comparisons", l, s.serve)
+	return s.acceptor.Serve("accept connections for disk comparisons", l, s.serve)
 }
 
 // Close ends all connections and waits for them.
@@ -81,7 +81,7 @@ func (s *Server) Close() error {
 
 func (s *Server) serve(c net.Conn, peer pki.Identity) {
 	defer c.Close()
-	p := &asked{s: s, store: s.store, conn: c, peer: peer}
+	p := &serverConn{s: s, store: s.store, conn: newConn(c, maxRequest), peer: peer}
 	p.ctx, p.end = context.WithCancel(s.ctx)
 	defer context.AfterFunc(p.ctx, func() { c.Close() })()
 	defer p.end()
@@ -90,30 +90,27 @@ func (s *Server) serve(c net.Conn, peer pki.Identity) {
 	if err == nil || errors.Is(err, io.EOF) || s.ctx.Err() != nil {
 		return
 	}
-	s.log.Warn("a comparison ended", "peer", peer.String(), "group", p.group, "err", err, "hint", redoubt.Hint(err))
-	if p.write(frameError, wire.EncodeError(err)) == nil {
-		// Closing over unread input would discard the error on its way.
-		_ = c.SetReadDeadline(time.Now().Add(time.Second))
-		_, _ = io.Copy(io.Discard, c)
+	s.log.Warn("a disk comparison failed", "peer", peer.String(), "group", p.group, "err", err, "hint", redoubt.Hint(err))
+	if p.conn.SendError(err) == nil {
+		p.conn.Drain()
 	}
 }
 
-// asked is one connection at the server.
-type asked struct {
+// serverConn is one connection at the server.
+type serverConn struct {
 	s     *Server
 	store Store
-	conn  net.Conn
+	conn  *wire.Conn
 	peer  pki.Identity
 	group redoubt.GroupID
 	ctx   context.Context
 	end   context.CancelFunc
-	wmu   sync.Mutex
 	slot  [slots]*opened
 
 	toSave []DiskExtent // of a Save that takes several requests
 }
 
-func (p *asked) close() {
+func (p *serverConn) close() {
 	for _, o := range p.slot {
 		if o != nil {
 			_ = o.image.Close()
@@ -121,19 +118,9 @@ func (p *asked) close() {
 	}
 }
 
-func (p *asked) write(typ uint8, body []byte) error {
-	p.wmu.Lock()
-	defer p.wmu.Unlock()
-	_ = p.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	return wire.WriteFrame(p.conn, typ, body)
-}
-
-func (p *asked) run() error {
+func (p *serverConn) run() error {
 	_ = p.conn.SetDeadline(time.Now().Add(openTimeout))
-	if err := wire.ReadPreface(p.conn, tag()); err != nil {
-		return err
-	}
-	if err := wire.WritePreface(p.conn, tag()); err != nil {
+	if err := p.conn.AnswerGreeting(); err != nil {
 		return err
 	}
 	release, err := p.s.admit(p.peer)
@@ -145,14 +132,14 @@ func (p *asked) run() error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer end()
-	wg.Go(func() { keepAlive(ctx, p.write) })
-	r := wire.Reader{R: wire.IdleReader{Conn: p.conn, Timeout: silence, Done: p.ctx.Done()}, Max: maxQuestion}
+	wg.Go(func() { p.conn.Heartbeat(ctx, heartbeatInterval, frameAlive, nil) })
+	p.conn.SetIdleTimeout(idleTimeout, p.ctx.Done())
 	for {
-		typ, b, err := r.Next()
+		typ, b, err := p.conn.Next()
 		if err == nil && typ != frameAlive {
 			typ, b, err = p.answer(typ, b)
 			if err == nil {
-				err = p.write(typ, b)
+				err = p.conn.Send(typ, b)
 			}
 		}
 		if err != nil {
@@ -164,46 +151,30 @@ func (p *asked) run() error {
 // admit gives peer a slot until release.
 func (s *Server) admit(peer pki.Identity) (release func(), err error) {
 	busy := func(n int, whose string) error {
-		return &redoubt.Error{Op: "compare", Err: fmt.Errorf("%d comparisons%s are under way: %w", n, whose, redoubt.ErrUnavailable), Hint: "it is tried again by itself"}
+		return &redoubt.Error{Op: "compare disks", Err: fmt.Errorf("%d disk comparisons%s are already running, which is the limit: %w", n, whose, redoubt.ErrUnavailable), Hint: "the comparison is retried automatically"}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.each[peer] >= maxEach {
-		return nil, busy(maxEach, " of "+peer.String())
+	if s.perPeer[peer] >= maxPerPeer {
+		return nil, busy(maxPerPeer, " for "+peer.String())
 	}
 	select {
 	case s.slots <- struct{}{}:
 	default:
 		return nil, busy(maxClients, "")
 	}
-	s.each[peer]++
+	s.perPeer[peer]++
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.each[peer]--; s.each[peer] == 0 {
-			delete(s.each, peer)
+		if s.perPeer[peer]--; s.perPeer[peer] == 0 {
+			delete(s.perPeer, peer)
 		}
 		<-s.slots
 	}, nil
 }
 
-// keepAlive says now and then that this side lives, until ctx ends.
-func keepAlive(ctx context.Context, write func(uint8, []byte) error) {
-	t := time.NewTicker(aliveEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			if write(frameAlive, nil) != nil {
-				return
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (p *asked) answer(typ uint8, b []byte) (uint8, []byte, error) {
+func (p *serverConn) answer(typ uint8, b []byte) (uint8, []byte, error) {
 	switch typ {
 	case frameOpen:
 		a, err := wire.DecodeJSON[Ask](b)
@@ -238,5 +209,5 @@ func (p *asked) answer(typ uint8, b []byte) (uint8, []byte, error) {
 		b, err := p.read(b)
 		return frameData, b, err
 	}
-	return 0, nil, wire.BadFrame("unexpected type %d", typ)
+	return 0, nil, wire.Unexpected(typ)
 }

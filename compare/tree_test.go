@@ -100,7 +100,7 @@ func FuzzRuns(f *testing.F) {
 }
 
 func FuzzQuestions(f *testing.F) {
-	f.Add(sumsAsked{1, 2, 3, 4}.encode())
+	f.Add(sumsRequest{1, 2, 3, 4}.encode())
 	f.Add(encodeWants(1, 2, []want{{3, 4}, {5, 0}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if q, err := decodeSums(b); err == nil && !bytes.Equal(q.encode(), b) {

@@ -266,8 +266,8 @@ func (v *verification) open(slot int) (Opened, error) {
 	here := v.o.Writes.Newest()
 	o, err := v.c.Open(Ask{Group: v.o.Group, UUID: v.o.UUID, Slot: slot, Most: here.LSN, Stored: v.o.Stored})
 	if err == nil && o.At.Epoch != here.Epoch {
-		err = &redoubt.Error{Op: "compare group", Object: string(v.o.Group), Err: fmt.Errorf("this side is in epoch %d, the newest point is %s: %w", here.Epoch, o.At, redoubt.ErrState),
-			Hint: "wait until something was shipped in this epoch, then verify again"}
+		err = &redoubt.Error{Op: "compare group", Object: string(v.o.Group), Err: fmt.Errorf("the local disks are in epoch %d, but the newest recovery point, %s, is in another epoch: %w", here.Epoch, o.At, redoubt.ErrState),
+			Hint: "wait until a write of the current epoch has been replicated, then verify again"}
 	}
 	return o, err
 }
@@ -285,8 +285,8 @@ func commonDisks(there, here []redoubt.Disk) (common []redoubt.Disk) {
 
 func sameDisks(there, here []redoubt.Disk) error {
 	bad := func(name string) error {
-		return &redoubt.Error{Op: "compare disk", Object: name, Err: fmt.Errorf("the sides have different disks or sizes: %w", redoubt.ErrState),
-			Hint: "if a disk was added or removed, or has grown: verify again when `redoubt status` says that everything is at the secondary"}
+		return &redoubt.Error{Op: "compare disk", Object: name, Err: fmt.Errorf("the two sites have different disks or disk sizes: %w", redoubt.ErrState),
+			Hint: "if a disk was added, removed or enlarged, wait until `redoubt status` shows that replication has caught up, then verify again"}
 	}
 	for _, lists := range [][2][]redoubt.Disk{{there, here}, {here, there}} {
 		for _, d := range lists[0] {
@@ -305,7 +305,7 @@ func sameEnds(began, now []redoubt.Disk) error {
 	for _, d := range began {
 		grown := func(k redoubt.Disk) bool { return k.ID == d.ID && k.Size != d.Size }
 		if d.Size%LeafSize != 0 && slices.ContainsFunc(now, grown) {
-			return &redoubt.Error{Op: "compare disk", Object: d.Name, Err: fmt.Errorf("it has grown meanwhile: %w", redoubt.ErrState), Hint: "verify again"}
+			return &redoubt.Error{Op: "compare disk", Object: d.Name, Err: fmt.Errorf("the disk was enlarged during the comparison: %w", redoubt.ErrState), Hint: "run the verification again"}
 		}
 	}
 	return nil

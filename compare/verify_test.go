@@ -201,11 +201,11 @@ func TestBadQuestions(t *testing.T) {
 	w := newWorld(t, bigDisk, smallDisk)
 	open := `{"group":"g","uuid":"u","slot":0}`
 	for name, ask := range map[string]func(c net.Conn){
-		"before opening": func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsAsked{0, 1, 0, 1}.encode()) },
-		"too many":       func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsAsked{0, 1, 0, wideWindow + 1}.encode()) },
+		"before opening": func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsRequest{0, 1, 0, 1}.encode()) },
+		"too many":       func(c net.Conn) { _ = wire.WriteFrame(c, frameSums, sumsRequest{0, 1, 0, wideWindow + 1}.encode()) },
 		"beyond the end": func(c net.Conn) {
 			_ = wire.WriteFrame(c, frameOpen, []byte(open))
-			_ = wire.WriteFrame(c, frameSums, sumsAsked{0, 2, 3, 2}.encode())
+			_ = wire.WriteFrame(c, frameSums, sumsRequest{0, 2, 3, 2}.encode())
 		},
 		"no such disk": func(c net.Conn) {
 			_ = wire.WriteFrame(c, frameOpen, []byte(open))
@@ -217,11 +217,10 @@ func TestBadQuestions(t *testing.T) {
 	} {
 		c, err := net.Dial("tcp", w.addr)
 		noErr(t, err)
-		noErr(t, wire.WritePreface(c, tag()))
-		noErr(t, wire.ReadPreface(c, tag()))
+		noErr(t, newConn(c, maxResponse).Greet())
 		ask(c)
 		noErr(t, c.SetReadDeadline(time.Now().Add(20*time.Second)))
-		r := wire.Reader{R: c, Max: maxAnswer}
+		r := wire.Reader{R: c, Max: maxResponse}
 		for err == nil {
 			var typ uint8
 			if typ, _, err = r.Next(); typ == frameError && err == nil {

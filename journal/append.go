@@ -75,12 +75,12 @@ func (j *Journal) AppendReplica(e redoubt.Epoch, ws []redoubt.Write) error {
 	j.appendMu.Lock()
 	defer j.appendMu.Unlock()
 	if e != j.epoch {
-		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("epoch %d, the journal has %d: %w", e, j.epoch, redoubt.ErrFenced)}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("epoch %d is not allowed, because the journal is in epoch %d: %w", e, j.epoch, redoubt.ErrFenced)}
 	}
 	last := j.wr.head
 	for i := range ws {
 		if l := ws[i].LSN; l != last+1 && (i == 0 || l != last) {
-			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("LSN %d after %d: %w", l, last, redoubt.ErrGap)}
+			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("LSN %d does not follow the journal's last LSN, %d: %w", l, last, redoubt.ErrGap)}
 		}
 		last = ws[i].LSN
 	}
@@ -102,7 +102,7 @@ func (j *Journal) checkWrites(op string, ws []redoubt.Write) error {
 			ok = ok && w.CRC == redoubt.Checksum(w.Data)
 		}
 		if !ok {
-			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("%s of %s with %d bytes of data: %w", w.Kind, w.Extent, len(w.Data), redoubt.ErrInvalid)}
+			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("the record is malformed (%s, range %s, %d bytes of data): %w", w.Kind, w.Extent, len(w.Data), redoubt.ErrInvalid)}
 		}
 	}
 	return nil

@@ -39,7 +39,7 @@ type badgerIndex struct {
 // start's end, and the index is made anew.
 const openingFile = "opening"
 
-var errNoReserve = errors.New("too little free space for the index")
+var errNoReserve = errors.New("too little free space for the journal's index")
 
 // openBadger opens the index, and makes it anew if it is damaged.
 func openBadger(dir string, log *slog.Logger) (index, error) {
@@ -114,7 +114,7 @@ func frame(v any) ([]byte, error) {
 
 func unframe(b []byte, v any) error {
 	if len(b) < 8 || int(le.Uint32(b)) != len(b)-8 || le.Uint32(b[4:]) != redoubt.Checksum(b[8:]) {
-		return fmt.Errorf("value in the index: %w", redoubt.ErrCorrupt)
+		return fmt.Errorf("a value in the journal's index has a wrong length or checksum: %w", redoubt.ErrCorrupt)
 	}
 	return json.Unmarshal(b[8:], v)
 }

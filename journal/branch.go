@@ -52,7 +52,7 @@ func (j *Journal) SaveBranch(dir string, after redoubt.LSN) (BranchInfo, error) 
 	head := j.Head()
 	info.After, info.Head = redoubt.Position{Epoch: head.Epoch, LSN: after}, head
 	if head.LSN < after {
-		return wrap(fmt.Errorf("LSN %d lies beyond the head %d: %w", after, head.LSN, redoubt.ErrInvalid))
+		return wrap(fmt.Errorf("LSN %d is beyond the journal's last LSN, %d: %w", after, head.LSN, redoubt.ErrInvalid))
 	}
 	b, err := j.branchJournal(tmp, r, &info)
 	if err != nil {
@@ -75,7 +75,7 @@ func (j *Journal) SaveBranch(dir string, after redoubt.LSN) (BranchInfo, error) 
 func (j *Journal) MakeBranch(dir string, after redoubt.Position, fill func(add func(redoubt.Write) error) error) (BranchInfo, error) {
 	tmp, when := dir+".partial", j.HeadTime()
 	fail := func(err error) (BranchInfo, error) {
-		return BranchInfo{}, &redoubt.Error{Op: "make branch", Object: dir, Err: errors.Join(err, j.fs.RemoveAll(tmp))}
+		return BranchInfo{}, &redoubt.Error{Op: "create branch", Object: dir, Err: errors.Join(err, j.fs.RemoveAll(tmp))}
 	}
 	if err := j.fs.RemoveAll(tmp); err != nil {
 		return fail(err)

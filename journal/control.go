@@ -12,14 +12,14 @@ import (
 // the present one. Everything appended before is durable first, so the fork
 // cannot move; the epoch is durable on return.
 func (j *Journal) SetEpoch(e redoubt.Epoch) error {
-	const op = "set epoch"
+	const op = "start a new epoch in journal"
 	j.appendMu.Lock()
 	defer j.appendMu.Unlock()
 	if err := j.usable(op); err != nil {
 		return err
 	}
 	if e <= j.epoch {
-		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("epoch %d, the journal has %d: %w", e, j.epoch, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("epoch %d is not allowed, because the journal is in epoch %d: %w", e, j.epoch, redoubt.ErrInvalid)}
 	}
 	if err := j.syncAll(); err != nil {
 		return err
@@ -98,9 +98,9 @@ func (j *Journal) beginAt(p redoubt.Position) {
 // PutState keeps a small value (role, progress; at most 64 KiB) under key; nil
 // removes it. It is durable on return.
 func (j *Journal) PutState(key string, value []byte) error {
-	const op = "put state"
+	const op = "save the journal's state entry"
 	if key == "" || len(key) > 256 || len(value) > 64<<10 {
-		return &redoubt.Error{Op: op, Object: key, Err: redoubt.ErrInvalid, Hint: "a key has 1 to 256 bytes, a value at most 64 KiB"}
+		return &redoubt.Error{Op: op, Object: key, Err: redoubt.ErrInvalid, Hint: "a key must have 1 to 256 bytes, and a value at most 64 KiB"}
 	}
 	if err := j.usable(op); err != nil {
 		return err

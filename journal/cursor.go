@@ -31,7 +31,7 @@ type Cursor struct {
 // everything up to start acknowledged; that is durable on return. redoubt.ErrGap
 // means that records after start were trimmed already.
 func (j *Journal) Cursor(name string, start redoubt.LSN) (*Cursor, error) {
-	const op = "open cursor"
+	const op = "open the journal cursor"
 	if err := redoubt.ValidName("cursor", name); err != nil {
 		return nil, err
 	}
@@ -53,10 +53,10 @@ func (j *Journal) Cursor(name string, start redoubt.LSN) (*Cursor, error) {
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		if start > j.head {
-			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("start %d lies beyond the head %d: %w", start, j.head, redoubt.ErrInvalid)}
+			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("the starting LSN %d is beyond the journal's last LSN, %d: %w", start, j.head, redoubt.ErrInvalid)}
 		}
 		if start+1 < f.Tail {
-			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("records from %d on are needed, the journal begins at %d: %w", start+1, f.Tail, redoubt.ErrGap)}
+			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("records from LSN %d on are needed, but the journal begins at LSN %d: %w", start+1, f.Tail, redoubt.ErrGap)}
 		}
 		f.NextCursor++
 		c = &cursorState{serial: f.NextCursor, acked: start}
@@ -89,7 +89,7 @@ func (j *Journal) Cursors() map[string]redoubt.LSN {
 // RemoveCursor forgets a cursor, durably; trimming no longer waits for it. What
 // was given up for it is forgotten, too.
 func (j *Journal) RemoveCursor(name string) error {
-	const op = "remove cursor"
+	const op = "remove the journal cursor"
 	if err := j.usable(op); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (j *Journal) confirm(op string, l redoubt.LSN) error {
 		return err
 	}
 	if head := j.Head().LSN; l > head {
-		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("LSN %d lies beyond the head %d: %w", l, head, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("LSN %d is beyond the journal's last LSN, %d: %w", l, head, redoubt.ErrInvalid)}
 	}
 	if l > j.Durable() {
 		return j.Sync(context.Background(), l)

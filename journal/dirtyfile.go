@@ -113,44 +113,44 @@ func encodeChanges(off int64, kind uint8, m blockMap) (b []byte, err error) {
 // decodeDirty reads a dirty map, all of whose bytes count.
 func decodeDirty(b []byte, id journalID, number uint32) (blockMap, error) {
 	bad := func(format string, a ...any) (blockMap, error) {
-		return nil, fmt.Errorf("dirty map: "+format+": %w", append(a, redoubt.ErrCorrupt)...)
+		return nil, fmt.Errorf("changed-block map: "+format+": %w", append(a, redoubt.ErrCorrupt)...)
 	}
 	if len(b) < dirtyHeader || string(b[:8]) != magicDirty || le.Uint32(b[32:]) != redoubt.Checksum(b[:32]) {
-		return bad("no header")
+		return bad("the header is missing or damaged")
 	}
 	if v := le.Uint32(b[8:]); v != dirtyVersion {
-		return nil, fmt.Errorf("dirty map of version %d: %w", v, redoubt.ErrVersion)
+		return nil, fmt.Errorf("the changed-block map has the unsupported format version %d: %w", v, redoubt.ErrVersion)
 	}
 	if le.Uint32(b[12:]) != number || journalID(b[16:32]) != id {
-		return bad("it is another one's")
+		return bad("the file has the wrong number or belongs to another journal")
 	}
 	m := blockMap{}
 	for at := dirtyHeader; at < len(b); {
 		c := b[at:]
 		if len(c) < changeHead || uint64(le.Uint32(c)) > uint64(len(c)-changeHead) {
-			return bad("cut short at byte %d", at)
+			return bad("truncated at byte %d", at)
 		}
 		n := changeHead + int(le.Uint32(c))
 		if c = c[:n]; le.Uint32(c[4:]) != changeSum(c, int64(at)) {
-			return bad("checksum at byte %d", at)
+			return bad("wrong checksum at byte %d", at)
 		}
 		blocks := roaring.New()
 		if _, err := blocks.FromUnsafeBytes(slices.Clone(c[changeHead:])); err != nil {
-			return bad("at byte %d: %v", at, err)
+			return bad("invalid bitmap at byte %d: %v", at, err)
 		}
 		if err := blocks.Validate(); err != nil {
-			return bad("at byte %d: %v", at, err)
+			return bad("invalid bitmap at byte %d: %v", at, err)
 		}
 		d := redoubt.DiskID(le.Uint16(c[10:]))
 		switch {
 		case d == 0:
-			return bad("disk 0 at byte %d", at)
+			return bad("invalid disk number 0 at byte %d", at)
 		case c[8] == changeAdd:
 			m.disk(d).Or(blocks)
 		case c[8] == changeRemove:
 			m.disk(d).AndNot(blocks)
 		default:
-			return bad("kind %d at byte %d", c[8], at)
+			return bad("unknown entry type %d at byte %d", c[8], at)
 		}
 		at += n
 	}
@@ -197,11 +197,11 @@ func openDirtyFile(fsys vfs.FS, dir string, id journalID, number uint32, end int
 		return nil, nil, err
 	}
 	if end < dirtyHeader || end > dirtyMaxFile {
-		return nil, nil, errors.Join(fmt.Errorf("dirty map of %d bytes: %w", end, redoubt.ErrCorrupt), f.Close())
+		return nil, nil, errors.Join(fmt.Errorf("the changed-block map has the invalid length %d: %w", end, redoubt.ErrCorrupt), f.Close())
 	}
 	size, err := f.Size()
 	if err == nil && size < end {
-		err = fmt.Errorf("dirty map of %d bytes, %d count: %w", size, end, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the changed-block map has %d bytes, but should have at least %d: %w", size, end, redoubt.ErrCorrupt)
 	}
 	var m blockMap
 	if err == nil {

@@ -116,7 +116,7 @@ func (d *dumper) journal(in *inspector) error {
 		l.GivenUp = &dumpGap{g.From, g.UpTo, time.Unix(0, g.Since).UTC(), dirtyName(in.dir, g.Number), g.Len}
 	}
 	if g := l.GivenUp; g != nil && !d.o.JSON {
-		if err := d.line(l, "given up: records %d to %d, since %s; dirty map %s, %d bytes", g.From+1, g.UpTo, g.Since.Format(time.RFC3339Nano), g.File, g.Len); err != nil {
+		if err := d.line(l, "dropped before replication: records %d to %d, since %s; changed-block map %s, %d bytes", g.From+1, g.UpTo, g.Since.Format(time.RFC3339Nano), g.File, g.Len); err != nil {
 			return err
 		}
 	}

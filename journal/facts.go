@@ -71,7 +71,7 @@ type facts struct {
 func (f *facts) id() (id journalID, err error) {
 	b, err := hex.DecodeString(f.ID)
 	if err != nil || len(b) != len(id) {
-		return id, fmt.Errorf("journal id %q: %w", f.ID, redoubt.ErrCorrupt)
+		return id, fmt.Errorf("the journal ID %q is malformed: %w", f.ID, redoubt.ErrCorrupt)
 	}
 	return journalID(b), nil
 }
@@ -95,7 +95,7 @@ func (f *facts) encode() ([]byte, error) {
 		return nil, err
 	}
 	if len(body) > factsMax-factsHead {
-		return nil, fmt.Errorf("%d bytes of state: %w", len(body), redoubt.ErrInvalid)
+		return nil, fmt.Errorf("the journal's metadata is too large (%d bytes): %w", len(body), redoubt.ErrInvalid)
 	}
 	b := make([]byte, factsHead, factsHead+len(body))
 	copy(b, magicFacts)
@@ -108,18 +108,18 @@ func (f *facts) encode() ([]byte, error) {
 
 func decodeFacts(b []byte) (*facts, error) {
 	if len(b) < factsHead || string(b[:8]) != magicFacts {
-		return nil, fmt.Errorf("no %s: %w", magicFacts, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("the journal's metadata file does not start with %s: %w", magicFacts, redoubt.ErrCorrupt)
 	}
 	n := le.Uint64(b[16:])
 	if n > uint64(len(b)-factsHead) || le.Uint32(b[12:]) != redoubt.Checksum(b[16:factsHead+n]) {
-		return nil, fmt.Errorf("checksum of the facts: %w", redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("the journal's metadata file has a wrong checksum: %w", redoubt.ErrCorrupt)
 	}
 	if v := le.Uint32(b[8:]); v != version {
-		return nil, fmt.Errorf("facts version %d: %w", v, redoubt.ErrVersion)
+		return nil, fmt.Errorf("the journal's metadata file has the unsupported format version %d: %w", v, redoubt.ErrVersion)
 	}
 	f := new(facts)
 	if err := json.Unmarshal(b[factsHead:factsHead+n], f); err != nil {
-		return nil, fmt.Errorf("facts: %w: %w", redoubt.ErrCorrupt, err)
+		return nil, fmt.Errorf("cannot decode the journal's metadata file: %w: %w", redoubt.ErrCorrupt, err)
 	}
 	c := f.clone()
 	return &c, nil
@@ -136,7 +136,7 @@ func readFacts(fsys vfs.FS, name string) (*facts, error) {
 		return nil, err
 	}
 	if size > factsMax {
-		return nil, fmt.Errorf("%d bytes of facts: %w", size, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("the journal's metadata file is too large (%d bytes): %w", size, redoubt.ErrCorrupt)
 	}
 	b := make([]byte, size)
 	if err := readFull(f, b, 0); err != nil {

@@ -130,13 +130,13 @@ func decodeFooter(p []byte) (e extent, id journalID, seq uint64, err error) {
 		more: le.Uint32(p[104:])&flagMore != 0, part: le.Uint32(p[104:])&flagPart != 0, runStart: int64(u(112)), payload: int64(u(120))}
 	n := le.Uint32(p[108:])
 	if n > maxMarks || e.end < pageSize || e.end%pageSize != 0 || e.first == 0 || e.last+1 < e.first || e.more && (e.runStart < pageSize || e.runStart >= e.end) {
-		return e, id, seq, fmt.Errorf("segment footer out of bounds: %w", redoubt.ErrCorrupt)
+		return e, id, seq, fmt.Errorf("the footer of a journal segment has values that are out of range: %w", redoubt.ErrCorrupt)
 	}
 	for i := range int(n) {
 		d := markOff + i*markSize
 		m := mark{redoubt.LSN(u(d)), int64(u(d + 8)), int64(u(d + 16))}
 		if m.Off < pageSize || m.Off >= e.end || m.Off%pageSize != 0 || i > 0 && (m.LSN <= e.marks[i-1].LSN || m.Off <= e.marks[i-1].Off) {
-			return e, id, seq, fmt.Errorf("segment footer's marks out of order: %w", redoubt.ErrCorrupt)
+			return e, id, seq, fmt.Errorf("the index in the footer of a journal segment is out of order: %w", redoubt.ErrCorrupt)
 		}
 		e.marks = append(e.marks, m)
 	}

@@ -61,13 +61,13 @@ func pageCRC(p []byte) uint32 {
 // openPage checks the common fields of a page and returns its journal and seq.
 func openPage(p []byte, magic string) (id journalID, seq uint64, err error) {
 	if len(p) < pageSize || string(p[:8]) != magic {
-		return id, 0, fmt.Errorf("no %s page: %w", magic, redoubt.ErrCorrupt)
+		return id, 0, fmt.Errorf("a journal page does not start with the magic number %s: %w", magic, redoubt.ErrCorrupt)
 	}
 	if le.Uint32(p[offCRC:]) != pageCRC(p) {
-		return id, 0, fmt.Errorf("checksum of a %s page: %w", magic, redoubt.ErrCorrupt)
+		return id, 0, fmt.Errorf("a journal page of type %s has a wrong checksum: %w", magic, redoubt.ErrCorrupt)
 	}
 	if v := le.Uint32(p[offVersion:]); v != version {
-		return id, 0, fmt.Errorf("%s version %d: %w", magic, v, redoubt.ErrVersion)
+		return id, 0, fmt.Errorf("a journal page of type %s has the unsupported format version %d: %w", magic, v, redoubt.ErrVersion)
 	}
 	copy(id[:], p[offID:])
 	return id, le.Uint64(p[offSeq:]), nil
@@ -200,15 +200,15 @@ func decodeBatch(p []byte) (h batchHead, id journalID, err error) {
 		page: p[:pageSize],
 	}
 	bad := func(what string) (batchHead, journalID, error) {
-		return h, id, fmt.Errorf("batch head at %d: %s: %w", h.off, what, redoubt.ErrCorrupt)
+		return h, id, fmt.Errorf("the journal batch at offset %d has an invalid header: %s: %w", h.off, what, redoubt.ErrCorrupt)
 	}
 	switch {
 	case h.count > maxBatch || h.first == 0 || h.count == 0 && (h.payload != 0 || h.more || h.part):
-		return bad("count or LSN out of bounds")
+		return bad("the record count or LSN is out of range")
 	case h.payload > maxPayload || h.length != pageSize+padded(h.payload):
-		return bad("length out of bounds")
+		return bad("the batch length is out of range")
 	case h.off < pageSize || h.off%pageSize != 0:
-		return bad("offset out of bounds")
+		return bad("the batch offset is out of range")
 	}
 	sum, delta := int64(0), uint32(0)
 	for i := range h.count {
@@ -218,15 +218,15 @@ func decodeBatch(p []byte) (h batchHead, id journalID, err error) {
 			return bad("LSNs are not in order")
 		}
 		if !k.Valid() {
-			return h, id, fmt.Errorf("batch head at %d: kind %d: %w", h.off, d[38], redoubt.ErrVersion)
+			return h, id, fmt.Errorf("the journal batch at offset %d has a record of the unknown type %d: %w", h.off, d[38], redoubt.ErrVersion)
 		}
 		if le.Uint32(d[24:]) > redoubt.MaxWriteData {
-			return bad("data too long")
+			return bad("a record has too much data")
 		}
 		delta, sum = n, sum+int64(le.Uint32(d[24:]))
 	}
 	if sum != h.payload {
-		return bad("payload does not add up")
+		return bad("the record sizes do not add up to the batch size")
 	}
 	return h, id, nil
 }

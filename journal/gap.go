@@ -80,7 +80,7 @@ func (j *Journal) GivenUp() redoubt.LSN {
 // return; after a crash the map holds at least what the consumer lacks. What
 // was given up before stays given up.
 func (c *Cursor) GiveUp(upTo redoubt.LSN) error {
-	const op = "give up records"
+	const op = "drop unreplicated records from journal"
 	j := c.j
 	k := &j.gap
 	k.work.Lock()
@@ -147,14 +147,14 @@ func (j *Journal) saveGap(op string, f *gapFact, kind uint8, change blockMap) er
 		x, err := newDirtyFile(j.fs, j.dir, j.id, k.next, all)
 		k.next++
 		if err != nil {
-			return &redoubt.Error{Op: op, Object: j.dir, Err: err, Hint: "the dirty map cannot be written: look at the journal's file system"}
+			return &redoubt.Error{Op: op, Object: j.dir, Err: err, Hint: "the changed-block map cannot be written; check the journal's file system"}
 		}
 		k.file = x
 	} else if err := k.file.add(kind, change); err != nil {
 		// Its state is unknown: the next change begins a new file.
 		err = errors.Join(err, k.file.file.Close())
 		k.file = nil
-		return &redoubt.Error{Op: op, Object: j.dir, Err: err, Hint: "the dirty map cannot be written: look at the journal's file system"}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: err, Hint: "the changed-block map cannot be written; check the journal's file system"}
 	}
 	f.Number, f.Len = k.file.number, k.file.end
 	if err := j.updateFacts(op, func(fs *facts) error { fs.Gap = f; return nil }); err != nil {
@@ -162,7 +162,7 @@ func (j *Journal) saveGap(op string, f *gapFact, kind uint8, change blockMap) er
 	}
 	if rewrite && old != nil {
 		if err := old.remove(); err != nil {
-			j.log.Warn("an old dirty map stays", "dir", j.dir, "err", err)
+			j.log.Warn("cannot delete an old changed-block map", "dir", j.dir, "err", err)
 		}
 	}
 	return nil
@@ -236,7 +236,7 @@ func (j *Journal) SaveGap() error {
 	if err := j.Sync(context.Background(), j.Head().LSN); err != nil {
 		return err
 	}
-	if err := j.saveGap("save dirty map", &f, changeRemove, taken); err != nil {
+	if err := j.saveGap("save the changed-block map of journal", &f, changeRemove, taken); err != nil {
 		return err
 	}
 	k.mu.Lock()
@@ -253,7 +253,7 @@ func (j *Journal) CloseGap(serial uint64) (bool, error) {
 	if f := j.gap.fact; f == nil || f.Serial != serial {
 		return false, nil
 	}
-	if err := j.updateFacts("close gap", func(f *facts) error { f.Gap = nil; return nil }); err != nil {
+	if err := j.updateFacts("record the end of the gap in journal", func(f *facts) error { f.Gap = nil; return nil }); err != nil {
 		return false, err
 	}
 	j.forgetGap()
@@ -272,7 +272,7 @@ func (j *Journal) forgetGap() {
 	j.mu.Unlock()
 	if k.file != nil {
 		if err := k.file.remove(); err != nil {
-			j.log.Warn("an old dirty map stays", "dir", j.dir, "err", err)
+			j.log.Warn("cannot delete an old changed-block map", "dir", j.dir, "err", err)
 		}
 		k.file = nil
 	}
@@ -312,7 +312,7 @@ func (j *Journal) DirtyAll(disks []redoubt.Disk) error {
 		all.add(d.ID, redoubt.Extent{Len: d.Size})
 	}
 	f.Serial++
-	if err := j.saveGap("mark all blocks dirty", &f, changeAdd, all); err != nil {
+	if err := j.saveGap("mark all blocks as changed in journal", &f, changeAdd, all); err != nil {
 		return err
 	}
 	k.mu.Lock()
@@ -381,7 +381,7 @@ func (j *Journal) openGap() error {
 	case err == nil:
 		j.gap.file = x
 	case errors.Is(err, redoubt.ErrCorrupt) || isMissing(err):
-		j.log.Error("the dirty map is damaged: all blocks will be shipped again", "dir", j.dir, "err", err)
+		j.log.Error("the changed-block map is damaged; all blocks will be replicated again", "dir", j.dir, "err", err)
 		m, j.gap.lost = blockMap{}, fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err)
 	default:
 		return err

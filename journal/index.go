@@ -74,7 +74,7 @@ func (j *Journal) checkpoint() {
 	ix := j.index
 	j.mu.Unlock()
 	if err := ix.save(c); err != nil {
-		j.log.Warn("journal index is out of use until the next start", "dir", j.dir, "err", err)
+		j.log.Warn("cannot save the journal index; continuing without it until the next start", "dir", j.dir, "err", err)
 		j.mu.Lock()
 		j.indexErr = err
 		j.mu.Unlock()

@@ -104,7 +104,7 @@ func (in *inspector) header(s *seen) error {
 	}
 	s.seq = seq
 	if seq < in.facts.MinSeq {
-		s.skip = "forgotten by a reset"
+		s.skip = "discarded by a journal reset"
 		return nil
 	}
 	if err := readFull(s.file, page, s.limit()); err != nil {
@@ -142,7 +142,7 @@ func (in *inspector) walk(s *seen, visit func(h *batchHead, payload []byte, bad 
 		return err
 	}
 	if _, seq, _, err := decodeHeader(page); err != nil || seq != s.seq {
-		s.skip = "was recycled during the read"
+		s.skip = "was reused while it was being read"
 	}
 	return failed
 }

@@ -123,7 +123,7 @@ func (j *Journal) Applied() redoubt.LSN {
 // synced there. A smaller l than before changes nothing. Apply only durable
 // records: after a power cut an image must not be ahead of its journal.
 func (j *Journal) SetApplied(l redoubt.LSN) error {
-	if err := j.confirm("set applied", l); err != nil {
+	if err := j.confirm("record the applied writes in journal", l); err != nil {
 		return err
 	}
 	j.mu.Lock()

@@ -99,8 +99,8 @@ func (j *Journal) takeSpares(op string, n int) error {
 			}
 			continue
 		case can < n:
-			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("%d segments of %d bytes hold records from %d on: %w", len(j.chain), j.o.SegmentSize, j.tail, redoubt.ErrJournalFull),
-				Hint: "it empties when the writes are applied and safe at every consumer; look at the cursors"}
+			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("all %d journal segments of %d bytes are in use, by records from LSN %d on: %w", len(j.chain), j.o.SegmentSize, j.tail, redoubt.ErrJournalFull),
+				Hint: "the journal frees space once writes are in the image and replicated; run redoubt status to see which is behind"}
 		}
 		j.wake()
 		j.cond.Wait()
@@ -164,7 +164,7 @@ func (j *Journal) prepareOne() bool {
 	switch {
 	case full:
 		if j.noSpaceAt.IsZero() {
-			j.log.Warn("no room for another journal segment", "dir", j.dir, "err", err)
+			j.log.Warn("no free space for another journal segment", "dir", j.dir, "err", err)
 		}
 		j.noSpace, j.noSpaceAt = err, time.Now()
 	case err == nil:
@@ -173,7 +173,7 @@ func (j *Journal) prepareOne() bool {
 	j.cond.Broadcast()
 	j.mu.Unlock()
 	if err != nil && !full {
-		_ = j.fail("prepare segment", segmentName(j.dir, s.slot), err)
+		_ = j.fail("prepare journal segment", segmentName(j.dir, s.slot), err)
 	}
 	return err == nil
 }
@@ -233,7 +233,7 @@ func (j *Journal) sealOne() bool {
 	err := j.Sync(context.Background(), p.last)
 	if err == nil {
 		if err = writeFooter(s, &p, j.id); err != nil {
-			err = j.fail("seal segment", s.file.Name(), err)
+			err = j.fail("finish journal segment", s.file.Name(), err)
 		}
 	}
 	j.mu.Lock()
@@ -296,7 +296,7 @@ func (j *Journal) trim() bool {
 		return nil
 	})
 	if err != nil {
-		j.log.Warn("trim journal", "dir", j.dir, "err", err)
+		j.log.Warn("cannot free old journal segments", "dir", j.dir, "err", err)
 		return false
 	}
 	j.mu.Lock()

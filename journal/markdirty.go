@@ -8,7 +8,7 @@ import "github.com/redoubt-dr/redoubt"
 // The gap must hold a record that the consumer has never been sent. Otherwise the
 // consumer may turn out to have everything, and the gap is closed with its map.
 func (j *Journal) MarkDirty(d redoubt.DiskID, ranges []redoubt.Extent) error {
-	const op = "mark blocks dirty"
+	const op = "mark blocks as changed in journal"
 	k := &j.gap
 	k.work.Lock()
 	defer k.work.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
-const hintCorrupt = "keep the folder as it is, run 'redoubt journal verify' on it and look at the disk"
+const hintCorrupt = "do not change the journal's directory; run 'redoubt journal verify' on it, and check its disk for errors"
 
 // Open opens the journal in the folder dir, or makes it if o.Create is set. It
 // holds the folder's lock until Close (redoubt.ErrState if another has it). It
@@ -112,7 +112,7 @@ func (j *Journal) create() (*facts, error) {
 	}
 	for _, d := range entries {
 		if _, ok := segmentSlot(d.Name()); ok {
-			return nil, fmt.Errorf("there are segment files but no facts: %w", redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("the journal has segment files, but its metadata files (facts-a, facts-b) are missing: %w", redoubt.ErrCorrupt)
 		}
 	}
 	if !j.o.Create {
@@ -120,7 +120,7 @@ func (j *Journal) create() (*facts, error) {
 	}
 	if fsys, ok := j.fs.(vfs.Overwriter); ok {
 		if err := fsys.OverwriteInPlace(j.dir); err != nil {
-			j.log.Warn("the journal's file system copies what is overwritten: a full disk stops it, also where room is reserved", "dir", j.dir, "err", err)
+			j.log.Warn("cannot disable copy-on-write for the journal; a full file system will stop the journal even if its space is reserved", "dir", j.dir, "err", err)
 		}
 	}
 	var id journalID
@@ -150,12 +150,12 @@ func (j *Journal) openIndex() (ix index, saved *checkpoint, err error) {
 		return nil, nil, nil
 	}
 	if err != nil {
-		j.log.Warn("journal opens without its index", "dir", j.dir, "err", err)
+		j.log.Warn("opening the journal without its index", "dir", j.dir, "err", err)
 		return nil, nil, err
 	}
 	c, err := ix.load()
 	if err != nil {
-		j.log.Warn("journal index is recreated", "dir", j.dir, "err", err)
+		j.log.Warn("recreating the journal index", "dir", j.dir, "err", err)
 		return ix, nil, nil
 	}
 	return ix, c, nil

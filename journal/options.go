@@ -72,8 +72,8 @@ func (o Options) withDefaults(dir string) (Options, error) {
 	}
 	o.SegmentSize = padded(o.SegmentSize)
 	if o.SegmentSize < MinSegmentSize || o.SegmentSize > MaxSegmentSize || o.MaxBytes < 2*MinSegmentSize {
-		return o, &redoubt.Error{Op: "open journal", Object: dir, Hint: "segment size 1 MiB to 1 GiB; max bytes at least two segments",
-			Err: fmt.Errorf("segment size %d, max bytes %d: %w", o.SegmentSize, o.MaxBytes, redoubt.ErrInvalid)}
+		return o, &redoubt.Error{Op: "open journal", Object: dir, Hint: "the segment size must be 1 MiB to 1 GiB, and the journal's maximum size at least two segments",
+			Err: fmt.Errorf("the journal's segment size (%d bytes) or maximum size (%d bytes) is out of range: %w", o.SegmentSize, o.MaxBytes, redoubt.ErrInvalid)}
 	}
 	o.SegmentSize = max(MinSegmentSize, min(o.SegmentSize, o.MaxBytes/2&^(pageSize-1)))
 	if o.IndexDir == "" && o.FS == vfs.OS && !o.readOnly {

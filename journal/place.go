@@ -47,7 +47,7 @@ func (j *Journal) readPlace(p Place, b []byte) error {
 		return redoubt.ErrClosed
 	case !p.seg.live:
 		j.mu.Unlock()
-		return fmt.Errorf("the segment was recycled: %w", redoubt.ErrGap)
+		return fmt.Errorf("the journal segment has already been reused: %w", redoubt.ErrGap)
 	}
 	p.seg.pins++
 	j.mu.Unlock()
@@ -56,7 +56,7 @@ func (j *Journal) readPlace(p Place, b []byte) error {
 	j.unpin(p.seg)
 	j.mu.Unlock()
 	if err == nil && redoubt.Checksum(b) != p.crc {
-		err = fmt.Errorf("checksum of a record: %w", redoubt.ErrCorrupt)
+		err = fmt.Errorf("a journal record has a wrong checksum: %w", redoubt.ErrCorrupt)
 	}
 	return err
 }

@@ -52,7 +52,7 @@ func (j *Journal) seek(from redoubt.LSN, h *hint) (*reader, error) {
 	case from > j.head:
 		return nil, nil
 	case from < j.tail:
-		return nil, &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("LSN %d was trimmed, the journal begins at %d: %w", from, j.tail, redoubt.ErrGap)}
+		return nil, &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("LSN %d is no longer in the journal, which begins at LSN %d: %w", from, j.tail, redoubt.ErrGap)}
 	}
 	r := &reader{j: j, chunk: maxChunk}
 	if h != nil && h.seg != nil && h.seg.live && h.next == from {
@@ -60,7 +60,7 @@ func (j *Journal) seek(from redoubt.LSN, h *hint) (*reader, error) {
 	} else {
 		i := sort.Search(len(j.chain), func(i int) bool { return j.chain[i].p.last >= from })
 		if i == len(j.chain) {
-			return nil, &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("no segment holds LSN %d: %w", from, redoubt.ErrCorrupt)}
+			return nil, &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("no journal segment holds LSN %d: %w", from, redoubt.ErrCorrupt)}
 		}
 		r.seg, r.off = j.chain[i], pageSize
 		marks := r.seg.p.marks
@@ -93,7 +93,7 @@ func (r *reader) advance() (bool, error) {
 			}
 			if first := chain[i].p.first; !r.seg.live && r.seen && first > r.last+1 {
 				r.j.mu.Unlock()
-				return false, &redoubt.Error{Op: "read journal", Object: r.j.dir, Err: fmt.Errorf("LSN %d was trimmed during the read: %w", r.last+1, redoubt.ErrGap)}
+				return false, &redoubt.Error{Op: "read journal", Object: r.j.dir, Err: fmt.Errorf("LSN %d was removed from the journal while it was being read: %w", r.last+1, redoubt.ErrGap)}
 			}
 			r.j.unpin(r.seg)
 			r.seg = chain[i]
@@ -111,7 +111,7 @@ func (r *reader) load(n int64) ([]byte, error) {
 		return r.buf[at : at+n : at+n], nil
 	}
 	if r.off+n > r.end {
-		return nil, fmt.Errorf("batch reaches over the end %d: %w", r.end, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("a journal batch extends beyond the end of the segment's data at offset %d: %w", r.end, redoubt.ErrCorrupt)
 	}
 	if r.page != nil {
 		return r.page, readFull(r.seg.file, r.page, r.off)
@@ -131,7 +131,7 @@ func (r *reader) next(withData bool) (h batchHead, payload []byte, ok bool, err 
 	}
 	fail := func(err error) (batchHead, []byte, bool, error) {
 		return h, nil, false, &redoubt.Error{Op: "read journal", Object: fmt.Sprintf("%s at %d", r.seg.file.Name(), r.off), Err: err,
-			Hint: "run 'redoubt journal verify' and look at the disk"}
+			Hint: "run 'redoubt journal verify', and check the journal's disk for errors"}
 	}
 	p, err := r.load(pageSize)
 	if err != nil {
@@ -139,10 +139,10 @@ func (r *reader) next(withData bool) (h batchHead, payload []byte, ok bool, err 
 	}
 	h, id, err := decodeBatch(p)
 	if err == nil && (id != r.j.id || h.seq != r.seg.seq || h.off != r.off) {
-		err = fmt.Errorf("batch of another place: %w", redoubt.ErrCorrupt)
+		err = fmt.Errorf("a journal batch belongs to another journal, segment or offset: %w", redoubt.ErrCorrupt)
 	}
 	if want := r.last + 1; err == nil && r.seen && (h.part != r.more || h.first != want && !(h.part && h.first == r.last)) {
-		err = fmt.Errorf("LSN %d where %d is due: %w", h.first, want, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the journal has LSN %d where LSN %d was expected: %w", h.first, want, redoubt.ErrCorrupt)
 	}
 	if err != nil {
 		return fail(err)
@@ -168,7 +168,7 @@ func (h *batchHead) records(payload []byte, fn func(*redoubt.Write) (bool, error
 			w.Data = payload[off : off+n : off+n]
 			off += n
 			if redoubt.Checksum(w.Data) != w.CRC {
-				return false, fmt.Errorf("checksum of LSN %d: %w", w.LSN, redoubt.ErrCorrupt)
+				return false, fmt.Errorf("the journal record with LSN %d has a wrong checksum: %w", w.LSN, redoubt.ErrCorrupt)
 			}
 		}
 		if ok, err := fn(&w); !ok || err != nil {

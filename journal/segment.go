@@ -107,8 +107,8 @@ func (j *Journal) preallocate() error {
 	for j.files < j.maxFiles() {
 		f, err := createSegmentFile(j.fs, j.dir, j.slots, j.segmentSize(), zeros)
 		if err != nil {
-			return &redoubt.Error{Op: "reserve journal", Object: j.dir, Err: err,
-				Hint: fmt.Sprintf("it has %d of %d segments of %d bytes: free space, or lower the journal's maximum", j.files, j.maxFiles(), j.segmentSize())}
+			return &redoubt.Error{Op: "reserve disk space for journal", Object: j.dir, Err: err,
+				Hint: fmt.Sprintf("only %d of %d journal segments of %d bytes were created; free some space, or lower the journal's maximum size", j.files, j.maxFiles(), j.segmentSize())}
 		}
 		j.free = append(j.free, &segment{file: f, slot: j.slots, size: j.segmentSize()})
 		j.slots++

@@ -93,20 +93,20 @@ func VerifyFS(fsys vfs.FS, dir string) (Report, error) {
 		if b.last <= r.Durable {
 			r.problem("%s at %d: %v", b.s.file.Name(), b.off, b.err)
 		} else {
-			r.note("%s at %d: %v; it was not durable and will be cut off", b.s.file.Name(), b.off, b.err)
+			r.note("%s at %d: %v; this batch was never synced to disk and will be discarded", b.s.file.Name(), b.off, b.err)
 		}
 	}
 	if err := in.gap(); err != nil {
 		r.problem("%v", err)
 	}
 	if r.Last < r.Durable {
-		r.problem("records %d to %d were durable and are missing", r.Last+1, r.Durable)
+		r.problem("records %d to %d were synced to disk but are missing", r.Last+1, r.Durable)
 		if prev != nil && prev.ends != nil {
 			r.problem("%v", prev.ends)
 		}
 	}
 	if !r.OK() {
-		return r, &redoubt.Error{Op: "verify journal", Object: dir, Err: fmt.Errorf("%d problems, first: %s: %w", len(r.Problems), r.Problems[0], redoubt.ErrCorrupt)}
+		return r, &redoubt.Error{Op: "verify journal", Object: dir, Err: fmt.Errorf("the journal has %d problems; the first is: %s: %w", len(r.Problems), r.Problems[0], redoubt.ErrCorrupt)}
 	}
 	return r, nil
 }
@@ -151,9 +151,9 @@ func (r *Report) take(in *inspector, s, prev *seen) bool {
 		if s.w.end != s.footer.end || s.w.last != s.footer.last {
 			why := s.ends
 			if why == nil {
-				why = errors.New("the footer says something else")
+				why = errors.New("the footer does not match the batches")
 			}
-			r.problem("%s: batches end at %d with LSN %d, the footer says %d with LSN %d: %v", s.file.Name(), s.w.end, s.w.last, s.footer.end, s.footer.last, why)
+			r.problem("%s: the batches end at offset %d with LSN %d, but the footer has offset %d with LSN %d: %v", s.file.Name(), s.w.end, s.w.last, s.footer.end, s.footer.last, why)
 		}
 	}
 	switch {
@@ -165,7 +165,7 @@ func (r *Report) take(in *inspector, s, prev *seen) bool {
 	case prev == nil && s.w.first > in.facts.Tail:
 		r.problem("records %d to %d are missing", in.facts.Tail, s.w.first-1)
 	case prev != nil && s.w.first != prev.w.last+1 && !(prev.w.more && s.w.first == prev.w.last):
-		r.note("%s: begins with LSN %d after %d; not part of the journal", s.file.Name(), s.w.first, prev.w.last)
+		r.note("%s: starts at LSN %d, which does not follow LSN %d, so the file is not part of the journal", s.file.Name(), s.w.first, prev.w.last)
 		return false
 	}
 	if prev == nil {

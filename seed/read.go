@@ -28,7 +28,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 		return nil, err
 	}
 	if string(begin) != magic {
-		return nil, &redoubt.Error{Op: "read seed", Err: fmt.Errorf("the file is no seed: %w", redoubt.ErrInvalid), Hint: "redoubt seed export writes one at the source"}
+		return nil, &redoubt.Error{Op: "read the seed file", Err: fmt.Errorf("the file is not a Redoubt seed: %w", redoubt.ErrInvalid), Hint: "run redoubt seed export on the protected host to create a seed"}
 	}
 	r := &Reader{Bytes: uint64(len(magic)), frames: wire.Reader{R: in, Max: MaxDelta}}
 	typ, b, err := r.frame()
@@ -38,7 +38,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 	r.Header, err = wire.DecodeJSON[Header](b)
 	switch {
 	case r.Version > version:
-		return nil, &redoubt.Error{Op: "read seed", Err: fmt.Errorf("version %d: %w", r.Version, redoubt.ErrVersion), Hint: "upgrade this program"}
+		return nil, &redoubt.Error{Op: "read the seed file", Err: fmt.Errorf("the seed has the unsupported format version %d: %w", r.Version, redoubt.ErrVersion), Hint: "upgrade Redoubt on this computer"}
 	case err != nil || typ != frameHeader || r.Version != version:
 		return nil, r.damaged("has no header")
 	}
@@ -57,7 +57,7 @@ func (r *Reader) Next() ([]byte, error) {
 	case typ == frameEnd && len(b) == 8 && binary.LittleEndian.Uint64(b) == r.Deltas:
 		return nil, io.EOF
 	}
-	return nil, r.damaged("lacks a part")
+	return nil, r.damaged("has missing data")
 }
 
 // Verify reads and checks all that is left, and shows each delta's end to progress.
@@ -91,6 +91,6 @@ func (r *Reader) frame() (uint8, []byte, error) {
 }
 
 func (r *Reader) damaged(how string) error {
-	return &redoubt.Error{Op: "read seed", Err: fmt.Errorf("the file %s after byte %d: %w", how, r.Bytes, redoubt.ErrCorrupt),
-		Hint: "copy or export it again; if a part was imported, redoubt resync GROUP ships the rest over the link"}
+	return &redoubt.Error{Op: "read the seed file", Err: fmt.Errorf("the seed file %s after byte %d: %w", how, r.Bytes, redoubt.ErrCorrupt),
+		Hint: "copy or export the seed again; if part of it was imported, run redoubt resync GROUP to send the rest over the network"}
 }

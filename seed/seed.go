@@ -47,12 +47,12 @@ func Parse(b []byte, n uint64, group redoubt.GroupID, disks []redoubt.Disk) (*sh
 		return nil, err
 	}
 	if d.Group != group || d.First != redoubt.LSN(n+1) || d.Last != d.First || d.Baseline != 0 {
-		return nil, fmt.Errorf("delta %d is not in its place: %w", n, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("batch %d of the seed is out of order or belongs to another group: %w", n, redoubt.ErrCorrupt)
 	}
 	for _, e := range d.Entries {
 		content := e.Kind == redoubt.KindZero || e.Kind == redoubt.KindCopy && e.HasData()
 		if !content || !slices.ContainsFunc(disks, func(k redoubt.Disk) bool { return k.ID == e.Disk && e.Extent.Within(k.Size) }) {
-			return nil, fmt.Errorf("delta %d has %s of disk %d at %s: %w", n, e.Kind, e.Disk, e.Extent, redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("batch %d of the seed has an entry that is not allowed (%s, disk %d, range %s): %w", n, e.Kind, e.Disk, e.Extent, redoubt.ErrCorrupt)
 		}
 	}
 	return d, d.VerifyAll()

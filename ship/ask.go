@@ -35,7 +35,7 @@ func (a *Answer) Err(op string, group redoubt.GroupID) error {
 	if a == nil || a.Refused == "" {
 		return nil
 	}
-	return &redoubt.Error{Op: op, Object: string(group), Err: fmt.Errorf("the secondary refuses: %s: %w", a.Refused, redoubt.ErrState), Hint: a.Hint}
+	return &redoubt.Error{Op: op, Object: string(group), Err: fmt.Errorf("the secondary site refused the request: %s: %w", a.Refused, redoubt.ErrState), Hint: a.Hint}
 }
 
 // Hold says why the source keeps its writes to itself.
@@ -55,15 +55,15 @@ func checkAsk(h *Hello) error {
 		return nil
 	}
 	fail := func(why string) error {
-		return &redoubt.Error{Op: "read hello of", Object: string(h.Group), Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "read the replication request for group", Object: string(h.Group), Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid)}
 	}
 	switch a.Op {
 	case AskPause, AskResume, AskUnprotect, AskProtect:
 	default:
-		return fail("it asks for something unknown")
+		return fail("the host requested an unknown operation")
 	}
 	if !h.Probe || h.Reverse || len(a.By) > maxText || len(a.Reason) > MaxReason {
-		return fail("what it asks for is too long, or in the wrong place")
+		return fail("the requested operation has too long a text, or is not allowed on this kind of connection")
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ const (
 // checkHello refuses what no honest sender says, before any sink sees it.
 func checkHello(h *Hello) error {
 	fail := func(err error) error {
-		return &redoubt.Error{Op: "read hello of", Object: string(h.Group), Err: err}
+		return &redoubt.Error{Op: "read the replication request for group", Object: string(h.Group), Err: err}
 	}
 	if err := redoubt.ValidName("group", string(h.Group)); err != nil {
 		return err
@@ -26,10 +26,10 @@ func checkHello(h *Hello) error {
 		return err
 	}
 	if len(h.UUID) > maxText || len(h.Advertise) > maxText || len(h.Lineage) > maxLineage || len(h.Disks) > maxDisks || len(h.Gone) > maxDisks || len(h.Joining) > len(h.Disks) {
-		return fail(fmt.Errorf("too long: %w", redoubt.ErrInvalid))
+		return fail(fmt.Errorf("a field of the replication request is too long: %w", redoubt.ErrInvalid))
 	}
 	if h.K < 0 || h.M < 0 || h.K > maxShards || h.M > maxShards {
-		return fail(fmt.Errorf("%d+%d shards: %w", h.K, h.M, redoubt.ErrInvalid))
+		return fail(fmt.Errorf("a redundancy of %d+%d shards is out of range: %w", h.K, h.M, redoubt.ErrInvalid))
 	}
 	if h.Job != nil {
 		if err := h.Job.check(); err != nil {
@@ -40,7 +40,7 @@ func checkHello(h *Hello) error {
 		return fail(err)
 	}
 	if h.Epoch == 0 && !h.Probe {
-		return fail(fmt.Errorf("epoch 0: %w", redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the replication request has epoch 0: %w", redoubt.ErrInvalid))
 	}
 	if err := checkAsk(h); err != nil {
 		return err
@@ -54,7 +54,7 @@ func checkHello(h *Hello) error {
 			return err
 		}
 		if d.ID == 0 || ids[d.ID] || names[d.Name] || d.Size == 0 || d.Size > redoubt.MaxDiskSize || d.Size%redoubt.SectorSize != 0 {
-			return fail(fmt.Errorf("disk %d %q of %d bytes: %w", d.ID, d.Name, d.Size, redoubt.ErrInvalid))
+			return fail(fmt.Errorf("disk %d (%q, %d bytes) has an invalid or duplicate number, name or size: %w", d.ID, d.Name, d.Size, redoubt.ErrInvalid))
 		}
 		ids[d.ID], names[d.Name] = true, true
 	}
@@ -63,7 +63,7 @@ func checkHello(h *Hello) error {
 			return err
 		}
 		if d.ID == 0 || ids[d.ID] || d.Size == 0 || d.Size > redoubt.MaxDiskSize || d.Size%redoubt.SectorSize != 0 {
-			return fail(fmt.Errorf("disk %d %q of %d bytes, which has left: %w", d.ID, d.Name, d.Size, redoubt.ErrInvalid))
+			return fail(fmt.Errorf("the removed disk %d (%q, %d bytes) has an invalid or duplicate number or size: %w", d.ID, d.Name, d.Size, redoubt.ErrInvalid))
 		}
 		ids[d.ID] = true
 	}
@@ -84,8 +84,8 @@ func mayAsk(peer pki.Identity, h *Hello) error {
 	if ok {
 		return nil
 	}
-	return &redoubt.Error{Op: "open stream of", Object: string(h.Group), Hint: "a source's certificate must carry the name that its configuration gives it",
-		Err: fmt.Errorf("%s may not speak for source %q (reverse=%v): %w", peer, h.Source, h.Reverse, redoubt.ErrDenied)}
+	return &redoubt.Error{Op: "start replicating group", Object: string(h.Group), Hint: "the name in a host's certificate must match the name in its configuration",
+		Err: fmt.Errorf("%s may not replicate on behalf of host %q (reverse=%v): %w", peer, h.Source, h.Reverse, redoubt.ErrDenied)}
 }
 
 // mayWrite checks the sink's answer: only the group's writer gets a stream.
@@ -93,26 +93,26 @@ func mayWrite(peer pki.Identity, h *Hello, w *Welcome) error {
 	if h.Reverse || w.Writer == peer.String() || w.Writer == "" && peer.Role == pki.RoleSource {
 		return nil
 	}
-	return &redoubt.Error{Op: "open stream of", Object: string(h.Group), Err: fmt.Errorf("%s is not the writer, %s is: %w", peer, w.Writer, redoubt.ErrDenied)}
+	return &redoubt.Error{Op: "start replicating group", Object: string(h.Group), Err: fmt.Errorf("%s may not send writes, because the group's current writer is %s: %w", peer, w.Writer, redoubt.ErrDenied)}
 }
 
 // checkDelta checks that d belongs to this stream and touches its disks only.
 func checkDelta(d *Delta, sum uint32, h *Hello, sizes map[redoubt.DiskID]uint64) error {
 	fail := func(err error) error {
-		return &redoubt.Error{Op: "check delta", Object: fmt.Sprintf("%s %d:%d-%d", d.Group, d.Epoch, d.First, d.Last), Err: err}
+		return &redoubt.Error{Op: "check the batch of writes", Object: fmt.Sprintf("%s %d:%d-%d", d.Group, d.Epoch, d.First, d.Last), Err: err}
 	}
 	if d.Group != h.Group {
-		return fail(fmt.Errorf("stream is of group %s: %w", h.Group, redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the writes arrived on the connection of another group, %s: %w", h.Group, redoubt.ErrInvalid))
 	}
 	if d.Epoch != h.Epoch {
-		return fail(fmt.Errorf("stream is of epoch %d: %w", h.Epoch, redoubt.ErrFenced))
+		return fail(fmt.Errorf("the writes arrived on a connection for another epoch, %d: %w", h.Epoch, redoubt.ErrFenced))
 	}
 	for i := range d.Entries {
 		e := &d.Entries[i]
 		if e.Kind.Shapes() {
 			size, ok := sizes[e.Disk]
 			if !ok {
-				return fail(fmt.Errorf("entry %d: %s of disk %d, which the hello does not name: %w", i, e.Kind, e.Disk, redoubt.ErrOutOfRange))
+				return fail(fmt.Errorf("entry %d (%s) refers to disk %d, which the sender has not announced: %w", i, e.Kind, e.Disk, redoubt.ErrOutOfRange))
 			}
 			sizes[e.Disk] = max(size, e.Extent.Off)
 		}
@@ -121,7 +121,7 @@ func checkDelta(d *Delta, sum uint32, h *Hello, sizes map[redoubt.DiskID]uint64)
 		}
 		size, ok := sizes[e.Disk]
 		if !ok || !e.Extent.Within(size) {
-			return fail(fmt.Errorf("entry %d: disk %d at %s: %w", i, e.Disk, e.Extent, redoubt.ErrOutOfRange))
+			return fail(fmt.Errorf("entry %d refers to an unknown disk or range (disk %d, range %s): %w", i, e.Disk, e.Extent, redoubt.ErrOutOfRange))
 		}
 	}
 	if err := d.verifySum(sum); err != nil {

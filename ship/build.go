@@ -61,7 +61,7 @@ func (b *Builder) Next() redoubt.LSN {
 // time that falls is lifted, because times in a delta never fall.
 func (b *Builder) Advance(lsn redoubt.LSN, time int64) error {
 	if want := b.Next(); lsn == 0 || want != 0 && lsn != want {
-		return &redoubt.Error{Op: "build delta", Object: lsn.String(), Err: fmt.Errorf("after %d: %w", b.d.Last, redoubt.ErrGap)}
+		return &redoubt.Error{Op: "build a batch of writes", Object: lsn.String(), Err: fmt.Errorf("the next write does not follow LSN %d: %w", b.d.Last, redoubt.ErrGap)}
 	}
 	if b.d.First == 0 {
 		b.d.First, b.d.FirstTime, b.d.LastTime = lsn, time, time
@@ -87,7 +87,7 @@ func (b *Builder) Add(w *redoubt.Write) error {
 		return err
 	}
 	if len(w.Data) > 0 && redoubt.Checksum(w.Data) != w.CRC {
-		return &redoubt.Error{Op: "build delta", Object: w.LSN.String(), Err: fmt.Errorf("checksum of the write: %w", redoubt.ErrCorrupt)}
+		return &redoubt.Error{Op: "build a batch of writes", Object: w.LSN.String(), Err: fmt.Errorf("the data of a write does not match its checksum: %w", redoubt.ErrCorrupt)}
 	}
 	if w.Kind == redoubt.KindWrite && isZero(w.Data) {
 		return b.Put(redoubt.KindZero, w.Disk, w.Extent, nil, 0)
@@ -108,8 +108,8 @@ func (b *Builder) Put(k redoubt.Kind, disk redoubt.DiskID, x redoubt.Extent, dat
 		e.Extent = redoubt.Extent{}
 	}
 	if wrong {
-		return &redoubt.Error{Op: "build delta", Object: b.d.Last.String(),
-			Err: fmt.Errorf("%s of disk %d at %s with %d bytes: %w", k, disk, x, len(data), redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "build a batch of writes", Object: b.d.Last.String(),
+			Err: fmt.Errorf("a journal record is malformed (%s, disk %d, range %s, %d bytes of data): %w", k, disk, x, len(data), redoubt.ErrInvalid)}
 	}
 	if len(data) > 0 {
 		p, err := b.place(data, crc)
@@ -234,7 +234,7 @@ func (b *Builder) finish() (*Delta, [][]byte, error) {
 		return nil, nil, err
 	}
 	if d.First == 0 || d.Epoch == 0 || len(d.blocks) > maxBlocks {
-		return nil, nil, &redoubt.Error{Op: "build delta", Err: fmt.Errorf("epoch %d, first LSN %d, %d blocks: %w", d.Epoch, d.First, len(d.blocks), redoubt.ErrInvalid)}
+		return nil, nil, &redoubt.Error{Op: "build a batch of writes", Err: fmt.Errorf("the batch of writes has an invalid header (epoch %d, first LSN %d, %d blocks): %w", d.Epoch, d.First, len(d.blocks), redoubt.ErrInvalid)}
 	}
 	d.headLen = headSize(len(d.Group), len(d.Entries), len(d.blocks))
 	d.size = d.headLen
@@ -243,7 +243,7 @@ func (b *Builder) finish() (*Delta, [][]byte, error) {
 		d.size += int(d.blocks[i].Len)
 	}
 	if d.size > MaxDeltaSize {
-		return nil, nil, &redoubt.Error{Op: "build delta", Err: fmt.Errorf("%d bytes are over the limit of %d: %w", d.size, MaxDeltaSize, redoubt.ErrInvalid)}
+		return nil, nil, &redoubt.Error{Op: "build a batch of writes", Err: fmt.Errorf("the batch of writes has %d bytes, more than the limit of %d: %w", d.size, MaxDeltaSize, redoubt.ErrInvalid)}
 	}
 	d.raw = appendHead(make([]byte, 0, d.headLen), d)
 	return d, append([][]byte{d.raw}, b.stored...), nil

@@ -60,7 +60,7 @@ func (f Fingerprint) Contradicts(g Fingerprint) bool {
 }
 
 // ErrDiverged is the cause of an error about two sides that have different writes under the same LSN.
-var ErrDiverged = fmt.Errorf("histories differ: %w", redoubt.ErrGap)
+var ErrDiverged = fmt.Errorf("the two sites have different write histories: %w", redoubt.ErrGap)
 
 func fingerprintOf(w *redoubt.Write) Fingerprint {
 	f := Fingerprint{LSN: w.LSN, Time: w.Time}
@@ -173,7 +173,7 @@ func (s *Sender) checkHistory(ctx context.Context, h *Hello, w *Welcome) error {
 	if s.differsAt == 0 {
 		return nil
 	}
-	return &redoubt.Error{Op: "resume shipping of", Object: string(h.Group),
-		Err:  fmt.Errorf("the receiver has a write at LSN %d that is not in this journal: %w", s.differsAt, ErrDiverged),
-		Hint: "one side was restored from a copy; nothing is overwritten before the disks are compared"}
+	return &redoubt.Error{Op: "resume replication of", Object: string(h.Group),
+		Err:  fmt.Errorf("the other site has a write at LSN %d that is not in this journal: %w", s.differsAt, ErrDiverged),
+		Hint: "one of the two sites was restored from a backup or snapshot; nothing is overwritten until the disks have been compared"}
 }

@@ -43,7 +43,7 @@ func ParseCodec(s string) (Codec, error) {
 			return c, nil
 		}
 	}
-	return 0, &redoubt.Error{Op: "parse codec", Object: s, Hint: "codecs are none, s2, zstd, auto", Err: redoubt.ErrInvalid}
+	return 0, &redoubt.Error{Op: "use the compression codec", Object: s, Hint: "the compression codec must be none, s2, zstd or auto", Err: redoubt.ErrInvalid}
 }
 
 // Compressor compresses blocks. It remembers whether compressing pays, so that
@@ -118,13 +118,13 @@ var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 // use.
 func InflateBlock(ref BlockRef, comp, dst []byte) ([]byte, error) {
 	fail := func(what string) ([]byte, error) {
-		return nil, &redoubt.Error{Op: "inflate block", Err: fmt.Errorf("%s: %w", what, redoubt.ErrCorrupt)}
+		return nil, &redoubt.Error{Op: "decompress a data block", Err: fmt.Errorf("%s: %w", what, redoubt.ErrCorrupt)}
 	}
 	if ref.RawLen > MaxBlock || len(comp) != int(ref.Len) {
-		return fail("length")
+		return fail("the data block has the wrong length")
 	}
 	if redoubt.Checksum(comp) != ref.CRC {
-		return fail("checksum")
+		return fail("the data block has a wrong checksum")
 	}
 	if cap(dst) < int(ref.RawLen) {
 		dst = make([]byte, 0, ref.RawLen)
@@ -132,12 +132,12 @@ func InflateBlock(ref BlockRef, comp, dst []byte) ([]byte, error) {
 	switch ref.Codec {
 	case CodecNone:
 		if ref.Len != ref.RawLen {
-			return fail("length of a raw block")
+			return fail("an uncompressed data block has the wrong length")
 		}
 		return comp, nil
 	case CodecS2:
 		if n, err := s2.DecodedLen(comp); err != nil || n != int(ref.RawLen) {
-			return fail("s2 length")
+			return fail("an s2-compressed data block has the wrong length")
 		}
 		out, err := s2.Decode(dst[:ref.RawLen], comp)
 		if err != nil {
@@ -151,9 +151,9 @@ func InflateBlock(ref BlockRef, comp, dst []byte) ([]byte, error) {
 		}
 		out, err := dec.DecodeAll(comp, dst[:0:ref.RawLen])
 		if err != nil || len(out) != int(ref.RawLen) {
-			return fail(fmt.Sprintf("zstd: %d bytes of %d: %v", len(out), ref.RawLen, err))
+			return fail(fmt.Sprintf("a zstd-compressed data block yielded %d bytes instead of %d: %v", len(out), ref.RawLen, err))
 		}
 		return out, nil
 	}
-	return nil, &redoubt.Error{Op: "inflate block", Err: fmt.Errorf("codec %d: %w", ref.Codec, redoubt.ErrVersion), Hint: "upgrade this program"}
+	return nil, &redoubt.Error{Op: "decompress a data block", Err: fmt.Errorf("the data block uses the unknown compression codec %d: %w", ref.Codec, redoubt.ErrVersion), Hint: "upgrade Redoubt on this computer"}
 }

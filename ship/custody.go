@@ -11,9 +11,30 @@ import (
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
-// Custody knows which of a journal's records relays hold. What is given up through it while
-// they do is entrusted: it leaves no gap unless they fail to deliver it. A Custody outlives the
-// journal's Senders. Its methods may be called concurrently.
+// Custody tracks which of a journal's records relays hold, so that the journal can drop records
+// that the secondary site has not stored yet. Such records are "entrusted": only relays have them.
+// A Custody outlives the journal's Senders. Its methods may be called concurrently.
+//
+// The life of an entrusted record:
+//
+//  1. beginFreeRun saves a new run number, and the sender deposits the run's deltas at relays.
+//  2. Relays report what they hold durably, and updateReach computes the Reach from that.
+//  3. When the journal needs space, GiveUp or Entrust saves how far relays hold its records, and
+//     then drops them. The journal marks their blocks in its dirty map, as in any overflow, but
+//     Gap hides this while everything dropped is entrusted.
+//  4. Once the secondary site has acknowledged them all, release discards the dirty map.
+//  5. If relays do not deliver, stopWaiting or Abandon forgets what they hold. The dirty map then
+//     is an ordinary gap, and its blocks are sent again. So a lost relay costs a gap at most.
+//
+// Invariants:
+//
+//   - The ledger is saved before records are dropped, and before a run number is used. A crash
+//     therefore neither turns entrusted records into a gap nor reuses a number.
+//   - A relay's report counts only if it is of the newest run, continues the floor without a hole,
+//     and claims no more than the incarnation that began the run has sent (see held).
+//   - No run starts at or below the floor, and no bound run starts while records are entrusted:
+//     it would void the only copy.
+//   - Except for the run number, the ledger is valid for one epoch only.
 type Custody struct {
 	j *journal.Journal
 
@@ -22,22 +43,22 @@ type Custody struct {
 	reach Reach
 }
 
-// Reach says how far relays hold what the secondary lacks.
+// Reach is the last LSN that relays hold without a hole.
 type Reach struct {
-	One, All redoubt.LSN // at least one of them; as many as there shall be copies
-	Rising   bool        // one of them takes more
+	One, All redoubt.LSN // at one relay or more; at as many relays as copies are configured
+	Rising   bool        // a relay is still accepting deltas
 }
 
 // ledger is what a Custody keeps in the journal's state.
 type ledger struct {
 	Run  Run `json:"run"`            // the last one that was begun
 	Void Run `json:"void,omitempty"` // the last one that was bound to a connection
-	// Epoch is that in which a node has said that it takes deliveries. What follows is of it.
+	// Epoch is the epoch in which a node has agreed to deliveries. The fields below belong to it.
 	Epoch     redoubt.Epoch `json:"epoch,omitempty"`
-	Life      string        `json:"life,omitempty"`      // that began Run, while what relays hold of it counts
-	Entrusted redoubt.LSN   `json:"entrusted,omitempty"` // what was given up is at relays up to here
-	Bytes     int64         `json:"bytes,omitempty"`     // that it took in the journal
-	Holders   []string      `json:"holders,omitempty"`   // the relays that may have some of it
+	Life      string        `json:"life,omitempty"`      // the incarnation that began Run; empty if relays do not count
+	Entrusted redoubt.LSN   `json:"entrusted,omitempty"` // dropped records up to this LSN are at relays
+	Bytes     int64         `json:"bytes,omitempty"`     // their size in the journal
+	Holders   []string      `json:"holders,omitempty"`   // the relays that may have some of them
 }
 
 const ledgerKey = "custody"
@@ -50,12 +71,12 @@ func OpenCustody(j *journal.Journal) (*Custody, error) {
 		return c, err
 	}
 	if err := json.Unmarshal(b, &c.l); err != nil {
-		return nil, &redoubt.Error{Op: "read state", Object: ledgerKey, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+		return nil, &redoubt.Error{Op: "read the journal's saved state", Object: ledgerKey, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	return c, nil
 }
 
-// lock also forgets what is of an epoch that is over.
+// lock also resets the state if its epoch is over.
 func (c *Custody) lock() (unlock func()) {
 	c.mu.Lock()
 	if c.l.Epoch != 0 && c.l.Epoch != c.j.Epoch() {
@@ -152,8 +173,8 @@ func (c *Custody) Abandon(cur *journal.Cursor) error {
 	return cur.GiveUp(c.j.Head().LSN)
 }
 
-// forfeit ends the wait for what relays hold: what was entrusted is a gap.
-func (c *Custody) forfeit() error {
+// stopWaiting turns the entrusted records into a gap.
+func (c *Custody) stopWaiting() error {
 	defer c.lock()()
 	return c.forget()
 }
@@ -165,13 +186,13 @@ func (c *Custody) forget() error {
 	return c.save(ledger{Run: c.l.Run, Void: c.l.Void, Epoch: c.l.Epoch})
 }
 
-// floor is the last LSN that cannot be built again, or need not be.
+// floor is the last LSN that is acknowledged or entrusted. No delta up to it is built again.
 func (c *Custody) floor(acked redoubt.LSN) redoubt.LSN {
 	return max(acked, min(c.l.Entrusted, c.j.GivenUp()))
 }
 
-// awaited returns the last LSN that only relays have, 0 if there is none.
-func (c *Custody) awaited(acked redoubt.LSN) redoubt.LSN {
+// lastRelayOnly returns the last LSN that only relays have, 0 if there is none.
+func (c *Custody) lastRelayOnly(acked redoubt.LSN) redoubt.LSN {
 	defer c.lock()()
 	if floor := c.floor(acked); floor > acked {
 		return floor
@@ -179,16 +200,18 @@ func (c *Custody) awaited(acked redoubt.LSN) redoubt.LSN {
 	return 0
 }
 
-// held returns up to where a relay that says h continues the floor with the newest run; 0 if it does not.
+// held returns the last LSN of a relay that reports h, or 0 if the report does not count.
 func (c *Custody) held(h Holding, acked redoubt.LSN, life *Life) redoubt.LSN {
-	if c.l.Life == "" || h.Run != c.l.Run || h.First > max(c.floor(acked), h.Committed)+1 || h.Last > life.sentBy(c.l.Life) {
+	newestRun := c.l.Life != "" && h.Run == c.l.Run
+	contiguous := h.First <= max(c.floor(acked), h.Committed)+1
+	if !newestRun || !contiguous || h.Last > life.sentBy(c.l.Life) {
 		return 0
 	}
 	return h.Last
 }
 
-// learn takes what the relays that answer say, and drops the dirty map when all of it has arrived.
-func (c *Custody) learn(all []Holding, copies int, rising bool, acked redoubt.LSN, life *Life) error {
+// updateReach takes the relays' reports, and drops the dirty map once all entrusted records are acknowledged.
+func (c *Custody) updateReach(all []Holding, copies int, rising bool, acked redoubt.LSN, life *Life) error {
 	defer c.lock()()
 	ends := make([]redoubt.LSN, max(len(all), copies))
 	for i, h := range all {
@@ -228,9 +251,9 @@ func (c *Custody) release() error {
 	return c.save(l)
 }
 
-// meet notes that the secondary takes deliveries in this epoch, and which run it knows: a later
-// one than the journal, if that was put back.
-func (c *Custody) meet(epoch redoubt.Epoch, known Run) error {
+// noteSecondary records that the secondary site accepts deliveries in this epoch, and the newest run
+// it knows. That run is ahead of the ledger if the journal was restored from a copy.
+func (c *Custody) noteSecondary(epoch redoubt.Epoch, known Run) error {
 	defer c.lock()()
 	l := c.l
 	if l.Epoch == epoch && known <= l.Run {
@@ -253,8 +276,8 @@ func (c *Custody) next(at map[string]Holding) Run {
 	return last + 1
 }
 
-// bind begins a run that makes all before it void; 0 if relays still hold entrusted writes.
-func (c *Custody) bind(at map[string]Holding, acked redoubt.LSN) (Run, error) {
+// beginBoundRun begins a run that makes all before it void; 0 if relays still hold entrusted writes.
+func (c *Custody) beginBoundRun(at map[string]Holding, acked redoubt.LSN) (Run, error) {
 	defer c.lock()()
 	if c.floor(acked) > acked {
 		return 0, nil
@@ -264,8 +287,8 @@ func (c *Custody) bind(at map[string]Holding, acked redoubt.LSN) (Run, error) {
 	return run, c.save(ledger{Run: run, Void: run, Epoch: c.l.Epoch})
 }
 
-// begin begins a free run at these relays: behind what all of them hold, else as early as it can.
-func (c *Custody) begin(at map[string]Holding, acked redoubt.LSN, life *Life) (run Run, start redoubt.LSN, err error) {
+// beginFreeRun starts a run at these relays, after what all of them hold, or else after the floor.
+func (c *Custody) beginFreeRun(at map[string]Holding, acked redoubt.LSN, life *Life) (run Run, start redoubt.LSN, err error) {
 	defer c.lock()()
 	l, floor := c.l, c.floor(acked)
 	if c.j.GivenUp() > l.Entrusted {
@@ -287,8 +310,8 @@ func (c *Custody) begin(at map[string]Holding, acked redoubt.LSN, life *Life) (r
 	return l.Run, held + 1, c.save(l)
 }
 
-// rest says that nothing is deposited any more.
-func (c *Custody) rest() {
+// stopDepositing records that no more deltas go to relays.
+func (c *Custody) stopDepositing() {
 	defer c.lock()()
 	c.reach.All, c.reach.Rising = 0, false
 }

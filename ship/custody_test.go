@@ -30,14 +30,14 @@ func newWard(t *testing.T) *ward {
 	succeeds(t, err)
 	w.Custody, err = OpenCustody(j)
 	succeeds(t, err)
-	succeeds(t, w.meet(1, 0))
+	succeeds(t, w.noteSecondary(1, 0))
 	w.begins("a", Holding{}, 11)
 	return w
 }
 
 func (w *ward) begins(relay string, h Holding, want redoubt.LSN) {
 	w.t.Helper()
-	run, start, err := w.begin(map[string]Holding{relay: h}, w.cur.Acked(), w.life)
+	run, start, err := w.beginFreeRun(map[string]Holding{relay: h}, w.cur.Acked(), w.life)
 	if err != nil || run <= w.run || start != want {
 		w.t.Fatalf("run %d after %d begins at %d, want %d: %v", run, w.run, start, want, err)
 	}
@@ -49,7 +49,7 @@ func (w *ward) holds(first, last redoubt.LSN) Holding {
 }
 
 func (w *ward) hears(copies int, all ...Holding) {
-	succeeds(w.t, w.learn(all, copies, true, w.cur.Acked(), w.life))
+	succeeds(w.t, w.updateReach(all, copies, true, w.cur.Acked(), w.life))
 }
 
 // is asks a Custody that was opened anew: all of this is durable.
@@ -80,14 +80,14 @@ func TestCustody(t *testing.T) {
 			}
 		},
 		"lost": func(w *ward) {
-			succeeds(w.t, w.forfeit())
+			succeeds(w.t, w.stopWaiting())
 			w.hears(1, w.holds(11, 60)) // too late: the gap may have been told
 			w.is(0, true)
 		},
 		"more is given up than is held": func(w *ward) {
 			succeeds(w.t, w.GiveUp(w.cur, 80))
 			w.is(60, true)
-			if run, _ := w.bind(nil, 59); run != 0 {
+			if run, _ := w.beginBoundRun(nil, 59); run != 0 {
 				w.t.Error("what the relay holds is made void")
 			}
 			w.hears(1, w.holds(11, 90))

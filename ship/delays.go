@@ -13,8 +13,8 @@ type Delays struct {
 	Adding    uint32 `json:"adding,omitempty"`     // so many disks are copied, and in no point yet
 }
 
-// tellDelays tells the receiver if they have changed.
-func (x *session) tellDelays() error {
+// sendDelays tells the receiver if they have changed.
+func (x *session) sendDelays() error {
 	if !x.pieces || x.s.o.Delays == nil {
 		return nil
 	}

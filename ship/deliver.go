@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,10 +14,9 @@ import (
 // Delivery brings the sealed deltas of one run from a node to the group's owner. Its methods
 // may be called concurrently.
 type Delivery struct {
-	conn      net.Conn
+	conn      *wire.Conn
 	ctx       context.Context
 	end       context.CancelCauseFunc
-	wmu       sync.Mutex // one frame at a time on the wire
 	committed atomic.Uint64
 }
 
@@ -37,12 +35,12 @@ func Deliver(ctx context.Context, dial func(context.Context, string) (net.Conn, 
 		}
 		w, err := ask(ctx, conn, Hello{Warrant: warrant})
 		if err == nil && w.Accepted {
-			v := &Delivery{conn: conn}
+			v := &Delivery{conn: newSenderConn(conn, defaultPeerTimeout)}
 			v.committed.Store(uint64(w.resume(w.Epoch)))
 			v.ctx, v.end = context.WithCancelCause(ctx)
 			context.AfterFunc(v.ctx, func() { conn.Close() })
-			go func() { v.end(v.interrupted(v.listen(onAck))) }()
-			go v.beat()
+			go func() { v.end(v.interrupted(v.readReplies(onAck))) }()
+			go v.conn.Heartbeat(v.ctx, defaultHeartbeat, frameHeartbeat, encodeNumbers(0, 0, 0))
 			return v, nil
 		}
 		conn.Close()
@@ -54,7 +52,7 @@ func Deliver(ctx context.Context, dial func(context.Context, string) (net.Conn, 
 		}
 		addr = w.Redirect
 	}
-	return nil, &redoubt.Error{Op: "deliver to", Object: addr, Err: fmt.Errorf("no node takes the group: %w", redoubt.ErrUnavailable)}
+	return nil, &redoubt.Error{Op: "deliver relayed writes to", Object: addr, Err: fmt.Errorf("no node accepts writes for the group: %w", redoubt.ErrUnavailable)}
 }
 
 // Committed returns the last LSN that is safe at the secondary.
@@ -63,11 +61,11 @@ func (v *Delivery) Committed() redoubt.LSN { return redoubt.LSN(v.committed.Load
 // Send sends the next delta, which may overlap what is committed. It waits while the owner
 // pushes back, and keeps nothing of d.
 func (v *Delivery) Send(d *Delta, seal []byte) error {
-	v.wmu.Lock()
-	defer v.wmu.Unlock()
-	err := wire.WriteFrame(v.conn, frameSeal, seal)
+	v.conn.Lock()
+	defer v.conn.Unlock()
+	err := v.conn.SendLocked(frameSeal, seal)
 	if err == nil {
-		err = wire.WriteFrame(v.conn, frameDelta, d.Encoded())
+		err = v.conn.SendLocked(frameDelta, d.Encoded())
 	}
 	if err == nil {
 		return nil
@@ -94,27 +92,16 @@ func (v *Delivery) Close() error {
 
 // interrupted does not wrap err: a stream is also fenced when it only has another owner.
 func (v *Delivery) interrupted(err error) error {
-	return &redoubt.Error{Op: "deliver to", Object: v.conn.RemoteAddr().String(), Err: fmt.Errorf("%v: %w", err, redoubt.ErrUnavailable), Hint: redoubt.Hint(err)}
+	return &redoubt.Error{Op: "deliver relayed writes to", Object: v.conn.RemoteAddr().String(), Err: fmt.Errorf("%v: %w", err, redoubt.ErrUnavailable), Hint: redoubt.Hint(err)}
 }
 
-func (v *Delivery) beat() {
-	for sleep(v.ctx, defaultHeartbeat) {
-		v.wmu.Lock()
-		_ = wire.WriteFrame(v.conn, frameHeartbeat, encodeNumbers(0, 0, 0)) // listen hears of the end
-		v.wmu.Unlock()
-	}
-}
-
-func (v *Delivery) listen(onAck func(committed, whole redoubt.LSN)) error {
-	r := wire.Reader{R: wire.IdleReader{Conn: v.conn, Timeout: defaultPeerTimeout}, Max: maxControl}
+func (v *Delivery) readReplies(onAck func(committed, whole redoubt.LSN)) error {
 	var whole redoubt.LSN
 	for {
-		typ, b, err := r.Next()
+		typ, b, err := v.conn.Receive()
 		switch {
 		case err != nil:
 			return err
-		case typ == frameError:
-			return wire.DecodeError("store at", "the owner", b)
 		case typ != frameAck && typ != frameWhole:
 			continue
 		}
@@ -127,15 +114,5 @@ func (v *Delivery) listen(onAck func(committed, whole redoubt.LSN)) error {
 		}
 		v.committed.Store(max(v.committed.Load(), n[1]))
 		onAck(v.Committed(), whole)
-	}
-}
-
-// sleep reports whether d has passed before the end of ctx.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -29,17 +29,17 @@ func (in *inbound) takeWarrant() error {
 		return err
 	}
 	deny := func(why string) error {
-		return &redoubt.Error{Op: "check warrant of", Object: string(w.Group), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "check the signed stream header of", Object: string(w.Group), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied)}
 	}
 	if in.peer.Role != pki.RoleTarget || in.r.o.Credentials == nil {
-		return deny("only nodes deliver, and only to nodes")
+		return deny("relayed writes may only be passed from one node to another")
 	}
 	signer, err := in.r.o.Credentials.Verify(warrantContext, w.signed.Text, pki.Signature{Certificate: w.signed.Certificate, Value: w.signed.Signature}, warrantGrace)
 	if err != nil {
 		return err
 	}
 	if id, _ := pki.CertificateIdentity(signer); id != (pki.Identity{Role: pki.RoleSource, Name: w.Source}) {
-		return deny(fmt.Sprintf("%s has signed for source/%s", id, w.Source))
+		return deny(fmt.Sprintf("the stream header was signed by %s instead of source/%s", id, w.Source))
 	}
 	in.hello, in.delivered, in.began = w.hello(), &delivered{warrant: w, signer: signer}, true
 	return nil
@@ -54,12 +54,12 @@ func (in *inbound) takeSealed(d *Delta) error {
 	if err := v.warrant.CheckSeal(d, v.seal); err != nil {
 		return err
 	}
-	in.handOn(d)
+	in.appendToSink(d)
 	return nil
 }
 
-// noteNews is note for what may have been told already: an ack costs bytes on the link.
-func (in *inbound) noteNews(p redoubt.Position) {
+// noteIfNewer is note for what may have been told already: an ack costs bytes on the link.
+func (in *inbound) noteIfNewer(p redoubt.Position) {
 	in.mu.Lock()
 	news := p.LSN > in.acked.LSN
 	in.mu.Unlock()

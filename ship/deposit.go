@@ -45,7 +45,7 @@ func (d *depositor) begin(ctx context.Context, h Hello, start redoubt.LSN) error
 		return err
 	}
 	d.sealer = sealer
-	d.way.s.o.Logger.Info("depositing", "relay", d.lines[0].name, "copies", len(d.lines), "run", d.run, "from", start)
+	d.way.s.o.Logger.Info("sending writes through a relay", "relay", d.lines[0].name, "copies", len(d.lines), "run", d.run, "from", start)
 	return d.each(func(at Depot) error { return at.Begin(ctx, w) })
 }
 
@@ -83,7 +83,7 @@ func (s *Sender) freeRun(ctx context.Context, d *depositor, h Hello) *session {
 	x := &session{s: s, cur: d.way.cur, hello: h, to: d, points: true, free: make(chan struct{}, s.o.Window)}
 	x.ctx, x.end = context.WithCancelCause(ctx)
 	s.rewind(x.cur, d.start)
-	x.goes(func() error { return x.build(d.start) })
+	x.spawn(func() error { return x.build(d.start) })
 	return x
 }
 

@@ -59,7 +59,7 @@ func (s *Sender) addCopy(b *Builder, w *redoubt.Write, reverse bool) (redoubt.LS
 	if err := s.o.Current.ReadCurrent(w.Disk, buf, w.Extent.Off); errors.Is(err, redoubt.ErrNotFound) {
 		return w.LSN, nil // the disk left while it was copied: no point has it
 	} else if err != nil {
-		return 0, &redoubt.Error{Op: "read disk to copy", Object: w.Disk.String() + " " + w.Extent.String(), Err: err}
+		return 0, &redoubt.Error{Op: "read, for copying to the other site,", Object: w.Disk.String() + " " + w.Extent.String(), Err: err}
 	}
 	head := s.o.Journal.Head().LSN
 	if reverse {
@@ -99,8 +99,8 @@ func (s *Sender) checkCopy(w *redoubt.Write, reverse bool) error {
 		limit = redoubt.MaxWriteData
 	}
 	if s.o.Current == nil || w.Extent.Empty() || w.Extent.Len > limit {
-		return &redoubt.Error{Op: "ship copy record", Object: w.LSN.String() + " " + w.Extent.String(), Err: redoubt.ErrInvalid,
-			Hint: "copy records are at most 1 MiB long, 256 KiB in the reverse direction"}
+		return &redoubt.Error{Op: "replicate the copied disk range", Object: w.LSN.String() + " " + w.Extent.String(), Err: redoubt.ErrInvalid,
+			Hint: "a copied disk range may be at most 1 MiB long, or 256 KiB in reverse replication"}
 	}
 	return nil
 }

@@ -20,10 +20,10 @@ type gapState struct {
 
 // errOverflow ends a session whose receiver does not know of the gap yet: the
 // next Hello tells it.
-var errOverflow = errors.New("the journal gave up records that were not shipped")
+var errOverflow = errors.New("the journal dropped writes that were not yet replicated")
 
-// meet compares what the journal has given up with what the receiver says.
-func (x *session) meet(gap journal.Gap, exists bool, w Welcome) error {
+// reconcileGap compares what the journal has given up with what the receiver says.
+func (x *session) reconcileGap(gap journal.Gap, exists bool, w Welcome) error {
 	if x.hello.Reverse {
 		return nil
 	}
@@ -31,8 +31,8 @@ func (x *session) meet(gap journal.Gap, exists bool, w Welcome) error {
 	x.s.update(func(st *SenderStatus) { st.Gap = w.Gap })
 	switch {
 	case w.Gap && !exists:
-		return &redoubt.Error{Op: "resume shipping of", Object: string(x.hello.Group), Err: fmt.Errorf("the receiver waits for the end of a gap of which this journal knows nothing: %w", redoubt.ErrGap),
-			Hint: "a resynchronisation is needed: the list of what changed was lost with an earlier journal"}
+		return &redoubt.Error{Op: "resume replication of", Object: string(x.hello.Group), Err: fmt.Errorf("the other site is waiting for a gap to be closed, but this journal has no record of a gap: %w", redoubt.ErrGap),
+			Hint: "run redoubt resync GROUP: the list of changed blocks was lost with an earlier journal"}
 	case exists && !w.Gap && w.resume(x.hello.Epoch) >= gap.UpTo:
 		// The acknowledgement of the end was lost.
 		return x.closeGap(gap.Serial)
@@ -65,7 +65,7 @@ func (x *session) closeGap(serial uint64) error {
 		return fmt.Errorf("%w: %w", errJournal, err)
 	}
 	if closed {
-		x.s.o.Logger.Info("caught up after an overflow: there are points again", "group", x.hello.Group)
+		x.s.o.Logger.Info("replication has caught up after a journal overflow; new recovery points are available", "group", x.hello.Group)
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (p *producer) leap(b *Builder) error {
 		return nil
 	}
 	if !p.x.gapOpen() {
-		return &redoubt.Error{Op: "ship", Object: string(p.x.hello.Group), Err: fmt.Errorf("%w: %w", errOverflow, redoubt.ErrUnavailable)}
+		return &redoubt.Error{Op: "replicate", Object: string(p.x.hello.Group), Err: fmt.Errorf("%w: %w", errOverflow, redoubt.ErrUnavailable)}
 	}
 	if err := b.Skip(p.next, gap.UpTo, gap.Since, gap.Until); err != nil {
 		return err

@@ -2,6 +2,7 @@ package ship
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"time"
@@ -38,26 +39,20 @@ func exchange(conn net.Conn, h Hello) (Welcome, error) {
 	var troubles []Trouble
 	body, err := encodeJSON(h)
 	if err != nil {
-		return Welcome{}, &redoubt.Error{Op: "say hello to", Object: addr, Err: err}
+		return Welcome{}, &redoubt.Error{Op: "open a replication connection to", Object: addr, Err: err}
 	}
 	_ = conn.SetDeadline(time.Now().Add(helloTimeout))
 	fail := func(err error) (Welcome, error) {
-		return Welcome{Troubles: troubles}, &redoubt.Error{Op: "say hello to", Object: addr, Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
+		return Welcome{Troubles: troubles}, &redoubt.Error{Op: "open a replication connection to", Object: addr, Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
 	}
-	if err := wire.WritePreface(conn, tag()); err != nil {
+	c := newConn(conn, 0)
+	if err := c.GreetWith(frameHello, json.RawMessage(body)); err != nil {
 		return fail(err)
 	}
-	if err := wire.WriteFrame(conn, frameHello, body); err != nil {
-		return fail(err)
-	}
-	if err := wire.ReadPreface(conn, tag()); err != nil {
-		return fail(err)
-	}
-	r := wire.Reader{R: conn, Max: maxHello}
-	typ, b, err := r.Next()
+	typ, b, err := c.Next()
 	if err == nil && typ == frameTroubles {
 		if troubles, err = decodeTroubles(b); err == nil {
-			typ, b, err = r.Next()
+			typ, b, err = c.Next()
 		}
 	}
 	if err != nil {
@@ -70,7 +65,7 @@ func exchange(conn net.Conn, h Hello) (Welcome, error) {
 		w.Troubles = troubles
 		return w, err
 	case frameError:
-		return Welcome{Troubles: troubles}, wire.DecodeError("say hello to", addr, b)
+		return Welcome{Troubles: troubles}, wire.DecodeError("open a replication connection to", addr, b)
 	}
-	return fail(wire.BadFrame("type %d instead of a welcome", typ))
+	return fail(wire.BadFrame("received message type %d instead of the handshake response", typ))
 }

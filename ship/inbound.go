@@ -16,10 +16,10 @@ import (
 )
 
 // inbound is one connection at the receiver. read runs on the connection's own
-// goroutine, speak sends acks and signs of life on another.
+// goroutine, sendAcks sends acks and heartbeats on another.
 type inbound struct {
 	r        *Receiver
-	conn     net.Conn
+	conn     *wire.Conn
 	peer     pki.Identity
 	hello    Hello
 	welcome  Welcome
@@ -29,13 +29,12 @@ type inbound struct {
 	end      context.CancelCauseFunc
 	ended    chan struct{}
 	released chan struct{} // closed when the stream is closed and another may open
-	wmu      sync.Mutex    // one frame at a time on the wire
 
-	teller wholeTeller // nil if the sender is not told
-	told   redoubt.LSN // owned by speak
-	spoken bool
+	redundancy redundancyReporter // nil if the sender is not told
+	wholeSent  redoubt.LSN        // owned by sendAcks
+	wholeKnown bool               // wholeSent is valid
 
-	troubles []byte // as they were told last; owned by run, then by speak
+	troubles []byte // as they were told last; owned by run, then by sendAcks
 
 	delivered *delivered // nil unless the connection is a Delivery
 
@@ -50,10 +49,10 @@ type inbound struct {
 // run serves the connection; the error says why it ended.
 func (in *inbound) run() error {
 	// When the stream is over for whatever reason, a blocked read must end; the
-	// connection itself stays open for the last word.
+	// connection itself stays open for the error frame.
 	stop := context.AfterFunc(in.ctx, func() { _ = in.conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	if err := in.greet(); err != nil {
+	if err := in.readHello(); err != nil {
 		return err
 	}
 	h := &in.hello
@@ -68,7 +67,7 @@ func (in *inbound) run() error {
 	if err := mayAsk(in.peer, h); err != nil {
 		return err
 	}
-	if err := in.tellTroubles(); err != nil {
+	if err := in.sendTroubles(); err != nil {
 		return err
 	}
 	if !h.Probe && in.delivered == nil {
@@ -94,14 +93,14 @@ func (in *inbound) run() error {
 	}
 	in.welcome, in.stream = w, st
 	in.welcome.Accepted, in.welcome.Pieces = st != nil, st != nil
-	if ws, ok := st.(wholeTeller); ok && in.hello.Whole && !in.hello.Reverse {
-		in.teller, in.welcome.Whole = ws, true
+	if ws, ok := st.(redundancyReporter); ok && in.hello.Whole && !in.hello.Reverse {
+		in.redundancy, in.welcome.Whole = ws, true
 	}
 	body, err := encodeJSON(in.welcome)
 	if err != nil {
 		return err
 	}
-	if err := in.write(frameWelcome, body); err != nil {
+	if err := in.conn.Send(frameWelcome, body); err != nil {
 		return err
 	}
 	if st == nil {
@@ -112,7 +111,7 @@ func (in *inbound) run() error {
 
 func (in *inbound) admit(w *Welcome) error {
 	if in.hello.Probe || w.Fenced || w.Redirect != "" {
-		return &redoubt.Error{Op: "open stream of", Object: string(in.hello.Group), Err: fmt.Errorf("the sink gave a stream where none is due: %w", redoubt.ErrState)}
+		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("internal error: the store accepted writes on a connection that must not carry any: %w", redoubt.ErrState)}
 	}
 	if in.delivered != nil {
 		return mayWrite(pki.Identity{Role: pki.RoleSource, Name: in.hello.Source}, &in.hello, w)
@@ -120,33 +119,29 @@ func (in *inbound) admit(w *Welcome) error {
 	return mayWrite(in.peer, &in.hello, w)
 }
 
-// greet reads preface and Hello.
-func (in *inbound) greet() error {
+// readHello reads preface and Hello.
+func (in *inbound) readHello() error {
 	_ = in.conn.SetDeadline(time.Now().Add(helloTimeout))
 	if in.ctx.Err() != nil {
 		return context.Cause(in.ctx)
 	}
-	if err := wire.ReadPreface(in.conn, tag()); err != nil {
+	if err := in.conn.AnswerGreeting(); err != nil {
 		if errors.Is(err, io.EOF) {
 			return errPeerLeft
 		}
 		return err
 	}
-	if err := wire.WritePreface(in.conn, tag()); err != nil {
-		return err
-	}
-	fr := wire.Reader{R: in.conn, Max: maxHello}
-	typ, b, err := fr.Next()
+	typ, b, err := in.conn.Next()
 	if err != nil {
 		return err
 	}
 	if typ != frameHello {
-		return wire.BadFrame("type %d instead of a hello", typ)
+		return wire.BadFrame("received message type %d instead of the handshake request", typ)
 	}
 	if in.hello, err = wire.DecodeJSON[Hello](b); err != nil {
 		return err
 	}
-	in.hello.From = in.hello.from(in.conn)
+	in.hello.From = in.hello.from(in.conn.Conn)
 	_ = in.conn.SetDeadline(time.Time{})
 	return in.ctx.Err()
 }
@@ -158,7 +153,7 @@ func hostOf(a net.Addr) string {
 	return a.String()
 }
 
-// receive reads until the stream ends, with speak and the dirty extents beside it.
+// receive reads until the stream ends, with sendAcks and the dirty extents beside it.
 func (in *inbound) receive() error {
 	in.sizes = map[redoubt.DiskID]uint64{}
 	for _, list := range [][]redoubt.Disk{in.hello.Gone, in.hello.Disks} {
@@ -172,21 +167,19 @@ func (in *inbound) receive() error {
 		}
 	}
 	if f, ok := in.stream.(follower); ok && (in.hello.Relayed || in.delivered != nil) {
-		f.Follow(in.noteNews)
+		f.Follow(in.noteIfNewer)
 	}
 	var wg sync.WaitGroup
-	goes := func(fn func() error) {
-		wg.Add(1)
-		go func() {
-			defer wg.Done()
+	spawn := func(fn func() error) {
+		wg.Go(func() {
 			if err := fn(); err != nil {
 				in.end(err)
 			}
-		}()
+		})
 	}
-	goes(in.speak)
+	spawn(in.sendAcks)
 	if in.welcome.Resync {
-		goes(in.sendDirty)
+		spawn(in.sendDirty)
 	}
 	in.end(in.read())
 	wg.Wait()
@@ -197,10 +190,11 @@ func (in *inbound) read() error {
 	mem := &bodies{ctx: in.ctx, share: in.r.shares.enter(in.peer)}
 	defer in.r.shares.leave(in.peer)
 	defer mem.done()
-	r := wire.Reader{R: wire.IdleReader{Conn: in.conn, Timeout: in.r.o.PeerTimeout, Done: in.ctx.Done()}, Max: in.r.o.MaxDelta, Take: mem.take}
+	in.conn.Max, in.conn.Take = in.r.o.MaxDelta, mem.take
+	in.conn.SetIdleTimeout(in.r.o.PeerTimeout, in.ctx.Done())
 	for {
 		mem.done()
-		typ, b, err := r.Next()
+		typ, b, err := in.conn.Next()
 		if err != nil {
 			switch {
 			case in.ctx.Err() != nil:
@@ -211,10 +205,10 @@ func (in *inbound) read() error {
 			return err
 		}
 		if typ == framePiece && len(b) <= maxPiece {
-			mem.done() // who waits for room holds none
-			err = in.assemble(r, b)
+			mem.done() // hold no memory while waiting for more
+			err = in.assemble(in.conn.Reader, b)
 		} else {
-			err = in.take(typ, b, r.Sum)
+			err = in.handleFrame(typ, b, in.conn.Sum)
 		}
 		if err != nil {
 			return err
@@ -222,7 +216,7 @@ func (in *inbound) read() error {
 	}
 }
 
-func (in *inbound) take(typ uint8, b []byte, sum uint32) error {
+func (in *inbound) handleFrame(typ uint8, b []byte, sum uint32) error {
 	switch typ {
 	case frameBegin:
 		v, err := decodeNumbers(b, 1)
@@ -247,13 +241,13 @@ func (in *inbound) take(typ uint8, b []byte, sum uint32) error {
 			return nil
 		}
 	}
-	return wire.BadFrame("unexpected type %d", typ)
+	return wire.Unexpected(typ)
 }
 
 func (in *inbound) begin(start redoubt.LSN) error {
 	want := in.welcome.resume(in.hello.Epoch) + 1
 	if in.began || start == 0 || !in.welcome.Resync && start != want {
-		return &redoubt.Error{Op: "begin stream of", Object: string(in.hello.Group), Err: fmt.Errorf("at LSN %d, %d was expected: %w", start, want, redoubt.ErrGap)}
+		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("the sender starts at LSN %d, but LSN %d was expected: %w", start, want, redoubt.ErrGap)}
 	}
 	if err := in.stream.Begin(start); err != nil {
 		return err
@@ -266,7 +260,7 @@ func (in *inbound) begin(start redoubt.LSN) error {
 // on again; what leaves a gap ends the stream. Neither changes anything.
 func (in *inbound) delta(b []byte, sum uint32) error {
 	if !in.began {
-		return wire.BadFrame("a delta before the beginning")
+		return wire.BadFrame("the sender sent writes before announcing its first LSN")
 	}
 	d, err := Parse(b)
 	if err != nil {
@@ -283,14 +277,14 @@ func (in *inbound) delta(b []byte, sum uint32) error {
 		return nil
 	}
 	if d.First != in.next {
-		return &redoubt.Error{Op: "receive", Object: string(d.Group), Err: fmt.Errorf("delta %d-%d, LSN %d is next: %w", d.First, d.Last, in.next, redoubt.ErrGap)}
+		return &redoubt.Error{Op: "receive the writes of group", Object: string(d.Group), Err: fmt.Errorf("received LSNs %d to %d, but LSN %d was expected next: %w", d.First, d.Last, in.next, redoubt.ErrGap)}
 	}
 	in.next = d.Last + 1
-	in.handOn(d)
+	in.appendToSink(d)
 	return nil
 }
 
-func (in *inbound) handOn(d *Delta) {
+func (in *inbound) appendToSink(d *Delta) {
 	d.lent = true
 	in.stream.Append(d, func(p redoubt.Position, err error) {
 		if err != nil {
@@ -301,7 +295,7 @@ func (in *inbound) handOn(d *Delta) {
 	})
 }
 
-// note remembers the newest committed position for speak. It may be called after
+// note remembers the newest committed position for sendAcks. It may be called after
 // the end.
 func (in *inbound) note(p redoubt.Position) {
 	in.mu.Lock()

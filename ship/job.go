@@ -54,14 +54,14 @@ const (
 
 func (r *JobReport) check() error {
 	bad := func(why string) error {
-		return &redoubt.Error{Op: "read job report", Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "read the host's report on a planned failover", Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid)}
 	}
 	if r.ID == 0 || len(r.Sum) > sha256.Size || len(r.Proof) > MaxProof || len(r.Why) > maxReason || len(r.Hint) > maxReason || r.Held < 0 {
-		return bad("a value out of range")
+		return bad("a value in the report is out of range")
 	}
 	for _, x := range r.Proof {
 		if x.Extent.Len > MaxProofExtent || !x.Extent.Within(redoubt.MaxDiskSize) {
-			return bad("extent " + x.Extent.String())
+			return bad("the report has the invalid disk range " + x.Extent.String())
 		}
 	}
 	return nil
@@ -75,7 +75,7 @@ func HashExtents(xs []DiskExtent, read func(d redoubt.DiskID, p []byte, off uint
 	buf := make([]byte, MaxProofExtent)
 	for _, x := range xs {
 		if x.Extent.Len > MaxProofExtent {
-			return nil, &redoubt.Error{Op: "hash extent", Object: x.Extent.String(), Err: redoubt.ErrInvalid}
+			return nil, &redoubt.Error{Op: "compute the checksum of disk range", Object: x.Extent.String(), Err: redoubt.ErrInvalid}
 		}
 		var head [dirtyLen]byte
 		binary.LittleEndian.PutUint16(head[:], uint16(x.Disk))

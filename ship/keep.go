@@ -85,7 +85,7 @@ func (k *keeper) settle(acked redoubt.LSN) error {
 		k.gaveUp = to
 	}
 	if err := k.cur.Ack(to); err != nil {
-		return &redoubt.Error{Op: "let the journal trim", Err: fmt.Errorf("%w: %w", errJournal, err)}
+		return &redoubt.Error{Op: "release replicated writes from the journal", Err: fmt.Errorf("%w: %w", errJournal, err)}
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (l *Life) check() error {
 		bad = bad || p.ID == "" || len(p.ID) > maxLife || p.ID == l.ID
 	}
 	if bad {
-		return fmt.Errorf("life %.20q after %d others: %w", l.ID, len(l.Before), redoubt.ErrInvalid)
+		return fmt.Errorf("the host's incarnation ID %.20q, or its list of %d earlier incarnations, is malformed: %w", l.ID, len(l.Before), redoubt.ErrInvalid)
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ type Speaker struct {
 
 // String returns its address and its life, which tells apart two behind one address.
 func (s Speaker) String() string {
-	return fmt.Sprintf("%s (start %s)", cmp.Or(s.Addr, "an unknown address"), s.Life)
+	return fmt.Sprintf("%s (incarnation %s)", cmp.Or(s.Addr, "an unknown address"), s.Life)
 }
 
 // Second says that two hosts speak as the same source.
@@ -85,7 +85,7 @@ func (s *Second) Text() string {
 	if s.Refused {
 		second, right = s.Here, s.Other
 	}
-	return fmt.Sprintf("a second host speaks as %s, from %s; nothing of it is taken, the secondary goes on with %s", s.Source, second, right)
+	return fmt.Sprintf("a second host uses the identity %s, from %s; its writes are refused, and the secondary site continues to replicate from %s", s.Source, second, right)
 }
 
 // Hint says what ends it.
@@ -94,7 +94,7 @@ func (s *Second) Hint(group redoubt.GroupID) string {
 	if s.Refused {
 		second = s.Here
 	}
-	return fmt.Sprintf("stop redoubtd on the copy, or give it a name, a certificate and a data_dir of its own; if %s is the right one, at the secondary: redoubt resync %s --host %s", second, group, second.Life)
+	return fmt.Sprintf("stop redoubtd on the cloned host, or give the clone its own name, certificate and data_dir; if %s is the real host, run at the secondary site: redoubt resync %s --host %s", second, group, second.Life)
 }
 
 // Refused reports whether another host has the place of the one that is told w.

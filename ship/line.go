@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 )
 
 // line keeps a Depot open at one relay.
@@ -32,10 +33,9 @@ type lineState struct {
 // keep connects again and again, until ctx is done.
 func (l *line) keep(ctx context.Context, y *way, a Account) {
 	breaks := 0 // in quick succession; to end a run may take one
-	for wait := backoffFirst; ctx.Err() == nil; wait = min(2*wait, backoffMost/2) {
+	for delay := (backoff.Delay{Min: backoffFirst, Max: backoffMost / 2}); ctx.Err() == nil; _ = delay.Wait(ctx) {
 		if y.second.Load() {
 			l.state.Store(&lineState{err: errSecond})
-			sleep(ctx, wait)
 			continue
 		}
 		dctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -52,12 +52,12 @@ func (l *line) keep(ctx context.Context, y *way, a Account) {
 				breaks = 0
 			}
 			if err = d.Err(); breaks < 3 {
-				err, wait = nil, backoffFirst
+				err = nil
+				delay.Reset()
 			}
 			_ = d.Close() // it only hangs up
 		}
 		l.state.Store(&lineState{err: err})
-		sleep(ctx, wait)
 	}
 }
 

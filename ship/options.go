@@ -127,7 +127,7 @@ func (o SenderOptions) withDefaults() SenderOptions {
 
 func (o *SenderOptions) validate() error {
 	if o.Journal == nil || o.Hello == nil || o.Dial == nil || o.Addrs == nil || o.Cursor == "" {
-		return &redoubt.Error{Op: "start sender", Object: o.Cursor, Err: fmt.Errorf("one of Journal, Cursor, Hello, Dial and Addrs is missing: %w", redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "start sender", Object: o.Cursor, Err: fmt.Errorf("one of the sender options Journal, Cursor, Hello, Dial and Addrs is missing: %w", redoubt.ErrInvalid)}
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ type LostError struct{ Welcome Welcome }
 // Error says why.
 func (e *LostError) Error() string {
 	if e.Welcome.Lost == "" {
-		return fmt.Sprintf("epoch %d begins with a comparison of the disks", e.Welcome.Epoch)
+		return fmt.Sprintf("the disks of both sites must be compared before replication starts in epoch %d", e.Welcome.Epoch)
 	}
 	return e.Welcome.Lost
 }
@@ -152,7 +152,7 @@ func (e *LostError) Unwrap() error { return redoubt.ErrGap }
 
 // Error says which epoch has taken over.
 func (e *FencedError) Error() string {
-	return fmt.Sprintf("epoch %d of %s has taken over", e.Welcome.Epoch, cmp.Or(e.Welcome.Writer, "the other site"))
+	return fmt.Sprintf("the group has moved to epoch %d, whose writer is %s", e.Welcome.Epoch, cmp.Or(e.Welcome.Writer, "the other site"))
 }
 
 // Unwrap returns redoubt.ErrFenced.

@@ -19,8 +19,8 @@ func TestHostBehindARelayKeepsItsAddress(t *testing.T) {
 		near, far := net.Pipe()
 		go func() { _, _ = exchange(tunnelled{near, relay}, Hello{}) }()
 		go func() { _, _ = near.Read(make([]byte, 64)) }() // the preface: a pipe has no buffer
-		in := &inbound{conn: far, ctx: t.Context()}
-		if err := in.greet(); err != nil || in.hello.From != want {
+		in := &inbound{conn: newConn(far, 0), ctx: t.Context()}
+		if err := in.readHello(); err != nil || in.hello.From != want {
 			t.Errorf("through %q: from %q, %v", relay, in.hello.From, err)
 		}
 		far.Close()

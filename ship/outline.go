@@ -26,7 +26,7 @@ func (d *Delta) AppendOutline(b []byte) []byte {
 // The content is that of the original; blocks and codecs may differ. It does not keep flat.
 func Rebuild(group redoubt.GroupID, entries int, flat []byte, c *Compressor) (*Delta, error) {
 	if entries < 0 || entries > min(MaxEntries, len(flat)) {
-		return nil, corrupt("outline of %d entries", entries)
+		return nil, corrupt("a relayed batch of writes claims an impossible number of entries, %d", entries)
 	}
 	r := wire.Fields{Rest: flat}
 	b := NewBuilder(group, redoubt.Epoch(r.Uvarint()), c)
@@ -52,16 +52,16 @@ func Rebuild(group redoubt.GroupID, entries int, flat []byte, c *Compressor) (*D
 		data := r.Bytes(int(e.DataLen))
 		b.d.Last, b.d.LastTime = e.LSN, e.Time
 		if err := b.Put(e.Kind, e.Disk, e.Extent, data, redoubt.Checksum(data)); err != nil {
-			return nil, corrupt("outline: %v", err)
+			return nil, corrupt("a relayed batch of writes has a malformed list of entries: %v", err)
 		}
 	}
 	if r.Err() != nil || len(r.Rest) > 0 {
-		return nil, corrupt("the data does not fit the outline")
+		return nil, corrupt("the data of a relayed batch of writes does not match its list of entries")
 	}
 	b.d.Last, b.d.LastTime = last, lastTime
 	d, err := b.Finish()
 	if err != nil {
-		return nil, corrupt("outline: %v", err)
+		return nil, corrupt("a relayed batch of writes has a malformed list of entries: %v", err)
 	}
 	return Parse(d.raw) // checks the order of the entries
 }

@@ -37,15 +37,15 @@ func (s *Sender) nextDelta() (codec Codec, most int) {
 	return codec, int(min(int64(s.o.MaxDelta), max(rate/2, blockTarget)))
 }
 
-// writeDelta is writeSummed for a delta. Under a limit one may take minutes, so it travels
-// in pieces, between which heartbeats pass. An older receiver gets one slow frame.
+// writeDelta sends a delta whose checksum is sum. Under a limit that may take minutes,
+// so it travels in pieces, between which heartbeats pass. An older receiver gets one slow frame.
 func (x *session) writeDelta(sum uint32, parts [][]byte) error {
 	switch {
 	case x.s.rate() == 0:
-		return x.writeSummed(frameDelta, sum, parts...)
+		return x.explain(x.conn.SendSummed(frameDelta, sum, parts...))
 	case !x.pieces:
-		x.wmu.Lock()
-		defer x.wmu.Unlock()
+		x.conn.Lock()
+		defer x.conn.Unlock()
 	}
 	w := bufio.NewWriterSize(pacedWriter{x}, maxPiece)
 	if err := wire.WriteSummed(w, frameDelta, sum, parts...); err != nil {
@@ -71,7 +71,7 @@ func (w pacedWriter) Write(p []byte) (done int, err error) {
 			n = int(min(int64(n), max(rate/20, minPiece)))
 		}
 		cost := n + wire.HeaderLen
-		if c, ok := x.conn.(interface{ WireSize(int) int }); ok {
+		if c, ok := x.conn.Conn.(interface{ WireSize(int) int }); ok {
 			cost = c.WireSize(cost)
 		}
 		if err := x.s.o.Pacer.Wait(x.ctx, int64(cost)); err != nil {
@@ -79,8 +79,8 @@ func (w pacedWriter) Write(p []byte) (done int, err error) {
 		}
 		if x.pieces {
 			err = x.write(framePiece, p[done:done+n])
-		} else if _, err = x.out.Write(p[done : done+n]); err != nil {
-			err = x.lastWord(err)
+		} else if _, err = x.conn.Out.Write(p[done : done+n]); err != nil {
+			err = x.explain(err)
 		}
 		if err != nil {
 			return done, err
@@ -107,7 +107,7 @@ func (in *inbound) assemble(r wire.Reader, first []byte) error {
 	case err != nil:
 		return err
 	case typ != frameDelta || len(p.left) > 0:
-		return wire.BadFrame("pieces of something else than one delta")
+		return wire.BadFrame("the received fragments do not form one batch of writes")
 	}
 	return in.delta(b, r.Sum)
 }
@@ -120,9 +120,9 @@ func (p *pieces) Read(b []byte) (int, error) {
 		case typ == framePiece:
 			p.left = body
 		case typ == frameHeartbeat, typ == frameDelays:
-			err = p.in.take(typ, body, p.frames.Sum)
+			err = p.in.handleFrame(typ, body, p.frames.Sum)
 		default:
-			err = wire.BadFrame("type %d between the pieces of a delta", typ)
+			err = wire.BadFrame("unexpected message type %d between the fragments of a batch of writes", typ)
 		}
 		if err != nil {
 			return 0, err

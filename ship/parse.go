@@ -8,7 +8,7 @@ import (
 )
 
 func corrupt(format string, a ...any) error {
-	return &redoubt.Error{Op: "read delta", Err: fmt.Errorf(format+": %w", append(a, redoubt.ErrCorrupt)...)}
+	return &redoubt.Error{Op: "decode a batch of writes", Err: fmt.Errorf(format+": %w", append(a, redoubt.ErrCorrupt)...)}
 }
 
 // Parse reads a whole encoding and keeps b. It checks the header, the entry
@@ -19,7 +19,7 @@ func Parse(b []byte) (*Delta, error) {
 		return nil, err
 	}
 	if d.size != len(b) {
-		return nil, corrupt("%d bytes, the header says %d", len(b), d.size)
+		return nil, corrupt("the batch of writes has %d bytes, but its header specifies %d", len(b), d.size)
 	}
 	d.raw = b
 	return d, nil
@@ -40,18 +40,18 @@ func ParseHead(b []byte) (*Delta, error) {
 func parse(b []byte) (*Delta, error) {
 	le := binary.LittleEndian
 	if len(b) < headerLen {
-		return nil, corrupt("%d bytes are less than a header", len(b))
+		return nil, corrupt("the batch of writes has only %d bytes, too few for its header", len(b))
 	}
 	if string(b[:8]) != deltaMagic {
-		return nil, corrupt("magic %q", b[:8])
+		return nil, corrupt("the batch of writes has the wrong magic number %q", b[:8])
 	}
 	if le.Uint32(b[92:]) != redoubt.Checksum(b[:92]) {
-		return nil, corrupt("checksum of the header")
+		return nil, corrupt("the header of the batch of writes has a wrong checksum")
 	}
 	if v := le.Uint16(b[8:]); v > deltaVersion {
-		return nil, &redoubt.Error{Op: "read delta", Err: fmt.Errorf("version %d: %w", v, redoubt.ErrVersion), Hint: "upgrade this program"}
+		return nil, &redoubt.Error{Op: "decode a batch of writes", Err: fmt.Errorf("format version %d is not supported: %w", v, redoubt.ErrVersion), Hint: "upgrade Redoubt on this computer"}
 	} else if v != deltaVersion {
-		return nil, corrupt("version %d", v)
+		return nil, corrupt("the batch of writes has the invalid format version %d", v)
 	}
 	d := &Delta{
 		Epoch: redoubt.Epoch(le.Uint64(b[32:])), First: redoubt.LSN(le.Uint64(b[40:])), Last: redoubt.LSN(le.Uint64(b[48:])),
@@ -61,24 +61,24 @@ func parse(b []byte) (*Delta, error) {
 	entries, blocks, group := int(le.Uint32(b[20:])), int(le.Uint32(b[24:])), int(le.Uint16(b[28:]))
 	switch {
 	case entries > MaxEntries || blocks > maxBlocks || group > 64:
-		return nil, corrupt("%d entries, %d blocks, group of %d bytes are over the limits", entries, blocks, group)
+		return nil, corrupt("the batch of writes exceeds a limit (%d entries, %d blocks, group name of %d bytes)", entries, blocks, group)
 	case d.headLen != headSize(group, entries, blocks):
-		return nil, corrupt("head length %d", d.headLen)
+		return nil, corrupt("the batch of writes has the invalid metadata length %d", d.headLen)
 	case d.size < d.headLen || d.size > MaxDeltaSize:
-		return nil, corrupt("length %d", d.size)
+		return nil, corrupt("the batch of writes has the invalid length %d", d.size)
 	case len(b) < d.headLen:
-		return nil, corrupt("%d bytes of a head of %d", len(b), d.headLen)
+		return nil, corrupt("the metadata of the batch of writes is truncated (%d of %d bytes)", len(b), d.headLen)
 	case d.Epoch == 0 || d.First == 0 || d.Last < d.First || d.LastTime < d.FirstTime:
-		return nil, corrupt("range %d:%d-%d", d.Epoch, d.First, d.Last)
+		return nil, corrupt("the batch of writes has an invalid range of LSNs or times (%d:%d-%d)", d.Epoch, d.First, d.Last)
 	}
 	d.parseLink(b[80:])
 	end := d.headLen - tailLen
 	if le.Uint32(b[end:]) != redoubt.Checksum(b[headerLen:end]) || le.Uint32(b[end+4:]) != 0 {
-		return nil, corrupt("checksum of the entry table")
+		return nil, corrupt("the entry table of the batch of writes has a wrong checksum")
 	}
 	d.Group = redoubt.GroupID(b[headerLen : headerLen+group])
 	if err := redoubt.ValidName("group", string(d.Group)); err != nil {
-		return nil, corrupt("group: %v", err)
+		return nil, corrupt("the batch of writes has an invalid group name: %v", err)
 	}
 	at := headerLen + pad8(group)
 	if err := d.parseDirectory(b[at+entries*entryLen:end], blocks); err != nil {
@@ -95,16 +95,16 @@ func (d *Delta) parseDirectory(b []byte, n int) error {
 		p := b[i*refLen:]
 		r := BlockRef{Off: le.Uint32(p), Len: le.Uint32(p[4:]), RawLen: le.Uint32(p[8:]), CRC: le.Uint32(p[12:]), Codec: Codec(p[16])}
 		if int64(r.Off) != int64(at) || r.Len == 0 || r.RawLen == 0 || r.RawLen > MaxBlock || r.Len > r.RawLen {
-			return corrupt("block %d: offset %d, length %d, raw %d", i, r.Off, r.Len, r.RawLen)
+			return corrupt("data block %d has an invalid offset or size (offset %d, length %d, uncompressed %d)", i, r.Off, r.Len, r.RawLen)
 		}
 		if r.Codec == CodecNone && r.Len != r.RawLen {
-			return corrupt("block %d: length %d of a raw block of %d", i, r.Len, r.RawLen)
+			return corrupt("the uncompressed data block %d has %d bytes instead of %d", i, r.Len, r.RawLen)
 		}
 		at += int(r.Len)
 		d.blocks[i] = r
 	}
 	if at != d.size {
-		return corrupt("blocks end at %d of %d", at, d.size)
+		return corrupt("the data blocks end at byte %d, but the batch of writes has %d bytes", at, d.size)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (d *Delta) parseEntries(b []byte, n int) error {
 			Disk: redoubt.DiskID(le.Uint16(p[44:])), Kind: redoubt.Kind(p[46]),
 		}
 		if e.LSN < prev.LSN || e.LSN > d.Last || e.Time < prev.Time || e.Time > d.LastTime {
-			return corrupt("entry %d: LSN %d at time %d is out of order", i, e.LSN, e.Time)
+			return corrupt("entry %d of the batch of writes is out of order (LSN %d, time %d)", i, e.LSN, e.Time)
 		}
 		if err := d.checkEntry(i, &e); err != nil {
 			return err
@@ -135,16 +135,16 @@ func (d *Delta) parseEntries(b []byte, n int) error {
 // checkEntry checks kind, extent and place of the data, and fills DataLen.
 func (d *Delta) checkEntry(i int, e *Entry) error {
 	if !e.Kind.Valid() {
-		return corrupt("entry %d: kind %d", i, e.Kind)
+		return corrupt("entry %d of the batch of writes has the unknown type %d", i, e.Kind)
 	}
 	if e.HasData() {
 		if e.Extent.Len > MaxBlock || e.Extent.Len == 0 || uint64(e.Block) >= uint64(len(d.blocks)) ||
 			uint64(e.BlockOff)+e.Extent.Len > uint64(d.blocks[e.Block].RawLen) {
-			return corrupt("entry %d: %d bytes at %d of block %d", i, e.Extent.Len, e.BlockOff, e.Block)
+			return corrupt("entry %d of the batch of writes has invalid data bounds (%d bytes at offset %d of block %d)", i, e.Extent.Len, e.BlockOff, e.Block)
 		}
 		e.DataLen = uint32(e.Extent.Len)
 	} else if e.CRC != 0 || e.BlockOff != 0 {
-		return corrupt("entry %d: checksum without data", i)
+		return corrupt("entry %d of the batch of writes has a checksum but no data", i)
 	}
 	ok := true
 	switch e.Kind {
@@ -162,7 +162,7 @@ func (d *Delta) checkEntry(i int, e *Entry) error {
 		ok = ok && e.Disk != 0 && !e.Extent.Empty() && e.Extent.Within(redoubt.MaxDiskSize)
 	}
 	if !ok {
-		return corrupt("entry %d: %s of disk %d at %s", i, e.Kind, e.Disk, e.Extent)
+		return corrupt("entry %d of the batch of writes is malformed (%s, disk %d, range %s)", i, e.Kind, e.Disk, e.Extent)
 	}
 	return nil
 }

@@ -17,9 +17,9 @@ const (
 
 // Why a relay that answers is not used.
 var (
-	errShunned = errors.New("it delivered nothing although the secondary answers; it is tried again later")
-	errSecond  = errors.New("another host is known as this source, and has its place at the relay")
-	errOlder   = errors.New("the group's node is of an older version, and takes nothing from a relay")
+	errShunned = errors.New("the relay delivered no writes although the secondary site is reachable; it will be tried again later")
+	errSecond  = errors.New("another host with the same identity is using the relay")
+	errOlder   = errors.New("the node that owns the group runs an older version, which does not accept writes from a relay")
 )
 
 // patience times relays that do not deliver. Only the time counts in which the secondary would take it.
@@ -44,7 +44,7 @@ func (y *way) losePatience() error {
 		y.acked, y.moved = acked, now
 	}
 	y.until = time.Time{}
-	awaited := y.o.Custody.awaited(acked)
+	awaited := y.o.Custody.lastRelayOnly(acked)
 	if awaited != 0 || now.Sub(y.answered) > y.s.o.PeerTimeout { // any relay is better than none
 		for _, l := range y.lines {
 			l.shunned = time.Time{}
@@ -53,8 +53,8 @@ func (y *way) losePatience() error {
 	switch {
 	case awaited != 0 && st.Connected:
 		if why := y.hopeless(now); why != "" {
-			y.s.o.Logger.Warn("writes that only relays had are given up: there is a gap, and what they changed is shipped again", "after", acked, "up_to", awaited, "why", why)
-			return y.o.Custody.forfeit()
+			y.s.o.Logger.Warn("no longer waiting for writes held only by a relay; this leaves a gap in the recovery points, and the changed blocks will be sent again", "after", acked, "up_to", awaited, "why", why)
+			return y.o.Custody.stopWaiting()
 		}
 	case y.to != nil:
 		i := slices.IndexFunc(y.to.lines, func(l *line) bool { return y.stalls(l, now, 0) })
@@ -64,7 +64,7 @@ func (y *way) losePatience() error {
 		l := y.to.lines[i]
 		l.penalty = min(max(2*l.penalty, 6*y.s.o.PeerTimeout), shunMost)
 		l.shunned, y.moved = now.Add(l.penalty), now
-		y.s.o.Logger.Warn("the relay delivers nothing, and is passed over", "relay", l.name, "says", l.holding.Stuck, "full", l.holding.Full, "for", l.penalty)
+		y.s.o.Logger.Warn("bypassing a relay that is not delivering writes", "relay", l.name, "says", l.holding.Stuck, "full", l.holding.Full, "for", l.penalty)
 	}
 	return nil
 }
@@ -94,14 +94,14 @@ func (y *way) hopeless(now time.Time) string {
 	waited := min(now.Sub(y.moved), now.Sub(y.vouched))
 	switch {
 	case held:
-		return "the relay that has them does not deliver"
+		return "the relay that holds the writes is not delivering them"
 	case silent && waited < wait:
 		y.until = y.s.o.Now().Add(wait - waited)
 	case waited < y.s.o.Heartbeat: // an ack may be on its way
 	case silent:
-		return "the relay was silent for relay_wait"
+		return "the relay was unreachable for longer than relay_wait"
 	default:
-		return "no relay has them any more"
+		return "no relay holds the writes any more"
 	}
 	return ""
 }

@@ -90,7 +90,7 @@ func (p *producer) delta() (parcel, error) {
 				break
 			}
 			if w.LSN != p.next {
-				return parcel{}, &redoubt.Error{Op: "read journal", Object: w.LSN.String(), Err: fmt.Errorf("want LSN %d: %w", p.next, redoubt.ErrGap)}
+				return parcel{}, &redoubt.Error{Op: "read journal", Object: w.LSN.String(), Err: fmt.Errorf("the journal returned a different record than the expected LSN %d: %w", p.next, redoubt.ErrGap)}
 			}
 			to, err := p.add(b, w)
 			if err != nil {
@@ -115,7 +115,7 @@ func (p *producer) delta() (parcel, error) {
 	}
 	// Records that were read before this check belong to the session's epoch.
 	if e := s.o.Journal.Epoch(); e != p.x.hello.Epoch {
-		return parcel{}, &redoubt.Error{Op: "ship", Err: fmt.Errorf("the epoch changed to %d: %w", e, redoubt.ErrUnavailable)}
+		return parcel{}, &redoubt.Error{Op: "replicate", Err: fmt.Errorf("the group's epoch changed to %d: %w", e, redoubt.ErrUnavailable)}
 	}
 	p.last = time.Now()
 	if p.x.to != nil {

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"net"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
@@ -44,10 +46,23 @@ const maxDirty = 16 << 20
 
 func tag() wire.Tag { return wire.Tag{'S', 'H', 'I', 'P'} }
 
+// newConn wraps c for the handshake. A sender has no write timeout: the receiver may push back.
+func newConn(c net.Conn, writeTimeout time.Duration) *wire.Conn {
+	return wire.NewConn(c, wire.Options{Tag: tag(), MaxBody: maxHello, WriteTimeout: writeTimeout, ErrorFrame: frameError, Op: "replicate to"})
+}
+
+// newSenderConn wraps c for the stream that follows the handshake.
+func newSenderConn(c net.Conn, peerTimeout time.Duration) *wire.Conn {
+	conn := newConn(c, 0)
+	conn.Max = maxControl
+	conn.SetIdleTimeout(peerTimeout, nil)
+	return conn
+}
+
 func encodeJSON(v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err == nil && len(b) > maxHello {
-		err = fmt.Errorf("%d bytes are too many: %w", len(b), redoubt.ErrInvalid)
+		err = fmt.Errorf("the message is too large (%d bytes): %w", len(b), redoubt.ErrInvalid)
 	}
 	return b, err
 }
@@ -62,7 +77,7 @@ func encodeNumbers(v ...uint64) []byte {
 
 func decodeNumbers(b []byte, n int) ([]uint64, error) {
 	if len(b) != 8*n {
-		return nil, wire.BadFrame("%d bytes instead of %d", len(b), 8*n)
+		return nil, wire.BadFrame("the message has %d bytes instead of %d", len(b), 8*n)
 	}
 	out := make([]uint64, n)
 	for i := range out {
@@ -80,13 +95,13 @@ func appendDirty(b []byte, d redoubt.DiskID, x redoubt.Extent) []byte {
 // decodeDirty adds the extents in b to m.
 func decodeDirty(b []byte, m map[redoubt.DiskID][]redoubt.Extent) (n int, err error) {
 	if len(b)%dirtyLen != 0 {
-		return 0, wire.BadFrame("length of a dirty frame")
+		return 0, wire.BadFrame("the list of changed disk ranges has an invalid length")
 	}
 	for ; len(b) > 0; b = b[dirtyLen:] {
 		d := redoubt.DiskID(binary.LittleEndian.Uint16(b))
 		x := redoubt.Extent{Off: binary.LittleEndian.Uint64(b[2:]), Len: binary.LittleEndian.Uint64(b[10:])}
 		if d == 0 || x.Empty() || !x.Within(redoubt.MaxDiskSize) {
-			return 0, wire.BadFrame("dirty extent %s", x)
+			return 0, wire.BadFrame("the list of changed disk ranges has the invalid range %s", x)
 		}
 		m[d] = append(m[d], x)
 		n++

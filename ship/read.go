@@ -10,7 +10,7 @@ import (
 // of the encoding: the caller must not change them.
 func (d *Delta) Block(i int) ([]byte, error) {
 	if i < 0 || i >= len(d.blocks) {
-		return nil, &redoubt.Error{Op: "read block", Err: fmt.Errorf("block %d of %d: %w", i, len(d.blocks), redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "read a data block", Err: fmt.Errorf("there is no data block %d in a batch of %d blocks: %w", i, len(d.blocks), redoubt.ErrInvalid)}
 	}
 	comp, err := d.stored(i)
 	if err != nil {
@@ -22,7 +22,7 @@ func (d *Delta) Block(i int) ([]byte, error) {
 func (d *Delta) stored(i int) ([]byte, error) {
 	r := d.blocks[i]
 	if uint64(len(d.raw)) < uint64(r.Off)+uint64(r.Len) {
-		return nil, &redoubt.Error{Op: "read block", Err: fmt.Errorf("only the head is here: %w", redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "read a data block", Err: fmt.Errorf("only the metadata of the batch of writes is loaded: %w", redoubt.ErrInvalid)}
 	}
 	return d.raw[r.Off : r.Off+r.Len], nil
 }
@@ -35,7 +35,7 @@ func (d *Delta) VerifyBlocks() error {
 			return err
 		}
 		if redoubt.Checksum(comp) != r.CRC {
-			return corrupt("checksum of block %d", i)
+			return corrupt("data block %d has a wrong checksum", i)
 		}
 	}
 	return nil
@@ -50,7 +50,7 @@ func (d *Delta) verifySum(sum uint32) error {
 		if err := d.VerifyBlocks(); err != nil {
 			return err
 		}
-		return corrupt("checksum of the blocks")
+		return corrupt("the data blocks have a wrong checksum")
 	}
 	d.sum, d.summed = sum, true
 	return nil
@@ -88,7 +88,7 @@ func (d *Delta) Each(fn func(e *Entry, data []byte) error) error {
 			}
 			data = block[e.BlockOff : e.BlockOff+e.DataLen]
 			if redoubt.Checksum(data) != e.CRC {
-				return corrupt("checksum of entry %d, LSN %d", i, e.LSN)
+				return corrupt("the data of entry %d (LSN %d) has a wrong checksum", i, e.LSN)
 			}
 		}
 		if err := fn(e, data); err != nil {

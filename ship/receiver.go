@@ -84,7 +84,7 @@ func NewReceiver(o ReceiverOptions) *Receiver {
 // Serve accepts until l or the receiver is closed, then returns nil. Connections
 // must have Identity() pki.Identity, as netmux.Conn has.
 func (r *Receiver) Serve(l net.Listener) error {
-	return r.acceptor.Serve("accept senders", l, r.serve)
+	return r.acceptor.Serve("accept replication connections", l, r.serve)
 }
 
 // Close closes listeners and connections and waits until every Stream is closed.
@@ -97,17 +97,17 @@ func (r *Receiver) Close() error {
 
 func (r *Receiver) serve(c net.Conn, peer pki.Identity) {
 	defer c.Close()
-	in := &inbound{r: r, conn: c, peer: peer, ended: make(chan struct{}), ackable: bell.New()}
+	in := &inbound{r: r, conn: newConn(c, answerTimeout), peer: peer, ended: make(chan struct{}), ackable: bell.New()}
 	in.ctx, in.end = context.WithCancelCause(r.ctx)
 	defer close(in.ended)
 	defer in.end(nil)
 	err := in.run()
 	if err == nil || errors.Is(err, errPeerLeft) {
-		r.o.Logger.Debug("sender left", "peer", peer.String(), "group", in.hello.Group)
+		r.o.Logger.Debug("the sender closed the replication connection", "peer", peer.String(), "group", in.hello.Group)
 		return
 	}
-	r.causes.Warn(r.o.Logger, time.Now(), peer.String()+" "+string(in.hello.Group)+" "+causeOf(err), "sender's stream ended", "peer", peer.String(), "addr", c.RemoteAddr().String(), "group", in.hello.Group, "err", err, "hint", redoubt.Hint(err))
-	in.lastWord(err)
+	r.causes.Warn(r.o.Logger, time.Now(), peer.String()+" "+string(in.hello.Group)+" "+causeOf(err), "incoming replication connection failed", "peer", peer.String(), "addr", c.RemoteAddr().String(), "group", in.hello.Group, "err", err, "hint", redoubt.Hint(err))
+	in.sendFinalError(err)
 }
 
 // supersede registers in and ends an earlier stream of the same sender, which
@@ -141,6 +141,6 @@ func (r *Receiver) release(in *inbound, k streamKey) {
 }
 
 var (
-	errSuperseded = errors.New("the same sender has connected again")
+	errSuperseded = errors.New("a new connection from the same sender has replaced this one")
 	errPeerLeft   = errors.New("the sender closed the connection")
 )

@@ -34,7 +34,7 @@ func TestRefusedSenderIsLoggedOnce(t *testing.T) {
 type endings struct{ atomic.Int32 }
 
 func (e *endings) Write(b []byte) (int, error) {
-	if bytes.Contains(b, []byte("stream ended")) {
+	if bytes.Contains(b, []byte("incoming replication connection failed")) {
 		e.Add(1)
 	}
 	return len(b), nil

@@ -32,8 +32,8 @@ func (w *Warrant) CheckSeal(d *Delta, seal []byte) error {
 	if err != nil || ed25519.Verify(w.Key, sum, seal) {
 		return err
 	}
-	return &redoubt.Error{Op: "check seal of", Object: fmt.Sprintf("%s %d:%d-%d", d.Group, d.Epoch, d.First, d.Last),
-		Err: fmt.Errorf("it is not what %s has sealed: %w", w.Source, redoubt.ErrDenied), Hint: "look at the relay's disk and memory; the source ships it again by itself"}
+	return &redoubt.Error{Op: "check the signature of the relayed writes", Object: fmt.Sprintf("%s %d:%d-%d", d.Group, d.Epoch, d.First, d.Last),
+		Err: fmt.Errorf("the relayed writes differ from those that %s signed: %w", w.Source, redoubt.ErrDenied), Hint: "check the relay's disk and memory; the host sends the data again automatically"}
 }
 
 // contentHash sums what a seal covers: each entry with its data, then the header.
@@ -73,7 +73,7 @@ func (d *Delta) eachBounded(fn func(e *Entry, data []byte) error) (err error) {
 		total += int(d.Entries[i].DataLen)
 	}
 	if n := max(total, d.RawLen()); n > rawMost*MaxDeltaSize {
-		return corrupt("%d bytes of data", n)
+		return corrupt("the batch of writes would decompress to %d bytes, more than the limit", n)
 	}
 	blocks := make([][]byte, len(d.blocks))
 	for i := range blocks {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -86,8 +88,8 @@ func (s *Sender) Run(ctx context.Context) error {
 		s.way = y
 		s.mu.Unlock()
 	}
-	last, wait := "", backoffFirst // last: where it went well; tried first, or last of all if it fell silent
-	silent := false
+	last, silent := "", false // the last good address is tried first, or last if it timed out
+	delay := backoff.Delay{Min: backoffFirst, Max: backoffMost}
 	for {
 		before, begin := s.ackedLSN(), time.Now()
 		good, err := s.round(ctx, cur, last, silent)
@@ -99,17 +101,15 @@ func (s *Sender) Run(ctx context.Context) error {
 		}
 		silent = errors.Is(err, errSilent)
 		if s.ackedLSN() > before || time.Since(begin) > steady || errors.Is(err, errOtherWay) {
-			wait = backoffFirst
+			delay.Reset()
 		}
 		// Half of the wait is chance, so that many sources do not come back in step.
+		wait := delay.Next()
 		pause := wait/2 + rand.N(wait/2+1)
-		s.o.Logger.Debug("shipping pauses", "err", err, "pause", pause)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		s.o.Logger.Debug("waiting before the next attempt to replicate", "err", err, "pause", pause)
+		if uptime.Sleep(ctx, pause) != nil {
 			return ctx.Err()
 		}
-		wait = min(2*wait, backoffMost)
 	}
 }
 
@@ -140,7 +140,7 @@ func (s *Sender) fatal(ctx context.Context, err error) error {
 
 // errSilent marks a peer that said nothing for PeerTimeout. Its host may be gone
 // without a trace, so that only connecting to it would take seconds.
-var errSilent = errors.New("the peer is silent")
+var errSilent = errors.New("the peer has not responded")
 
 // errJournal marks errors of our own journal.
 var errJournal = errors.New("journal")
@@ -158,7 +158,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 		}
 	}
 	if len(queue) == 0 {
-		err = &redoubt.Error{Op: "ship", Err: fmt.Errorf("no address to ship to: %w", redoubt.ErrUnavailable)}
+		err = &redoubt.Error{Op: "replicate", Err: fmt.Errorf("no address of the other site is known: %w", redoubt.ErrUnavailable)}
 		s.failed("", err)
 		return "", err
 	}
@@ -195,7 +195,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 			redirects++
 			queue = slices.Insert(queue, 0, redirect)
 			if tried[redirect] && err == nil { // else it has said why itself
-				err = &redoubt.Error{Op: "ship to", Object: addr, Err: fmt.Errorf("redirects to %s, which does not take it: %w", redirect, redoubt.ErrUnavailable)}
+				err = &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the node redirected to %s, which does not accept the group: %w", redirect, redoubt.ErrUnavailable)}
 				s.failed(addr, err)
 			}
 		}
@@ -208,7 +208,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 }
 
 func (s *Sender) failed(addr string, err error) {
-	s.o.Complaints.Warn(s.o.Logger, s.o.Now(), addr+" "+causeOf(err), "shipping interrupted", "peer", addr, "err", err, "hint", redoubt.Hint(err))
+	s.o.Complaints.Warn(s.o.Logger, s.o.Now(), addr+" "+causeOf(err), "replication interrupted", "peer", addr, "err", err, "hint", redoubt.Hint(err))
 	s.update(func(st *SenderStatus) {
 		st.Connected, st.LastError = false, err
 		if addr != "" {

@@ -14,32 +14,29 @@ import (
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
-// session is one connection of a Sender. Five goroutines work on it: produce
-// makes deltas, secure waits until the journal cannot lose them, ship sends
-// them, beat sends heartbeats, listen takes answers. The first that fails ends
-// them all.
+// session is one connection of a Sender. Five goroutines work on it: produce builds deltas,
+// secure waits until the journal has made them durable, ship sends them, and sendHeartbeats and
+// readReplies do what their names say. The first that fails ends them all.
 type session struct {
 	s     *Sender
 	cur   *journal.Cursor
-	conn  net.Conn
+	conn  *wire.Conn // nil in a free run
 	hello Hello
-	out   *limitedWriter
 	to    *depositor // takes the deltas; nil: conn does
 
 	pieces bool   // see Welcome.Pieces
 	points bool   // the receiver had a baseline
-	delays Delays // as they were told last; owned by beat
+	delays Delays // as they were told last; owned by sendHeartbeats
 
 	ctx  context.Context
 	end  context.CancelCauseFunc
-	wmu  sync.Mutex // one frame at a time on the wire
 	wg   sync.WaitGroup
 	free chan struct{} // window: a delta may be made for each token
 
-	acked redoubt.LSN // owned by listen
+	acked redoubt.LSN // owned by readReplies
 	gap   gapState
 
-	dirty      map[redoubt.DiskID][]redoubt.Extent // written by listen, read after dirtyDone
+	dirty      map[redoubt.DiskID][]redoubt.Extent // written by readReplies, read after dirtyDone
 	dirtyCount int
 	dirtyDone  chan struct{}
 }
@@ -86,7 +83,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	w, err := exchange(conn, h)
 	s.update(func(st *SenderStatus) { st.Troubles = w.Troubles })
 	if said := new(redoubt.RemoteError); err == nil || errors.As(err, &said) {
-		s.heard()
+		s.noteContact()
 	}
 	if err != nil {
 		return "", false, err
@@ -109,7 +106,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	}
 	switch {
 	case w.Refused():
-		return "", false, w.RefusedError("ship group", h.Group)
+		return "", false, w.RefusedError("replicate group", h.Group)
 	case w.Lost != "", !w.Compare.IsZero() && w.Epoch > h.Epoch:
 		return "", false, &LostError{Welcome: w}
 	case w.Fenced:
@@ -117,14 +114,14 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	case w.Redirect != "":
 		return w.Redirect, false, nil
 	case !w.Accepted:
-		return "", false, &redoubt.Error{Op: "ship to", Object: addr, Err: fmt.Errorf("no stream: %s: %w", w.Reason, redoubt.ErrUnavailable)}
+		return "", false, &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the other site does not accept writes: %s: %w", w.Reason, redoubt.ErrUnavailable)}
 	case w.Epoch < h.Epoch:
-		return "", false, &redoubt.Error{Op: "ship to", Object: addr, Err: fmt.Errorf("receiver is still in epoch %d, we are in %d: %w", w.Epoch, h.Epoch, redoubt.ErrUnavailable)}
+		return "", false, &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the other site is still in epoch %d, but this site is in epoch %d: %w", w.Epoch, h.Epoch, redoubt.ErrUnavailable)}
 	}
 	s.keep.begin(w.Whole)
-	x := &session{s: s, cur: cur, conn: conn, hello: h, to: p.to, free: make(chan struct{}, s.o.Window), dirtyDone: make(chan struct{})}
+	x := &session{s: s, cur: cur, conn: newSenderConn(conn, s.o.PeerTimeout), hello: h, to: p.to, free: make(chan struct{}, s.o.Window), dirtyDone: make(chan struct{})}
 	x.ctx, x.end = context.WithCancelCause(ctx)
-	x.out = &limitedWriter{ctx: x.ctx, conn: conn, rate: s.o.RateLimit}
+	x.conn.Out = &limitedWriter{ctx: x.ctx, conn: conn, rate: s.o.RateLimit}
 	x.pieces, x.points = w.Pieces, w.Baseline != 0
 	defer x.end(nil)
 	stop2 := context.AfterFunc(x.ctx, func() { conn.Close() })
@@ -135,7 +132,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	s.mu.Lock()
 	s.inflight = nil // of free runs
 	s.mu.Unlock()
-	if err = x.meet(gap, gave, w); err == nil {
+	if err = x.reconcileGap(gap, gave, w); err == nil {
 		x.run(w, addr)
 		err = context.Cause(x.ctx)
 	}
@@ -146,7 +143,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	return "", true, err
 }
 
-// watch hears what becomes of the deltas of free runs, until something fails.
+// watch receives the acks for deltas that relays carry, until something fails.
 func (x *session) watch(w Welcome) error {
 	at := w.resume(x.hello.Epoch)
 	if err := x.ack(redoubt.Position{Epoch: x.hello.Epoch, LSN: at}); err != nil {
@@ -160,30 +157,28 @@ func (x *session) watch(w Welcome) error {
 		st.Connects++
 	})
 	defer x.s.update(func(st *SenderStatus) { st.Connected = false })
-	x.goes(x.listen)
-	x.goes(x.beat)
+	x.spawn(x.readReplies)
+	x.spawn(x.sendHeartbeats)
 	x.wg.Wait()
 	return context.Cause(x.ctx)
 }
 
 // run returns when all goroutines of the session have ended.
 func (x *session) run(w Welcome, addr string) {
-	x.goes(x.listen)
-	x.goes(x.beat)
+	x.spawn(x.readReplies)
+	x.spawn(x.sendHeartbeats)
 	if err := x.stream(w, addr); err != nil {
 		x.end(err)
 	}
 	x.wg.Wait()
 }
 
-func (x *session) goes(fn func() error) {
-	x.wg.Add(1)
-	go func() {
-		defer x.wg.Done()
+func (x *session) spawn(fn func() error) {
+	x.wg.Go(func() {
 		if err := fn(); err != nil {
 			x.end(err)
 		}
-	}()
+	})
 }
 
 // stream finds out where to start, says so, and starts shipping.
@@ -204,7 +199,7 @@ func (x *session) stream(w Welcome, addr string) error {
 		return err
 	}
 	s.differsAt = 0 // the receiver begins again, or has the same history
-	s.o.Logger.Info("shipping", "peer", addr, "epoch", x.hello.Epoch, "from", start)
+	s.o.Logger.Info("replication started", "peer", addr, "epoch", x.hello.Epoch, "from", start)
 	return x.build(start)
 }
 
@@ -219,9 +214,9 @@ func (x *session) build(start redoubt.LSN) error {
 		x.free <- struct{}{}
 	}
 	made, safe := make(chan parcel), make(chan parcel)
-	x.goes(func() error { return x.produce(start, made) })
-	x.goes(func() error { return x.secure(made, safe) })
-	x.goes(func() error { return x.ship(safe) })
+	x.spawn(func() error { return x.produce(start, made) })
+	x.spawn(func() error { return x.secure(made, safe) })
+	x.spawn(func() error { return x.ship(safe) })
 	return nil
 }
 
@@ -229,7 +224,7 @@ func (x *session) build(start redoubt.LSN) error {
 func (x *session) start(w Welcome) (redoubt.LSN, error) {
 	j := x.s.o.Journal
 	fail := func(err error, hint string) (redoubt.LSN, error) {
-		return 0, &redoubt.Error{Op: "resume shipping of", Object: string(x.hello.Group), Hint: hint, Err: err}
+		return 0, &redoubt.Error{Op: "resume replication of", Object: string(x.hello.Group), Hint: hint, Err: err}
 	}
 	if err := x.fold(w); err != nil {
 		return fail(err, "")
@@ -237,7 +232,7 @@ func (x *session) start(w Welcome) (redoubt.LSN, error) {
 	var start redoubt.LSN
 	if w.Resync {
 		if x.s.o.OnResync == nil {
-			return fail(fmt.Errorf("the receiver wants a resynchronisation: %w", redoubt.ErrState), "")
+			return fail(fmt.Errorf("the other site requires a resynchronisation: %w", redoubt.ErrState), "")
 		}
 		select {
 		case <-x.dirtyDone:
@@ -249,7 +244,7 @@ func (x *session) start(w Welcome) (redoubt.LSN, error) {
 			return fail(err, "")
 		}
 		if start == 0 {
-			return fail(fmt.Errorf("start at LSN 0: %w", redoubt.ErrInvalid), "")
+			return fail(fmt.Errorf("the resynchronisation cannot start at LSN 0: %w", redoubt.ErrInvalid), "")
 		}
 	} else {
 		start = w.resume(x.hello.Epoch) + 1
@@ -257,13 +252,13 @@ func (x *session) start(w Welcome) (redoubt.LSN, error) {
 	head, tail := j.Head(), j.Tail()
 	switch {
 	case head.Epoch != x.hello.Epoch:
-		return fail(fmt.Errorf("the epoch changed to %d meanwhile: %w", head.Epoch, redoubt.ErrUnavailable), "")
+		return fail(fmt.Errorf("the group's epoch changed to %d while connecting: %w", head.Epoch, redoubt.ErrUnavailable), "")
 	case start > head.LSN+1:
-		return fail(fmt.Errorf("the receiver has %d:%d, our journal ends at %s: %w", x.hello.Epoch, start-1, head, ErrDiverged),
-			"the journal was lost or belongs to another history; nothing is overwritten")
+		return fail(fmt.Errorf("the other site has writes up to %d:%d, but the local journal ends at %s: %w", x.hello.Epoch, start-1, head, ErrDiverged),
+			"the journal was lost or has a different write history; nothing is overwritten at the other site")
 	case start < tail && !x.gapOpen():
-		return fail(fmt.Errorf("the receiver has up to LSN %d, our journal begins at %d: %w", start-1, tail, redoubt.ErrGap),
-			"a resynchronisation is needed: the writes between are not in the journal any more")
+		return fail(fmt.Errorf("the other site has writes up to LSN %d, but the local journal begins at LSN %d: %w", start-1, tail, redoubt.ErrGap),
+			"a resynchronisation is needed, because the missing writes are no longer in the journal")
 	}
 	// What the receiver has committed it has acknowledged, even if the ack was lost.
 	if start-1 > x.cur.Acked() {
@@ -275,58 +270,40 @@ func (x *session) start(w Welcome) (redoubt.LSN, error) {
 }
 
 func (x *session) write(typ uint8, body ...[]byte) error {
-	sum := uint32(0)
-	for _, p := range body {
-		sum = redoubt.ChecksumUpdate(sum, p)
+	return x.explain(x.conn.Send(typ, body...))
+}
+
+// explain returns the reason for a failed write, or nil for nil. It waits briefly for readReplies
+// to get the receiver's error, which is more useful than "broken pipe".
+func (x *session) explain(err error) error {
+	if err == nil {
+		return nil
 	}
-	return x.writeSummed(typ, sum, body...)
-}
-
-// writeSummed writes a frame of whose body sum is the checksum.
-func (x *session) writeSummed(typ uint8, sum uint32, parts ...[]byte) error {
-	x.wmu.Lock()
-	defer x.wmu.Unlock()
-	return x.writeLocked(typ, sum, parts...)
-}
-
-func (x *session) writeLocked(typ uint8, sum uint32, parts ...[]byte) error {
-	if err := wire.WriteSummed(x.out, typ, sum, parts...); err != nil {
-		if x.ctx.Err() != nil {
-			return context.Cause(x.ctx)
-		}
-		// The receiver may have said why before it closed; listen reads on for that.
-		return x.lastWord(err)
-	}
-	return nil
-}
-
-// lastWord waits a moment for the receiver's error, which is better than "broken pipe".
-func (x *session) lastWord(err error) error {
 	t := time.NewTimer(500 * time.Millisecond)
 	defer t.Stop()
 	select {
 	case <-x.ctx.Done():
 		return context.Cause(x.ctx)
 	case <-t.C:
-		return &redoubt.Error{Op: "ship to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
+		return &redoubt.Error{Op: "replicate to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
 	}
 }
 
-// beat tells the receiver about every second how far we are.
-func (x *session) beat() error {
+// sendHeartbeats sends the journal's head and the clock about once a second.
+func (x *session) sendHeartbeats() error {
 	t := time.NewTicker(x.s.o.Heartbeat)
 	defer t.Stop()
 	j := x.s.o.Journal
 	for {
-		if err := x.tellDelays(); err != nil {
+		if err := x.sendDelays(); err != nil {
 			return err
 		}
-		x.wmu.Lock() // before the clock is read: a slow frame would make it seem behind
+		x.conn.Lock() // before the clock is read: a slow frame would make it seem behind
 		b := encodeNumbers(uint64(j.Head().LSN), uint64(j.HeadTime()), uint64(x.s.o.Now().UnixNano()))
-		err := x.writeLocked(frameHeartbeat, redoubt.Checksum(b), b)
-		x.wmu.Unlock()
+		err := x.conn.SendLocked(frameHeartbeat, b)
+		x.conn.Unlock()
 		if err != nil {
-			return err
+			return x.explain(err)
 		}
 		select {
 		case <-t.C:
@@ -336,12 +313,10 @@ func (x *session) beat() error {
 	}
 }
 
-// listen takes what the receiver says. A receiver that says nothing for
-// PeerTimeout is gone.
-func (x *session) listen() error {
-	r := wire.Reader{R: wire.IdleReader{Conn: x.conn, Timeout: x.s.o.PeerTimeout}, Max: maxControl}
+// readReplies handles the receiver's frames. It fails if none arrives for PeerTimeout.
+func (x *session) readReplies() error {
 	for {
-		typ, b, err := r.Next()
+		typ, b, err := x.conn.Next()
 		if err != nil {
 			if x.ctx.Err() != nil {
 				return context.Cause(x.ctx)
@@ -350,16 +325,16 @@ func (x *session) listen() error {
 			if errors.As(err, &ne) && ne.Timeout() {
 				err = fmt.Errorf("%w for %s", errSilent, x.s.o.PeerTimeout)
 			}
-			return &redoubt.Error{Op: "ship to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
+			return &redoubt.Error{Op: "replicate to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
 		}
-		x.s.heard()
-		if err := x.take(typ, b); err != nil {
+		x.s.noteContact()
+		if err := x.handleFrame(typ, b); err != nil {
 			return err
 		}
 	}
 }
 
-func (x *session) take(typ uint8, b []byte) error {
+func (x *session) handleFrame(typ uint8, b []byte) error {
 	switch typ {
 	case frameAlive:
 		return nil
@@ -377,7 +352,7 @@ func (x *session) take(typ uint8, b []byte) error {
 		return x.whole(redoubt.Position{Epoch: redoubt.Epoch(v[0]), LSN: redoubt.LSN(v[1])})
 	case frameNotice:
 		if x.s.o.OnNotice == nil {
-			return wire.BadFrame("a notice that was not asked for")
+			return wire.BadFrame("the other site sent a notification that was not requested")
 		}
 		x.s.o.OnNotice()
 		return nil
@@ -386,17 +361,17 @@ func (x *session) take(typ uint8, b []byte) error {
 		x.s.update(func(st *SenderStatus) { st.Troubles = list })
 		return err
 	case frameError:
-		return wire.DecodeError("ship to", x.conn.RemoteAddr().String(), b)
+		return wire.DecodeError("replicate to", x.conn.RemoteAddr().String(), b)
 	case frameDirty, frameDirtyEnd:
 		return x.takeDirty(typ, b)
 	}
-	return wire.BadFrame("unexpected type %d", typ)
+	return wire.Unexpected(typ)
 }
 
 func (x *session) takeDirty(typ uint8, b []byte) error {
 	select {
 	case <-x.dirtyDone:
-		return wire.BadFrame("dirty extents after their end")
+		return wire.BadFrame("the other site sent changed disk ranges after the end of the list")
 	default:
 	}
 	if x.dirty == nil {
@@ -408,7 +383,7 @@ func (x *session) takeDirty(typ uint8, b []byte) error {
 	}
 	n, err := decodeDirty(b, x.dirty)
 	if x.dirtyCount += n; err == nil && x.dirtyCount > maxDirty {
-		err = wire.BadFrame("too many dirty extents")
+		err = wire.BadFrame("the other site sent too many changed disk ranges")
 	}
 	return err
 }
@@ -419,7 +394,7 @@ func (x *session) takeDirty(typ uint8, b []byte) error {
 func (x *session) ack(p redoubt.Position) error {
 	s := x.s
 	if durable := s.o.Journal.Durable(); p.Epoch != x.hello.Epoch || p.LSN > durable || p.LSN < x.acked {
-		return wire.BadFrame("ack of %s, between %d and %d of epoch %d was expected", p, x.acked, durable, x.hello.Epoch)
+		return wire.BadFrame("the other site acknowledged %s, but an LSN between %d and %d of epoch %d was expected", p, x.acked, durable, x.hello.Epoch)
 	}
 	x.acked = p.LSN
 	s.mu.Lock()
@@ -432,7 +407,7 @@ func (x *session) ack(p redoubt.Position) error {
 	s.inflight = s.inflight[n:]
 	s.mu.Unlock()
 	if err := x.cur.Ack(p.LSN); err != nil {
-		return &redoubt.Error{Op: "move cursor", Object: s.o.Cursor, Err: fmt.Errorf("%w: %w", errJournal, err)}
+		return &redoubt.Error{Op: "save the replication progress for", Object: s.o.Cursor, Err: fmt.Errorf("%w: %w", errJournal, err)}
 	}
 	if err := x.settleGap(p.LSN); err != nil {
 		return err
@@ -449,7 +424,7 @@ func (x *session) ack(p redoubt.Position) error {
 // whole notes how far the receiver has all of its redundancy. It may fall.
 func (x *session) whole(p redoubt.Position) error {
 	if p.Epoch != x.hello.Epoch || !x.hello.Whole {
-		return wire.BadFrame("%s is fully redundant, epoch %d was expected", p, x.hello.Epoch)
+		return wire.BadFrame("the other site unexpectedly reported %s as fully redundant (the current epoch is %d)", p, x.hello.Epoch)
 	}
 	x.s.keep.learn(p.LSN)
 	return x.s.keep.settle(x.cur.Acked())

@@ -248,8 +248,8 @@ func TestHistoriesDiffer(t *testing.T) {
 		start, committed redoubt.LSN
 		want             string
 	}{
-		"receiver is ahead": {0, 11, "histories differ"},
-		"journal is gone":   {100, 50, "our journal begins at 101"},
+		"receiver is ahead": {0, 11, "different write histories"},
+		"journal is gone":   {100, 50, "local journal begins at LSN 101"},
 	} {
 		w := newWorld(t)
 		j := w.journal(redoubt.Position{Epoch: 1, LSN: c.start})

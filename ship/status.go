@@ -71,8 +71,8 @@ func (s *Sender) update(fn func(st *SenderStatus)) {
 	fn(&s.st)
 }
 
-// heard notes that the receiver has said something.
-func (s *Sender) heard() {
+// noteContact notes that the receiver has said something.
+func (s *Sender) noteContact() {
 	now := s.o.Now()
 	s.update(func(st *SenderStatus) { st.Heard = now })
 }

@@ -71,7 +71,7 @@ func (d *Delta) thinBlock(i int, kept []*Entry, ref *BlockRef, c *Compressor) ([
 		for _, e := range kept {
 			data := old[e.BlockOff : e.BlockOff+e.DataLen]
 			if redoubt.Checksum(data) != e.CRC {
-				return nil, &redoubt.Error{Op: "thin delta", Object: e.LSN.String(), Err: fmt.Errorf("checksum of the write: %w", redoubt.ErrCorrupt)}
+				return nil, &redoubt.Error{Op: "prune the write at LSN", Object: e.LSN.String(), Err: fmt.Errorf("the data of a write does not match its checksum: %w", redoubt.ErrCorrupt)}
 			}
 			copy(raw[e.BlockOff:], data)
 		}

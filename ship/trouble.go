@@ -23,9 +23,9 @@ type troubled interface{ Troubles() []Trouble }
 // maxTroubles bounds how many are told.
 const maxTroubles = 32
 
-// tellTroubles tells the sender what its site suffers from: before the Welcome, which
+// sendTroubles tells the sender what its site suffers from: before the Welcome, which
 // may not come for just that, and when it has changed.
-func (in *inbound) tellTroubles() error {
+func (in *inbound) sendTroubles() error {
 	if !in.hello.Troubles || in.hello.Reverse {
 		return nil
 	}
@@ -44,7 +44,7 @@ func (in *inbound) tellTroubles() error {
 		return err
 	}
 	in.troubles = b
-	return in.write(frameTroubles, b)
+	return in.conn.Send(frameTroubles, b)
 }
 
 func decodeTroubles(b []byte) ([]Trouble, error) {

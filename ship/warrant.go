@@ -68,23 +68,25 @@ func NewWarrant(c *pki.Credentials, h Hello, run Run, start redoubt.LSN) (*Warra
 
 // ParseWarrant reads an encoding and keeps b. It does not check the signature: a Receiver does.
 func ParseWarrant(b []byte) (*Warrant, error) {
-	fail := func(err error) (*Warrant, error) { return nil, &redoubt.Error{Op: "read warrant", Err: err} }
+	fail := func(err error) (*Warrant, error) {
+		return nil, &redoubt.Error{Op: "read a signed stream header", Err: err}
+	}
 	if len(b) > MaxWarrant {
-		return fail(fmt.Errorf("%d bytes: %w", len(b), redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the signed stream header is too large (%d bytes): %w", len(b), redoubt.ErrInvalid))
 	}
 	s, err := wire.DecodeJSON[signedWarrant](b)
 	if err != nil {
 		return fail(err)
 	}
 	if s.Version != warrantVersion {
-		return fail(fmt.Errorf("version %d: %w", s.Version, redoubt.ErrVersion))
+		return fail(fmt.Errorf("format version %d is not supported: %w", s.Version, redoubt.ErrVersion))
 	}
 	w, err := wire.DecodeJSON[Warrant](s.Text)
 	if err != nil {
 		return fail(err)
 	}
 	if w.Run == 0 || w.Start == 0 || len(w.Key) != ed25519.PublicKeySize {
-		return fail(fmt.Errorf("run, start or key is missing: %w", redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the signed stream header has no stream number, first LSN or key: %w", redoubt.ErrInvalid))
 	}
 	w.signed, w.encoded = s, b
 	h := w.hello()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -45,7 +46,7 @@ const (
 const steerEvery = 50 * time.Millisecond
 
 // errOtherWay ends a session or a run that nothing is wrong with.
-var errOtherWay = errors.New("the deltas take another way")
+var errOtherWay = errors.New("the replication path has changed")
 
 // way decides where a Sender's deltas go.
 type way struct {
@@ -72,7 +73,7 @@ type way struct {
 // steer returns the way of one Run. Its goroutines end with ctx.
 func (s *Sender) steer(ctx context.Context, wg *sync.WaitGroup, cur *journal.Cursor) *way {
 	y := &way{s: s, o: s.o.Way, cur: cur}
-	if awaited := y.o.Custody.awaited(cur.Acked()); awaited != 0 { // they lag also while no run begins
+	if awaited := y.o.Custody.lastRelayOnly(cur.Acked()); awaited != 0 { // they lag also while no run begins
 		s.rewind(cur, awaited+1)
 	}
 	if y.o.Relays != nil {
@@ -84,9 +85,9 @@ func (s *Sender) steer(ctx context.Context, wg *sync.WaitGroup, cur *journal.Cur
 		}
 	}
 	wg.Go(func() {
-		for ; ctx.Err() == nil; sleep(ctx, steerEvery) {
+		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, steerEvery) {
 			if err := y.decide(ctx); err != nil && ctx.Err() == nil {
-				s.o.Complaints.Warn(s.o.Logger, s.o.Now(), causeOf(err), "depositing interrupted", "err", err, "hint", redoubt.Hint(err))
+				s.o.Complaints.Warn(s.o.Logger, s.o.Now(), causeOf(err), "sending writes to the relay was interrupted", "err", err, "hint", redoubt.Hint(err))
 			}
 		}
 		y.mu.Lock()
@@ -143,12 +144,12 @@ func (y *way) look() error {
 		}
 	}
 	rising := y.free != nil && !slices.ContainsFunc(y.to.lines, func(l *line) bool { return l.holding.Full })
-	return y.o.Custody.learn(slices.Collect(maps.Values(holdings(y.lines))), y.o.Policy().Copies, rising, acked, y.o.Life())
+	return y.o.Custody.updateReach(slices.Collect(maps.Values(holdings(y.lines))), y.o.Policy().Copies, rising, acked, y.o.Life())
 }
 
 // choose says which way is right. It is not settled while a relay that would be taken is being dialled.
 func (y *way) choose() (want mode, lines []*line, settled bool) {
-	p, awaited := y.o.Policy(), y.o.Custody.awaited(y.cur.Acked()) != 0
+	p, awaited := y.o.Policy(), y.o.Custody.lastRelayOnly(y.cur.Acked()) != 0
 	for _, l := range y.lines {
 		switch {
 		case len(lines) == p.Copies, l.err != nil, time.Now().Before(l.shunned):
@@ -177,7 +178,7 @@ func (y *way) choose() (want mode, lines []*line, settled bool) {
 // intact reports whether the free run still counts, and no relay has lost of it what the journal has.
 func (y *way) intact() bool {
 	l, acked := y.o.Custody.ledger(), y.cur.Acked()
-	floor := max(acked, y.o.Custody.awaited(acked))
+	floor := max(acked, y.o.Custody.lastRelayOnly(acked))
 	return l.Run == y.to.run && l.Life != "" && !slices.ContainsFunc(y.to.lines, func(at *line) bool {
 		return at.holding.Run == l.Run && at.holding.First > max(floor, at.holding.Committed)+1
 	})
@@ -188,7 +189,7 @@ func (y *way) beginFree(ctx context.Context, lines []*line) error {
 	if _, gap := c.Gap(); gap || c.ledger().Epoch == 0 || time.Now().Before(y.retry) {
 		return nil
 	}
-	run, start, err := c.begin(holdings(lines), y.cur.Acked(), y.o.Life())
+	run, start, err := c.beginFreeRun(holdings(lines), y.cur.Acked(), y.o.Life())
 	if err != nil {
 		return err
 	}
@@ -202,7 +203,7 @@ func (y *way) endFree() {
 		y.free.end(errOtherWay)
 		y.free.wg.Wait()
 		y.free, y.to = nil, nil
-		y.o.Custody.rest()
+		y.o.Custody.stopDepositing()
 	}
 }
 
@@ -227,7 +228,7 @@ func (y *way) connect(hangUp context.CancelCauseFunc) (purpose, error) {
 		return watch, nil
 	}
 	y.endFree()
-	run, err := y.o.Custody.bind(holdings(lines), y.cur.Acked())
+	run, err := y.o.Custody.beginBoundRun(holdings(lines), y.cur.Acked())
 	if err != nil || run == 0 {
 		return watch, err
 	}
@@ -254,7 +255,7 @@ func (y *way) welcomed(h *Hello, w *Welcome) error {
 		y.second.Store(w.Refused())
 	}
 	if w.Sealed && w.Epoch == h.Epoch {
-		if err := y.o.Custody.meet(h.Epoch, w.Run); err != nil {
+		if err := y.o.Custody.noteSecondary(h.Epoch, w.Run); err != nil {
 			return err
 		}
 		y.void = w.Run
@@ -266,7 +267,7 @@ func (y *way) welcomed(h *Hello, w *Welcome) error {
 	y.older = !w.Sealed
 	y.doubt = w.Gap || at < y.cur.Acked() || at > y.o.Life().Sent
 	if h.Relayed && y.older || h.Watch && y.doubt {
-		return errors.Join(errOtherWay, y.o.Custody.forfeit())
+		return errors.Join(errOtherWay, y.o.Custody.stopWaiting())
 	}
 	return nil
 }
@@ -275,7 +276,7 @@ func (y *way) welcomed(h *Hello, w *Welcome) error {
 func (y *way) publish() {
 	p, acked := y.o.Policy(), y.cur.Acked()
 	whole, _, _ := y.s.keep.status(acked)
-	terms := Terms{Rate: p.Rate, Urgent: p.Urgent, Committed: acked, Whole: whole, Entrusted: y.o.Custody.awaited(acked), Void: y.void}
+	terms := Terms{Rate: p.Rate, Urgent: p.Urgent, Committed: acked, Whole: whole, Entrusted: y.o.Custody.lastRelayOnly(acked), Void: y.void}
 	if y.doubt { // the cursor may be ahead of the secondary
 		terms.Committed, terms.Whole = 0, 0
 	}

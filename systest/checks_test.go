@@ -160,7 +160,7 @@ func TestBookmarksAndChecks(t *testing.T) {
 	if !check.Check.Passed || check.Check.Node != target.Name || check.Check.Rto.AsDuration() <= 0 || check.Check.Lsn != uint64(setAt.LSN) {
 		t.Errorf("%v", check)
 	}
-	for script, want := range map[string]string{"bad": "exit code 3", "hangs": "not done after 8s"} {
+	for script, want := range map[string]string{"bad": "exit code 3", "hangs": "did not finish within 8s"} {
 		if err := b.site.Call(b.ctx, target, nil, "check", "run", groupName, "--script", script, "--no-hash"); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "exit status 7") {
 			t.Errorf("%s: %v", script, err)
 		}

@@ -106,7 +106,7 @@ func TestSeedMishaps(t *testing.T) {
 	damaged := slices.Clone(whole)
 	damaged[len(whole)/2] ^= 1
 	n, bad := b.site.Targets[0], filepath.Join(b.dir, "bad")
-	for why, content := range map[string][]byte{"is truncated": whole[:len(whole)/2], "is damaged": damaged, "is no seed": whole[1:]} {
+	for why, content := range map[string][]byte{"is truncated": whole[:len(whole)/2], "is damaged": damaged, "is not a Redoubt seed": whole[1:]} {
 		b.must(os.WriteFile(bad, content, 0o600))
 		b.refusal(n, why, "seed", "verify", bad)
 		b.importFails(n, bad, why)

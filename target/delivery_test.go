@@ -133,7 +133,7 @@ func TestADeliveryOnlyContinuesHistory(t *testing.T) {
 		src.begin(src.site.issue(other), 9, at+1).refused(redoubt.ErrDenied)
 	}
 	open := older.open()
-	if err := newer.brings(older.open(), at+1, at+10); err == nil || !strings.Contains(err.Error(), "has sealed") {
+	if err := newer.brings(older.open(), at+1, at+10); err == nil || !strings.Contains(err.Error(), "relayed writes differ from those") {
 		t.Fatalf("with another run's seal: %v", err)
 	}
 	isErr(t, older.brings(older.open(), at+2, at+10), redoubt.ErrUnavailable)

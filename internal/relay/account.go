@@ -108,8 +108,8 @@ func (r *Relay) account(k key) (a *account, err error) {
 		r.hosts[k.host] = &usage{}
 	}
 	if a.usage = r.hosts[k.host]; a.usage.accounts >= maxAccounts {
-		return nil, &redoubt.Error{Op: "open spool of", Object: k.String(), Err: fmt.Errorf("the host has %d: %w", maxAccounts, redoubt.ErrDenied),
-			Hint: "at the relay, drop those that are stranded: redoubt relay drop"}
+		return nil, &redoubt.Error{Op: "open the spool of", Object: k.String(), Err: fmt.Errorf("the host already has %d spools at this relay, which is the limit: %w", maxAccounts, redoubt.ErrDenied),
+			Hint: "on the relay, delete the spools that can no longer be delivered with redoubt relay drop"}
 	}
 	a.ctx, a.close = context.WithCancel(r.ctx)
 	r.accounts[k] = a

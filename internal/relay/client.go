@@ -43,7 +43,7 @@ func (c *Client) Names() (names []string) {
 func (c *Client) Open(ctx context.Context, name string, a ship.Account) (ship.Depot, error) {
 	i := slices.Index(c.Names(), name)
 	if i < 0 {
-		return nil, &redoubt.Error{Op: "deposit at", Object: name, Err: redoubt.ErrNotFound, Hint: "name the relay in source.targets"}
+		return nil, &redoubt.Error{Op: "send writes to relay", Object: name, Err: redoubt.ErrNotFound, Hint: "add the relay to source.targets"}
 	}
 	conn, err := c.Dial(ctx, c.Relays[i])
 	if err != nil {
@@ -55,17 +55,17 @@ func (c *Client) Open(ctx context.Context, name string, a ship.Account) (ship.De
 		return nil, err
 	}
 	go func() { d.hangUp(d.listen()) }()
-	go func() { _ = keepSaying(d.line, frameTerms, d.changed, d.told) }() // listen hears why it ends
+	go func() { _ = sendUpdates(d.line, frameTerms, d.changed, d.told) }() // listen hears why it ends
 	return d, nil
 }
 
 func (c *Client) introduce(d *depot, a ship.Account) error {
-	if err := d.greet(); err != nil {
+	if err := d.conn.Greet(); err != nil {
 		return err
 	}
 	dir := filepath.Join(c.Dir, d.name)
 	known, _ := spool.ReadInstance(c.FS, dir) // it only lets the relay tell of a loss
-	if err := d.say(frameHello, hello{a, known}); err != nil {
+	if err := d.conn.SendJSON(frameHello, hello{a, known}); err != nil {
 		return err
 	}
 	w, err := expect[welcome](d.line, frameWelcome)
@@ -97,7 +97,7 @@ type depot struct {
 
 func (d *depot) listen() error {
 	for {
-		typ, body, err := d.read(maxControl)
+		typ, body, err := d.conn.Receive()
 		switch {
 		case err != nil:
 			return err
@@ -105,7 +105,7 @@ func (d *depot) listen() error {
 			d.granted.Ring()
 			continue
 		case typ != frameHolding:
-			return unexpected(typ)
+			return wire.Unexpected(typ)
 		}
 		h, err := wire.DecodeJSON[ship.Holding](body)
 		if err != nil {
@@ -151,13 +151,13 @@ func (d *depot) Put(ctx context.Context, s ship.Sealed) error {
 		if err := d.ask(frameOffer, wire.AppendUvarints(nil, size)); err != nil {
 			return err
 		}
-		return d.write(frameDelta, append([][]byte{s.Seal}, s.Parts...)...)
+		return d.conn.Send(frameDelta, append([][]byte{s.Seal}, s.Parts...)...)
 	})
 }
 
 // ask sends a frame and waits for the grant.
 func (d *depot) ask(typ uint8, body []byte) error {
-	if err := d.write(typ, body); err != nil {
+	if err := d.conn.Send(typ, body); err != nil {
 		return err
 	}
 	d.granted.Wait(d.ctx, nil)

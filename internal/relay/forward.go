@@ -28,7 +28,7 @@ func (a *account) forward() {
 		}
 		if failures++; failures > patience {
 			a.setRefusal(err)
-			a.warn("the secondary does not take what the relay holds", err)
+			a.warn("the secondary site does not accept the writes that the relay holds", err)
 		}
 		a.retry.Wait(a.ctx, time.After(pause(failures, err)))
 	}
@@ -69,7 +69,7 @@ func (a *account) deliver(committed redoubt.LSN) error {
 	lane, err := a.r.o.Trunk.Open(a.ctx, trunk.Route{Host: a.host, Group: a.Group, Warrant: run.Warrant, Terms: a.linkTerms, OnAck: a.acked})
 	switch {
 	case errors.Is(err, redoubt.ErrExists):
-		a.r.o.Logger.Info("the relay deletes deltas that their host has built again", "host", a.host, "group", a.Group, "run", run.Number)
+		a.r.o.Logger.Info("deleting spooled writes, because their host has sent them again", "host", a.host, "group", a.Group, "run", run.Number)
 		return a.spool.Void(run.Number + 1)
 	case errors.Is(err, redoubt.ErrFenced): // the last acks may have been lost with the epoch
 		if lsn, err := a.r.o.Reached(a.ctx, a.Account); err == nil {
@@ -102,7 +102,7 @@ func (a *account) feed(lane *trunk.Lane, run uint64) error {
 		case s.terms.Standby, owed == 0 && !s.connected(), owed != 0 && owedRun != run:
 			return nil
 		case owed > sent+1:
-			return fmt.Errorf("the spool lacks LSN %d to %d: %w", sent+1, owed-1, redoubt.ErrGap)
+			return fmt.Errorf("LSNs %d to %d are missing from the spool: %w", sent+1, owed-1, redoubt.ErrGap)
 		case next == sent+1 && nextRun == run:
 			of, r, err := a.spool.Read(sent)
 			if err == nil && of.Number == run && r.First <= next { // or it was replaced meanwhile, or is damaged

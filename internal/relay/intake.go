@@ -45,15 +45,15 @@ func (r *Relay) serve(conn net.Conn, peer pki.Identity) {
 	l.hangUp(r.admit(l, peer.Name))
 	var broken *net.OpError
 	if err := context.Cause(l.ctx); r.ctx.Err() == nil && !errors.Is(err, io.EOF) {
-		_ = l.write(frameError, wire.EncodeError(err)) // if the host still listens
+		_ = l.conn.SendError(err) // if the host still listens
 		if !errors.As(err, &broken) {
-			r.causes.Warn(r.o.Logger, time.Now(), peer.Name, "a deposit has ended", "host", peer.Name, "err", err)
+			r.causes.Warn(r.o.Logger, time.Now(), peer.Name, "a host's connection to the relay failed", "host", peer.Name, "err", err)
 		}
 	}
 }
 
 func (r *Relay) admit(l *line, host string) error {
-	if err := l.greet(); err != nil {
+	if err := l.conn.Greet(); err != nil {
 		return err
 	}
 	h, err := expect[hello](l, frameHello)
@@ -69,7 +69,7 @@ func (r *Relay) admit(l *line, host string) error {
 	a.change(func(s *state) { s.hangUp = l.hangUp })
 	defer a.change(func(s *state) { s.hangUp, s.full, s.terms.Standby, s.terms.Urgent = nil, false, false, false })
 	a.retry.Ring()
-	if err := l.say(frameWelcome, welcome{r.instance, a.holding()}); err != nil {
+	if err := l.conn.SendJSON(frameWelcome, welcome{r.instance, a.holding()}); err != nil {
 		return err
 	}
 	in := &intake{line: l, a: a, frames: make(chan frame, 1), unsynced: bell.New()}
@@ -77,10 +77,10 @@ func (r *Relay) admit(l *line, host string) error {
 	for _, job := range []func() error{in.listen, in.store, in.sync} {
 		running.Go(func() { l.hangUp(job()) })
 	}
-	_ = keepSaying(l, frameHolding, a.news, a.holding) // listen finds the end, behind the host's last terms
+	_ = sendUpdates(l, frameHolding, a.news, a.holding) // listen finds the end, behind the host's last terms
 	running.Wait()
 	if err := a.spool.Rest(); err != nil {
-		a.warn("the relay cannot keep a delta", err)
+		a.warn("the relay cannot store writes in its spool", err)
 	}
 	return nil
 }
@@ -103,8 +103,8 @@ func (r *Relay) seat(k key) (*account, error) {
 			}
 			<-a.seat
 		case <-patience:
-			return nil, &redoubt.Error{Op: "open spool of", Object: k.String(), Err: fmt.Errorf("another connection has it: %w", redoubt.ErrUnavailable),
-				Hint: "if this lasts, two hosts run with one certificate"}
+			return nil, &redoubt.Error{Op: "open the spool of", Object: k.String(), Err: fmt.Errorf("another connection is using the spool: %w", redoubt.ErrUnavailable),
+				Hint: "if this error persists, two hosts are using the same certificate"}
 		}
 	}
 	return nil, redoubt.ErrClosed
@@ -115,7 +115,8 @@ func (in *intake) listen() error {
 		if _, err := in.in.Peek(1); err != nil { // a delta begins to come after its grant
 			return err
 		}
-		typ, body, err := in.read(max(ship.MaxWarrant, ship.SealLen+int(in.granted.Load())))
+		in.conn.Max = max(ship.MaxWarrant, ship.SealLen+int(in.granted.Load()))
+		typ, body, err := in.conn.Receive()
 		if err != nil {
 			return err
 		}
@@ -153,7 +154,7 @@ func (in *intake) store() (err error) {
 		case f.typ == frameOffer && begun:
 			err = in.take(f.body)
 		default:
-			err = unexpected(f.typ)
+			err = wire.Unexpected(f.typ)
 		}
 	}
 	return err
@@ -167,12 +168,12 @@ func (in *intake) begin(warrant []byte) error {
 	if err := in.a.begin(w); err != nil {
 		return err
 	}
-	return in.write(frameGrant)
+	return in.conn.Send(frameGrant)
 }
 
 func (a *account) begin(w *ship.Warrant) error {
 	if of := (key{w.Source, w.Account}); of != a.key {
-		return &redoubt.Error{Op: "begin a run of", Object: a.folder(), Err: fmt.Errorf("the warrant is for %s: %w", of.folder(), redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "start a stream of writes for", Object: a.folder(), Err: fmt.Errorf("the signed stream header belongs to a different spool, %s: %w", of.folder(), redoubt.ErrDenied)}
 	}
 	a.trimming.Lock()
 	defer a.trimming.Unlock()
@@ -200,19 +201,19 @@ func (in *intake) take(offer []byte) error {
 	}
 	defer in.a.release(size)
 	in.granted.Store(size)
-	if err := in.write(frameGrant); err != nil {
+	if err := in.conn.Send(frameGrant); err != nil {
 		return err
 	}
 	f := in.next()
 	if f.typ != frameDelta || int64(len(f.body)) != ship.SealLen+size {
-		return unexpected(f.typ)
+		return wire.Unexpected(f.typ)
 	}
 	d, err := ship.Parse(f.body[ship.SealLen:])
 	if err != nil {
 		return err
 	}
 	if d.Group != in.a.Group || d.Epoch != in.a.Epoch {
-		return fmt.Errorf("a delta of group %s in epoch %d: %w", d.Group, d.Epoch, redoubt.ErrInvalid)
+		return fmt.Errorf("the host sent writes of group %s, epoch %d, which do not belong in this spool: %w", d.Group, d.Epoch, redoubt.ErrInvalid)
 	}
 	return in.append(spool.Record{First: d.First, Last: d.Last, FirstTime: d.FirstTime, LastTime: d.LastTime, Seal: f.body[:ship.SealLen], Delta: d.Encoded()})
 }

@@ -26,7 +26,7 @@ func (r *Relay) identify() (err error) {
 		r.lose("the spools that were in " + r.o.Dir)
 	}
 	if err := spool.WriteInstance(r.o.FS, r.o.IdentityDir, r.instance); err != nil {
-		r.o.Logger.Info("only its hosts will notice if the relay loses its spools", "err", err)
+		r.o.Logger.Info("cannot save the spool directory's ID; only the hosts will detect it if the relay loses its spools", "err", err)
 	}
 	return nil
 }
@@ -35,14 +35,14 @@ func (r *Relay) identify() (err error) {
 func (r *Relay) recognise(host, instance string) {
 	var told bool
 	if r.locked(func() { told = r.lostLately() }); !told && instance != "" && instance != r.instance {
-		r.lose("the spools that " + host + " has known")
+		r.lose("the spools that " + host + " used before")
 	}
 }
 
 func (r *Relay) lose(what string) {
 	r.locked(func() { r.lost, r.lostAt = what, r.o.Now() })
-	r.causes.Warn(r.o.Logger, time.Now(), "lost", "the relay has lost state; its hosts ship again what the secondary lacks",
-		"lost", what, "hint", "check that data_dir is mounted and its disk is sound")
+	r.causes.Warn(r.o.Logger, time.Now(), "lost", "the relay has lost spools; the hosts will send the missing data to the secondary site again",
+		"lost", what, "hint", "check that data_dir is mounted and that its disk is healthy")
 }
 
 // lostLately is called under the lock.

@@ -71,7 +71,7 @@ func Open(o Options) (*Relay, error) {
 	r := &Relay{o: o, untidy: bell.New(), accounts: map[key]*account{}, hosts: map[string]*usage{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	if err := r.load(); err != nil {
-		return nil, &redoubt.Error{Op: "open relay", Object: o.Dir, Err: errors.Join(err, r.Close())}
+		return nil, &redoubt.Error{Op: "open the relay's spools in", Object: o.Dir, Err: errors.Join(err, r.Close())}
 	}
 	r.workers.Go(r.keepTidy)
 	return r, nil
@@ -101,7 +101,9 @@ func (r *Relay) load() (err error) {
 }
 
 // Serve takes the deposits of the sources that l has let in, until Close.
-func (r *Relay) Serve(l net.Listener) error { return r.acceptor.Serve("take deposits", l, r.serve) }
+func (r *Relay) Serve(l net.Listener) error {
+	return r.acceptor.Serve("accept connections from hosts", l, r.serve)
+}
 
 // Close hangs up and stops delivering.
 func (r *Relay) Close() error {

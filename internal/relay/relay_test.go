@@ -211,7 +211,7 @@ func TestDamageIsToldToTheHost(t *testing.T) {
 	g.connect()
 	b.until("the hole to show", func() bool {
 		h := g.Holding()
-		return h.Lost && h.Committed == 3 && h.Oldest == 5 && strings.Contains(h.Stuck, "lacks LSN 4 to 4")
+		return h.Lost && h.Committed == 3 && h.Oldest == 5 && strings.Contains(h.Stuck, "LSNs 4 to 4 are missing")
 	})
 	b.must(g.begin(2, 4))
 	b.must(g.put(8))
@@ -227,7 +227,7 @@ func TestAHostTouchesOnlyItsOwnSpools(t *testing.T) {
 		t.Errorf("another host hears %+v", h)
 	}
 	other.host = "h1"
-	if err := other.begin(2, 1); err == nil || !strings.Contains(err.Error(), "the warrant is for") {
+	if err := other.begin(2, 1); err == nil || !strings.Contains(err.Error(), "belongs to a different spool") {
 		t.Errorf("a warrant in another's name: %v", err)
 	}
 	for want, a := range map[string]ship.Account{"invalid": {Group: "db", UUID: "/../x"}, "another connection": g.Account} {

@@ -143,7 +143,7 @@ func (a *account) setFull(full bool) {
 	}
 	if a.change(func(s *state) { s.full = full }); full {
 		a.r.untidy.Ring()
-		a.warn("the relay is full; writes wait in the host's journal", &redoubt.Error{Op: "deposit in", Object: a.r.o.Dir,
-			Err: fmt.Errorf("no room: %w", redoubt.ErrUnavailable), Hint: "restore the link, raise relay.room, or free the file system"})
+		a.warn("the relay is full; writes wait in the host's journal", &redoubt.Error{Op: "store writes in", Object: a.r.o.Dir,
+			Err: fmt.Errorf("the relay has no free space: %w", redoubt.ErrUnavailable), Hint: "restore the link to the secondary site, raise relay.room, or free space on the file system"})
 	}
 }

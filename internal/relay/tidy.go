@@ -25,7 +25,7 @@ func (r *Relay) keepTidy() {
 		all, short := r.all(), r.short()
 		for _, a := range all {
 			if err := errors.Join(a.trim(short), a.closeIfSettled(all)); err != nil {
-				a.warn("the relay cannot delete what it has delivered", err)
+				a.warn("the relay cannot delete spool files that it has delivered", err)
 			}
 		}
 		r.locked(r.wake)
@@ -103,24 +103,24 @@ func (a *account) remove() error {
 // bytes. Without force it refuses if they may be the only copy of writes.
 func (r *Relay) Drop(host, group string, force bool) (bytes int64, err error) {
 	refuse := func(err error, hint string) (int64, error) {
-		return 0, &redoubt.Error{Op: "drop spool of", Object: host + "/" + group, Err: err, Hint: hint}
+		return 0, &redoubt.Error{Op: "delete the spool of", Object: host + "/" + group, Err: err, Hint: hint}
 	}
 	doomed := slices.DeleteFunc(r.all(), func(a *account) bool { return a.host != host || string(a.Group) != group })
 	if stranded := slices.DeleteFunc(slices.Clone(doomed), func(a *account) bool { return !a.snapshot().stranded }); len(stranded) > 0 {
 		doomed = stranded
 	}
 	if len(doomed) == 0 {
-		return refuse(redoubt.ErrNotFound, "redoubt relay list shows the spools")
+		return refuse(redoubt.ErrNotFound, "run redoubt relay list to see the spools")
 	}
 	for _, a := range doomed {
 		if s := a.snapshot(); !force && a.holds(s.committed) && (!s.connected() || s.terms.Entrusted > s.committed) {
-			return refuse(fmt.Errorf("it may be the only copy of the writes after %d:%d: %w", a.Epoch, s.committed, redoubt.ErrState),
-				"--force deletes them, with their recovery points")
+			return refuse(fmt.Errorf("the spool may hold the only copy of the writes after %d:%d: %w", a.Epoch, s.committed, redoubt.ErrState),
+				"use --force to delete these writes anyway; their recovery points are then lost")
 		}
 	}
 	for _, a := range doomed {
-		a.unseat(fmt.Errorf("an operator has dropped the spool: %w", redoubt.ErrUnavailable))
-		r.o.Logger.Warn("an operator drops a spool", "host", host, "group", group, "epoch", a.Epoch, "bytes", a.spool.Size())
+		a.unseat(fmt.Errorf("an operator has deleted the spool: %w", redoubt.ErrUnavailable))
+		r.o.Logger.Warn("deleting a spool at an operator's request", "host", host, "group", group, "epoch", a.Epoch, "bytes", a.spool.Size())
 		bytes += a.spool.Size()
 		err = errors.Join(err, a.remove())
 		<-a.seat

@@ -49,7 +49,7 @@ const (
 	maxState = 256 << 20
 )
 
-var errMalformed = errors.New("malformed body")
+var errMalformed = errors.New("the state saved for the restart is malformed")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -82,7 +82,7 @@ func (s *State) encode() ([]byte, error) {
 }
 
 func tooBig(what string) error {
-	return &redoubt.Error{Op: "hand over", Object: what, Err: fmt.Errorf("too much for the format: %w", redoubt.ErrInvalid)}
+	return &redoubt.Error{Op: "save the client connections for a restart", Object: what, Err: fmt.Errorf("the data is too large to be saved for a restart: %w", redoubt.ErrInvalid)}
 }
 
 func appendString(b []byte, s string) []byte {
@@ -119,20 +119,20 @@ func (c *Conn) append(b []byte) []byte {
 // for anything else that it does not understand.
 func decode(b []byte) (*State, error) {
 	fail := func(err error, hint string) (*State, error) {
-		return nil, &redoubt.Error{Op: "take over", Hint: hint, Err: err}
+		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Hint: hint, Err: err}
 	}
 	if len(b) < headLen || string(b[:6]) != magic {
-		return fail(fmt.Errorf("not a state: %w", redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the data passed by the previous process is not a Redoubt restart state: %w", redoubt.ErrCorrupt), "")
 	}
 	v, n, sum := binary.LittleEndian.Uint16(b[6:]), binary.LittleEndian.Uint32(b[8:]), binary.LittleEndian.Uint32(b[12:])
 	body := b[headLen:]
 	switch {
 	case v > version:
-		return fail(fmt.Errorf("state of version %d, this program knows %d: %w", v, version, redoubt.ErrVersion), "clients connect again; start the newer redoubtd to avoid that")
+		return fail(fmt.Errorf("the restart state has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; to avoid that, start the newer redoubtd")
 	case v != version || uint64(n) != uint64(len(body)) || len(b) > maxState:
-		return fail(fmt.Errorf("version %d, %d of %d bytes: %w", v, len(body), n, redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the restart state has a wrong version or length (version %d, %d of %d bytes): %w", v, len(body), n, redoubt.ErrCorrupt), "")
 	case crc32.Checksum(body, castagnoli) != sum:
-		return fail(fmt.Errorf("checksum differs: %w", redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the restart state has a wrong checksum: %w", redoubt.ErrCorrupt), "")
 	}
 	s, err := decodeBody(&reader{b: body})
 	if err != nil {

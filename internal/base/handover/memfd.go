@@ -17,7 +17,7 @@ func (s *State) memfd() (int, error) {
 		return -1, err
 	}
 	fail := func(err error) (int, error) {
-		return -1, &redoubt.Error{Op: "hand over", Err: err}
+		return -1, &redoubt.Error{Op: "save the client connections for a restart", Err: err}
 	}
 	fd, err := unix.MemfdCreate("redoubt-state", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -44,14 +44,14 @@ func readMemfd(fd int) (*State, error) {
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return nil, &redoubt.Error{Op: "take over", Err: err}
+		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Err: err}
 	}
 	if !st.Mode().IsRegular() || st.Size() > maxState {
-		return nil, &redoubt.Error{Op: "take over", Err: fmt.Errorf("state of %d bytes, %v: %w", st.Size(), st.Mode(), redoubt.ErrCorrupt)}
+		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Err: fmt.Errorf("the restart state is too large or not a regular file (%d bytes, mode %v): %w", st.Size(), st.Mode(), redoubt.ErrCorrupt)}
 	}
 	b := make([]byte, st.Size())
 	if _, err := io.ReadFull(io.NewSectionReader(f, 0, st.Size()), b); err != nil {
-		return nil, &redoubt.Error{Op: "take over", Err: err}
+		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Err: err}
 	}
 	return decode(b)
 }

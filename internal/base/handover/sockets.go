@@ -42,7 +42,7 @@ func (s *Sockets) Listen(key string, open func() (net.Listener, error)) (net.Lis
 	defer s.mu.Unlock()
 	l, was, err := s.inherited(key)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "take over socket", Object: key, Err: err}
+		return nil, &redoubt.Error{Op: "take over the inherited socket", Object: key, Err: err}
 	}
 	if l == nil {
 		if l, err = open(); err != nil {
@@ -56,7 +56,7 @@ func (s *Sockets) Listen(key string, open func() (net.Listener, error)) (net.Lis
 	fd, err := Dup(sc)
 	if err != nil {
 		l.Close()
-		return nil, &redoubt.Error{Op: "keep socket", Object: key, Err: err}
+		return nil, &redoubt.Error{Op: "keep open across restarts the socket", Object: key, Err: err}
 	}
 	s.open = append(s.open, kept{Listener{Key: key, FD: fd}, l, was})
 	return l, nil
@@ -163,7 +163,7 @@ func (s *Sockets) CloseRest(log *slog.Logger, later ...string) {
 			continue
 		}
 		if s.found[i].FD >= 0 && !s.known(s.found[i]) {
-			log.Warn("an inherited socket is closed: no part of the configuration listens there", "address", s.found[i].Key)
+			log.Warn("closing an inherited socket, because the configuration does not listen on its address", "address", s.found[i].Key)
 		}
 		s.endRefusal(s.found[i])
 		closeFD(&s.found[i].FD)

@@ -88,7 +88,7 @@ func dialManager() (*manager, error) {
 	}
 	if err != nil {
 		closeFD(&fd)
-		return nil, &redoubt.Error{Op: "reach the service manager", Object: os.Getenv(notifyEnv), Err: err}
+		return nil, &redoubt.Error{Op: "connect to systemd at", Object: os.Getenv(notifyEnv), Err: err}
 	}
 	return &manager{fd, &unix.SockaddrUnix{Name: os.Getenv(notifyEnv)}}, nil
 }
@@ -103,7 +103,7 @@ func (m *manager) send(msg string, fd int) error {
 		rights = unix.UnixRights(fd)
 	}
 	if err := unix.Sendmsg(m.fd, []byte(msg), rights, m.to, unix.MSG_NOSIGNAL); err != nil {
-		return &redoubt.Error{Op: "tell the service manager", Object: strings.ReplaceAll(msg, "\n", " "), Err: err}
+		return &redoubt.Error{Op: "notify systemd", Object: strings.ReplaceAll(msg, "\n", " "), Err: err}
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (m *manager) send(msg string, fd int) error {
 func (m *manager) barrier() error {
 	var p [2]int
 	if err := unix.Pipe2(p[:], unix.O_CLOEXEC); err != nil {
-		return &redoubt.Error{Op: "tell the service manager", Err: err}
+		return &redoubt.Error{Op: "notify systemd", Err: err}
 	}
 	defer unix.Close(p[0])
 	err := m.send("BARRIER=1", p[1])
@@ -127,9 +127,9 @@ func (m *manager) barrier() error {
 		case n > 0:
 			return nil
 		case err != nil && !errors.Is(err, unix.EINTR):
-			return &redoubt.Error{Op: "wait for the service manager", Err: err}
+			return &redoubt.Error{Op: "wait for systemd to confirm a notification", Err: err}
 		case time.Now().After(end):
-			return &redoubt.Error{Op: "wait for the service manager", Err: fmt.Errorf("no answer in %v: %w", managerWait, redoubt.ErrUnavailable)}
+			return &redoubt.Error{Op: "wait for systemd to confirm a notification", Err: fmt.Errorf("systemd did not respond within %v: %w", managerWait, redoubt.ErrUnavailable)}
 		}
 	}
 }

@@ -49,12 +49,12 @@ func (d Dir) All() ([]Script, error) {
 	}
 	f, err := os.Open(string(d))
 	if err != nil {
-		return nil, bad("read scripts", string(d), err, "")
+		return nil, bad("list the scripts in", string(d), err, "")
 	}
 	defer func() { _ = f.Close() }()
 	names, err := fileNames(f)
 	if err != nil {
-		return nil, bad("read scripts", string(d), err, "")
+		return nil, bad("list the scripts in", string(d), err, "")
 	}
 	var out []Script
 	for _, n := range names {
@@ -69,12 +69,12 @@ func (d Dir) All() ([]Script, error) {
 			return nil, err
 		}
 		if err := redoubt.ValidName("script", n); err != nil {
-			return nil, bad("read scripts", s.Path, err, "rename it, such as 10-database, or take its executable bits away if it is not meant to run")
+			return nil, bad("list the scripts in", s.Path, err, "rename the script, for example to 10-database, or run chmod -x on it if it should not run")
 		}
 		out = append(out, s)
 	}
 	if len(names) == 4*MaxScripts || len(out) > MaxScripts {
-		return nil, bad("read scripts", string(d), fmt.Errorf("more than %d: %w", MaxScripts, redoubt.ErrInvalid), "")
+		return nil, bad("list the scripts in", string(d), fmt.Errorf("the directory has more than %d scripts, or too many other files: %w", MaxScripts, redoubt.ErrInvalid), "")
 	}
 	return out, nil
 }
@@ -89,20 +89,20 @@ func fileNames(f *os.File) ([]string, error) {
 	return names, err
 }
 
-var errNotExecutable = fmt.Errorf("not an executable file: %w", redoubt.ErrInvalid)
+var errNotExecutable = fmt.Errorf("the script is not an executable file: %w", redoubt.ErrInvalid)
 
 func (d Dir) script(name string) (Script, error) {
 	s := Script{Name: name, Path: filepath.Join(string(d), name)}
 	st, err := os.Lstat(s.Path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return Script{}, bad("find script", s.Path, redoubt.ErrNotFound, "put it there, executable, owned by root")
+		return Script{}, bad("find script", s.Path, redoubt.ErrNotFound, "install the script at this path, executable and owned by root")
 	case err != nil:
 		return Script{}, bad("find script", s.Path, err, "")
 	case st.Mode()&fs.ModeSymlink != 0:
-		return Script{}, bad("find script", s.Path, fmt.Errorf("it is a link: %w", redoubt.ErrInvalid), "put a copy of the script there, or a script of one line that calls it")
+		return Script{}, bad("find script", s.Path, fmt.Errorf("the script is a symbolic link: %w", redoubt.ErrInvalid), "replace the link with a copy of the script, or with a one-line script that calls it")
 	case !st.Mode().IsRegular() || st.Mode().Perm()&0o111 == 0:
-		return Script{}, bad("find script", s.Path, errNotExecutable, "a script is a regular file with mode 0755, no link")
+		return Script{}, bad("find script", s.Path, errNotExecutable, "a script must be a regular file with mode 0755, not a link")
 	}
 	return s, safe(s.Path, st)
 }
@@ -111,18 +111,18 @@ func (d Dir) script(name string) (Script, error) {
 // changing a folder above it.
 func (d Dir) check() error {
 	if !filepath.IsAbs(string(d)) {
-		return bad("use script folder", string(d), fmt.Errorf("no absolute path: %w", redoubt.ErrInvalid), "")
+		return bad("use the script directory", string(d), fmt.Errorf("the path of the script directory is not absolute: %w", redoubt.ErrInvalid), "")
 	}
 	for p := filepath.Clean(string(d)); ; p = filepath.Dir(p) {
 		st, err := os.Stat(p)
 		if errors.Is(err, fs.ErrNotExist) {
-			return bad("use script folder", p, redoubt.ErrNotFound, "make it, owned by root, mode 0755")
+			return bad("use the script directory", p, redoubt.ErrNotFound, "create the directory, owned by root and with mode 0755")
 		}
 		if err != nil {
-			return bad("use script folder", p, err, "")
+			return bad("use the script directory", p, err, "")
 		}
 		if !st.IsDir() {
-			return bad("use script folder", p, fmt.Errorf("no folder: %w", redoubt.ErrInvalid), "")
+			return bad("use the script directory", p, fmt.Errorf("the path is not a directory: %w", redoubt.ErrInvalid), "")
 		}
 		if sticky := p != filepath.Clean(string(d)) && st.Mode()&fs.ModeSticky != 0; !sticky {
 			if err := safe(p, st); err != nil {
@@ -140,11 +140,11 @@ func safe(path string, st fs.FileInfo) error {
 	sys, ok := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !ok:
-		return bad("check owner of", path, redoubt.ErrDenied, "the file system tells no owner")
+		return bad("check the owner of", path, redoubt.ErrDenied, "the file system does not report file owners")
 	case sys.Uid != 0 && int(sys.Uid) != os.Geteuid():
-		return bad("use script", path, fmt.Errorf("it belongs to user %d: %w", sys.Uid, redoubt.ErrDenied), "chown root it: its owner decides what the daemon runs")
+		return bad("use script", path, fmt.Errorf("the script or directory is owned by user %d, not by root or the daemon's user: %w", sys.Uid, redoubt.ErrDenied), "change the owner to root with chown, because the owner controls what redoubtd runs")
 	case st.Mode().Perm()&0o022 != 0:
-		return bad("use script", path, fmt.Errorf("mode %04o lets others write: %w", st.Mode().Perm(), redoubt.ErrDenied), "chmod go-w it")
+		return bad("use script", path, fmt.Errorf("mode %04o allows other users to change the script or directory: %w", st.Mode().Perm(), redoubt.ErrDenied), "remove the write permission of group and others with chmod go-w")
 	}
 	return nil
 }

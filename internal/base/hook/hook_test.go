@@ -55,7 +55,7 @@ func TestRunTellsHowItWent(t *testing.T) {
 		t.Errorf("got %q, exit %d, want %q", got, r.Exit, want)
 	}
 	r, err = find(t, d, "bad").Run(t.Context(), Job{Time: time.Minute})
-	if !errors.Is(err, redoubt.ErrScript) || r.Exit != 3 || !strings.Contains(err.Error(), "exit code 3") || redoubt.Hint(err) != "its last line: disk is full" {
+	if !errors.Is(err, redoubt.ErrScript) || r.Exit != 3 || !strings.Contains(err.Error(), "exit code 3") || redoubt.Hint(err) != "the script's last line of output: disk is full" {
 		t.Errorf("exit 3: %v (%s), %+v", err, redoubt.Hint(err), r)
 	}
 	r, err = find(t, d, "killed").Run(t.Context(), Job{Time: time.Minute})

@@ -57,7 +57,7 @@ type Result struct {
 // its limit.
 func (s Script) Run(ctx context.Context, j Job) (Result, error) {
 	if j.Time <= 0 || j.Time > MaxLimit {
-		return Result{Script: s.Name, Exit: -1}, bad("run script", s.Path, fmt.Errorf("time limit %s: %w", j.Time, redoubt.ErrInvalid), "more than 0, at most "+MaxLimit.String())
+		return Result{Script: s.Name, Exit: -1}, bad("run script", s.Path, fmt.Errorf("the script's time limit of %s is out of range: %w", j.Time, redoubt.ErrInvalid), "the time limit must be more than 0 and at most "+MaxLimit.String())
 	}
 	out := newTail(j.Output)
 	cmd := exec.Command(s.Path, j.Args...)
@@ -67,7 +67,7 @@ func (s Script) Run(ctx context.Context, j Job) (Result, error) {
 	cmd.WaitDelay = stragglers
 	r := Result{Script: s.Name, Started: time.Now(), Exit: -1}
 	if err := start(cmd); err != nil {
-		return r, bad("run script", s.Path, fmt.Errorf("%w: %w", err, redoubt.ErrScript), "is its first line the path of an interpreter?")
+		return r, bad("run script", s.Path, fmt.Errorf("%w: %w", err, redoubt.ErrScript), "check that the script starts with #! and the path of an interpreter")
 	}
 	leaveToOOM(cmd.Process.Pid)
 	r.TimedOut = attend(ctx, cmd.Process.Pid, j)
@@ -132,9 +132,9 @@ func (s Script) verdict(ctx context.Context, j Job, r *Result, err error) error 
 	why := ""
 	switch {
 	case r.TimedOut && ctx.Err() != nil:
-		why = "given up: " + context.Cause(ctx).Error()
+		why = "the script was cancelled: " + context.Cause(ctx).Error()
 	case r.TimedOut:
-		why = "not done after " + j.Time.String()
+		why = "the script did not finish within " + j.Time.String()
 	case err == nil:
 		return nil
 	case r.Exit >= 0:
@@ -142,9 +142,9 @@ func (s Script) verdict(ctx context.Context, j Job, r *Result, err error) error 
 	default:
 		why = err.Error()
 	}
-	hint := "it wrote nothing; run it by hand"
+	hint := "the script printed nothing; run it manually to find the problem"
 	if l := r.Output.LastLine(); l != "" {
-		hint = "its last line: " + l
+		hint = "the script's last line of output: " + l
 	}
 	return bad("run script", s.Path, fmt.Errorf("%s: %w", why, redoubt.ErrScript), hint)
 }

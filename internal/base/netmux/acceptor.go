@@ -41,7 +41,7 @@ func (a *Acceptor) Serve(op string, l net.Listener, serve func(net.Conn, pki.Ide
 		id, ok := c.(interface{ Identity() pki.Identity })
 		if !ok {
 			_ = c.Close()
-			return &redoubt.Error{Op: op, Err: fmt.Errorf("connection of type %T has no identity: %w", c, redoubt.ErrInvalid)}
+			return &redoubt.Error{Op: op, Err: fmt.Errorf("internal error: a connection of type %T is not authenticated: %w", c, redoubt.ErrInvalid)}
 		}
 		if !a.begin() {
 			_ = c.Close()

@@ -70,6 +70,6 @@ func (m *Mux) sameCluster(t *trackedConn, proto, theirs string) error {
 	if mine == "" || mine == theirs {
 		return nil
 	}
-	return &redoubt.Error{Op: "open", Object: proto, Err: fmt.Errorf("this node is of cluster %.8s, the one that calls of %.8s: %w", mine, theirs, redoubt.ErrDenied),
-		Hint: "two clusters were founded under the same names: is data_dir the right one, and mounted, on both nodes?"}
+	return &redoubt.Error{Op: "open", Object: proto, Err: fmt.Errorf("this node belongs to cluster %.8s, but the connecting node belongs to cluster %.8s: %w", mine, theirs, redoubt.ErrDenied),
+		Hint: "two clusters were created with the same node names; check on both nodes that data_dir is correct and mounted"}
 }

@@ -18,7 +18,7 @@ import (
 const dialTimeout = 5 * time.Second
 
 // silentHint is for a peer whose kernel takes the connection, and then nothing comes.
-const silentHint = "the host accepts the connection but does not answer: check whether redoubtd hangs there, and whether large packets get through (ping -M do -s 1472 HOST; if not, lower the MTU)"
+const silentHint = "the server accepts the connection but does not respond; check whether its redoubtd hangs, and whether large packets get through (ping -M do -s 1472 HOST; if not, lower the MTU)"
 
 // Dial connects to a node's port for a redoubt-* protocol and returns after the
 // node has accepted us. The node must have one of wantRoles (any, if empty), and
@@ -53,7 +53,7 @@ func (way Way) Dial(ctx context.Context, addr, proto string, cred *pki.Credentia
 		case errors.Is(why, context.Canceled):
 			return fail(why)
 		default:
-			return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, redoubt.NewRemoteError("no answer in time", why)), Hint: silentHint}
+			return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, redoubt.NewRemoteError("the peer did not respond in time", why)), Hint: silentHint}
 		}
 	}
 	tune(raw, userTimeout)

@@ -33,7 +33,7 @@ func readGreeting(c net.Conn, addr string) error {
 	typ, body, err := r.Next()
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("closed by the peer before it said anything: %w", redoubt.ErrUnavailable)}
+		return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("the peer closed the connection without sending anything: %w", redoubt.ErrUnavailable)}
 	case err != nil:
 		return pki.Explain(err)
 	case typ == greetOK:
@@ -41,5 +41,5 @@ func readGreeting(c net.Conn, addr string) error {
 	case typ == greetRefused:
 		return wire.DecodeError("connect to", addr, body)
 	}
-	return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("greeting of type %d: %w", typ, redoubt.ErrCorrupt)}
+	return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("the peer's first message has the unknown type %d: %w", typ, redoubt.ErrCorrupt)}
 }

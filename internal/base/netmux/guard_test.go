@@ -74,7 +74,7 @@ func TestConnectionsEndWithTheirCertificates(t *testing.T) {
 			t.Errorf("%s: an ended certificate's connection lives on", name)
 		}
 	}
-	if !log.has("may not open it any more") {
+	if !log.has("certificate is no longer accepted") {
 		t.Error("nothing is logged")
 	}
 }

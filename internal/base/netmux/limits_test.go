@@ -80,7 +80,7 @@ func TestOnePeerLeavesRoomForOthers(t *testing.T) {
 			defer conn.Close()
 		}
 	}
-	if got == 0 || got == 8 || !log.has("too many are open") {
+	if got == 0 || got == 8 || !log.has("too many open connections") {
 		t.Fatalf("one peer has %d of 8 connections", got)
 	}
 	conn, err := netmux.Dial(context.Background(), m.Addr().String(), netmux.ProtoShip, c.of(pki.RoleSource, "other"))

@@ -63,7 +63,7 @@ func ListenLimits(addr string, cred *pki.Credentials, log *slog.Logger, lim Limi
 func ListenTCP(addr string) (net.Listener, error) {
 	l, err := Bind(addr)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "listen on", Object: addr, Err: err, Hint: "is another program using the port?"}
+		return nil, &redoubt.Error{Op: "listen on", Object: addr, Err: err, Hint: "check whether another program is using the port"}
 	}
 	return l, nil
 }
@@ -146,7 +146,7 @@ func (m *Mux) accept() {
 		}
 		if err != nil {
 			// Out of descriptors, most likely: wait for some to be given back.
-			m.log.Error("accept failed", "addr", m.l.Addr().String(), "err", err)
+			m.log.Error("cannot accept connections", "addr", m.l.Addr().String(), "err", err)
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-m.closing:
@@ -175,12 +175,12 @@ func (m *Mux) handshake(t *trackedConn) {
 	pc, err := sniff(t)
 	if errors.Is(err, errPlainText) {
 		tellPlainText(pc)
-		refuse("plain-text client refused", &redoubt.Error{Op: "accept", Object: peerAddr, Err: err, Hint: "this port speaks TLS 1.3 with client certificates only"})
+		refuse("refused a client that does not use TLS", &redoubt.Error{Op: "accept", Object: peerAddr, Err: err, Hint: "this port requires TLS 1.3 with a client certificate"})
 		return
 	}
 	if err != nil {
 		t.Close() // a port scanner or a health check: connected and left
-		m.log.Debug("connection ended before the handshake", "peer", peerAddr, "err", err)
+		m.log.Debug("connection closed before the TLS handshake", "peer", peerAddr, "err", err)
 		return
 	}
 	below := newBatch(pc, t.TCP())
@@ -196,7 +196,7 @@ func (m *Mux) handshake(t *trackedConn) {
 	if err := tc.Handshake(); err != nil {
 		if len(said.protos) > 0 && !slices.ContainsFunc(said.protos, func(p string) bool { return slices.Contains(offered, p) }) && !m.ready.Load() {
 			t.Close() // it comes again, and finds the protocol served
-			m.log.Debug("a protocol was asked for before it is served", "peer", peerAddr, "err", err)
+			m.log.Debug("a peer requested a protocol that is still starting", "peer", peerAddr, "err", err)
 			return
 		}
 		m.cred.Refused(err)
@@ -212,13 +212,13 @@ func (m *Mux) handshake(t *trackedConn) {
 	}
 	peer, err := pki.PeerIdentity(state)
 	if err != nil {
-		refuse("peer has no identity", err)
+		refuse("the peer's certificate has no Redoubt identity", err)
 		return
 	}
 	proto := state.NegotiatedProtocol
 	l := m.listener(proto)
 	if l == nil {
-		refuse("unknown protocol", fmt.Errorf("protocol %q: %w", proto, redoubt.ErrNotFound))
+		refuse("the peer requested an unknown protocol", fmt.Errorf("this daemon does not serve the protocol %q: %w", proto, redoubt.ErrNotFound))
 		return
 	}
 	admin := isAdmin(proto)
@@ -229,7 +229,7 @@ func (m *Mux) handshake(t *trackedConn) {
 		err = m.admit(t, peer)
 	}
 	if err != nil {
-		complain("peer refused", err)
+		complain("refused a connection from a peer", err)
 		if !admin {
 			_ = sendGreeting(tc, err)
 			_ = tc.CloseWrite()
@@ -240,7 +240,7 @@ func (m *Mux) handshake(t *trackedConn) {
 	var out net.Conn = tc
 	if !admin {
 		if err := sendGreeting(tc, nil); err != nil {
-			refuse("greeting failed", err)
+			refuse("cannot confirm a new connection to the peer", err)
 			return
 		}
 		out = &Conn{Conn: tc, peer: peer, proto: proto, below: below}
@@ -256,7 +256,7 @@ func (m *Mux) handshake(t *trackedConn) {
 // guard ends the connection when its peer would not get in any more.
 func (m *Mux) guard(t *trackedConn, state tls.ConnectionState, peer pki.Identity) {
 	release := m.cred.Guard(state, func(why error) {
-		m.log.Warn("connection ended: its peer may not open it any more", "peer", peer.String(), "addr", t.RemoteAddr().String(), "err", why, "hint", redoubt.Hint(why))
+		m.log.Warn("closing a connection, because the peer's certificate is no longer accepted", "peer", peer.String(), "addr", t.RemoteAddr().String(), "err", why, "hint", redoubt.Hint(why))
 		t.Close()
 	})
 	m.mu.Lock()

@@ -29,9 +29,9 @@ func meant(name string, is pki.Identity) error {
 	if name == "" || name == is.Name {
 		return nil
 	}
-	hint := "check the name and the address"
+	hint := "check that the name and the address belong to the same server"
 	if is.Role == pki.RoleTarget {
-		hint = "another node has taken its address; if " + name + " is lost: redoubt node replace " + name + " " + is.Name
+		hint = "another node now has this address; if " + name + " is permanently lost, run: redoubt node replace " + name + " " + is.Name
 	}
-	return &redoubt.Error{Op: "look for", Object: name, Err: fmt.Errorf("%s answers there: %w", is, redoubt.ErrUnavailable), Hint: hint}
+	return &redoubt.Error{Op: "connect to", Object: name, Err: fmt.Errorf("the address belongs to a different daemon, %s: %w", is, redoubt.ErrUnavailable), Hint: hint}
 }

@@ -183,7 +183,7 @@ func TestEarlyCallsAreNoMistake(t *testing.T) {
 	defer m.Close()
 	m.Listener(netmux.ProtoPeer)
 	cred := c.of(pki.RoleTarget, "n2")
-	const early, mistake = "asked for before it is served", "tls handshake failed"
+	const early, mistake = "a protocol that is still starting", "tls handshake failed"
 	said := func(want string) {
 		t.Helper()
 		if conn, err := netmux.Dial(t.Context(), m.Addr().String(), netmux.ProtoShip, cred); err == nil {
@@ -215,14 +215,14 @@ func TestPlainTextIsTold(t *testing.T) {
 		io.WriteString(conn, say)
 		b, _ := io.ReadAll(conn)
 		conn.Close()
-		if !strings.Contains(string(b), "this port speaks TLS") {
+		if !strings.Contains(string(b), "this port requires TLS") {
 			t.Errorf("%s: %q", name, b)
 		}
 		if strings.HasPrefix(string(b), "HTTP/1.1 400") != (name == "http") {
 			t.Errorf("%s: %q", name, b)
 		}
 	}
-	if !log.has("plain-text client refused") || !log.has("TLS 1.3 with client certificates only") {
+	if !log.has("refused a client that does not use TLS") || !log.has("TLS 1.3 with a client certificate") {
 		t.Error("not logged")
 	}
 }
@@ -244,7 +244,7 @@ func TestConnectionLimit(t *testing.T) {
 	if _, err := netmux.Dial(context.Background(), m.Addr().String(), netmux.ProtoShip, cred); !errors.Is(err, redoubt.ErrUnavailable) {
 		t.Fatalf("second: %v", err)
 	}
-	if !log.has("too many are open") {
+	if !log.has("too many open connections") {
 		t.Error("not logged")
 	}
 	mine.Close() // gives the slot back

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-var errPlainText = errors.New("client speaks plain text")
+var errPlainText = errors.New("the client does not use TLS")
 
 const (
 	tlsHandshakeRecord = 0x16
-	plainLine          = "this port speaks TLS 1.3 with client certificates; plain text is refused\r\n"
+	plainLine          = "this port requires TLS 1.3 with client certificates; plain text is refused\r\n"
 )
 
 // sniffedConn gives back the byte that was looked at.

@@ -44,7 +44,7 @@ func (m *Mux) track(c net.Conn) (*trackedConn, bool) {
 	if old, full := m.lobby.Enter(t, &t.place, m.limits.MaxHandshakes); full {
 		m.forget(old)
 		old.Conn.Close()
-		m.complaints.handshakes.Warn(m.log, time.Now(), "handshake abandoned: too many at once", "peer", old.RemoteAddr().String(), "limit", m.limits.MaxHandshakes)
+		m.complaints.handshakes.Warn(m.log, time.Now(), "too many TLS handshakes at once, closing the oldest", "peer", old.RemoteAddr().String(), "limit", m.limits.MaxHandshakes)
 	}
 	m.open[t] = struct{}{}
 	m.wg.Add(1)
@@ -56,16 +56,16 @@ func (m *Mux) admit(t *trackedConn, peer pki.Identity) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	tooMany := func(n int, whose string) error {
-		return &redoubt.Error{Op: "connect", Object: peer.String(), Err: fmt.Errorf("too many are open: %d connections %s: %w", n, whose, redoubt.ErrUnavailable),
-			Hint: "close connections that are not needed; is a program connecting again and again?"}
+		return &redoubt.Error{Op: "connect", Object: peer.String(), Err: fmt.Errorf("too many open connections (%d %s): %w", n, whose, redoubt.ErrUnavailable),
+			Hint: "close unneeded connections, and check whether a program keeps opening new ones"}
 	}
 	switch {
 	case !t.place.Taken(): // abandoned, or closed, meanwhile
 		return &redoubt.Error{Op: "connect", Object: peer.String(), Err: redoubt.ErrClosed}
 	case m.peers >= m.limits.Conns:
-		return tooMany(m.peers, "of all peers")
+		return tooMany(m.peers, "from all peers")
 	case m.of[peer] >= m.limits.PerPeer:
-		return tooMany(m.of[peer], "of this peer")
+		return tooMany(m.of[peer], "from this peer")
 	}
 	t.place.Leave()
 	t.peer = &peer

@@ -65,7 +65,7 @@ const headStart = time.Second
 func Race[T any](ctx context.Context, choices []T, open func(context.Context, T) (net.Conn, error)) (won net.Conn, why error) {
 	switch len(choices) {
 	case 0:
-		return nil, fmt.Errorf("no address: %w", redoubt.ErrUnavailable)
+		return nil, fmt.Errorf("there is no address to connect to: %w", redoubt.ErrUnavailable)
 	case 1:
 		return open(ctx, choices[0])
 	}
@@ -111,7 +111,7 @@ func both(first, second error) error {
 	if errors.Is(second, redoubt.ErrDenied) {
 		first, second = second, first
 	}
-	return fmt.Errorf("%w; by another way: %s", first, second.Error())
+	return fmt.Errorf("%w; another route failed too: %s", first, second.Error())
 }
 
 // Adopt treats c as if it had come to the port.

@@ -18,8 +18,6 @@ const (
 	peerSilent = 5 * time.Second // without a frame while calls wait, the peer is gone
 )
 
-func errorBody(err error) []byte { return wire.EncodeError(err) }
-
 type answer struct {
 	body slab.Part
 	err  error
@@ -28,8 +26,7 @@ type answer struct {
 // clientConn is one connection at the calling side.
 type clientConn struct {
 	addr string
-	conn net.Conn
-	w    *frameWriter
+	conn *wire.Conn
 	done chan struct{} // closed when failed
 
 	mu      sync.Mutex
@@ -39,10 +36,10 @@ type clientConn struct {
 	heard   time.Time // of the last frame, or of the first call after idleness
 }
 
-func newClientConn(c net.Conn, addr string) *clientConn {
-	w := newFrameWriter(c)
-	w.lock() // until the preface is out
-	return &clientConn{addr: addr, conn: c, w: w, done: make(chan struct{}), waiting: map[uint64]chan answer{}}
+func newClientConn(nc net.Conn, addr string) *clientConn {
+	c := newConn(nc)
+	c.Lock() // until the preface is sent; calls need not wait for the peer's
+	return &clientConn{addr: addr, conn: c, done: make(chan struct{}), waiting: map[uint64]chan answer{}}
 }
 
 // run reads answers until the connection fails.
@@ -50,8 +47,7 @@ func (c *clientConn) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { c.conn.Close() })
 	defer stop()
 	var wg sync.WaitGroup
-	wg.Add(1)
-	go func() { defer wg.Done(); c.ping() }()
+	wg.Go(c.ping)
 	c.fail(c.read())
 	wg.Wait()
 }
@@ -62,7 +58,7 @@ func (c *clientConn) read() error {
 	if err != nil {
 		c.conn.Close()
 	}
-	c.w.unlock()
+	c.conn.Unlock()
 	if err != nil {
 		return err
 	}
@@ -70,9 +66,9 @@ func (c *clientConn) read() error {
 		return err
 	}
 	_ = c.conn.SetReadDeadline(time.Time{})
-	r := wire.Reader{R: progress{c}, Max: maxFrame, Take: slab.Get}
+	c.conn.R = progress{c}
 	for {
-		typ, body, err := r.Next()
+		typ, body, err := c.conn.Next()
 		if err != nil {
 			return err
 		}
@@ -87,7 +83,7 @@ func (c *clientConn) read() error {
 		case frameError:
 			c.deliver(id, answer{err: wire.DecodeError("call", c.addr, rest)})
 		default:
-			return &redoubt.Error{Op: "read frame", Object: c.addr, Err: fmt.Errorf("unexpected type %d: %w", typ, redoubt.ErrCorrupt)}
+			return wire.Unexpected(typ)
 		}
 	}
 }
@@ -150,12 +146,12 @@ func (c *clientConn) ping() {
 			continue
 		}
 		if silent > peerSilent {
-			c.fail(fmt.Errorf("no sign of life for %s", silent.Round(time.Second)))
+			c.fail(fmt.Errorf("the peer has not responded for %s", silent.Round(time.Second)))
 			return
 		}
 		// If a frame is being written now, that one will tell.
 		ctx, cancel := context.WithTimeout(context.Background(), pingEvery/2)
-		_, _ = c.w.write(ctx, framePing, idFrame(0))
+		_, _ = c.conn.SendContext(ctx, framePing, idFrame(0))
 		cancel()
 	}
 }
@@ -181,7 +177,7 @@ func (c *clientConn) call(ctx context.Context, method string, body [][]byte) (sl
 	c.waiting[id] = ch
 	c.mu.Unlock()
 
-	sent, err := c.w.write(ctx, frameRequest, append([][]byte{requestHead(id, timeout, method)}, body...)...)
+	sent, err := c.conn.SendContext(ctx, frameRequest, append([][]byte{requestHead(id, timeout, method)}, body...)...)
 	if err != nil && sent {
 		c.fail(err)
 	}
@@ -196,7 +192,7 @@ func (c *clientConn) call(ctx context.Context, method string, body [][]byte) (sl
 	}
 	if c.giveUp(id) {
 		cctx, cancel := context.WithTimeout(context.Background(), pingEvery/2)
-		_, _ = c.w.write(cctx, frameCancel, idFrame(id))
+		_, _ = c.conn.SendContext(cctx, frameCancel, idFrame(id))
 		cancel()
 	} else {
 		// The answer has come at the same moment.
@@ -205,7 +201,7 @@ func (c *clientConn) call(ctx context.Context, method string, body [][]byte) (sl
 	}
 	err = ctx.Err()
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no answer in time: %w", err)
+		err = fmt.Errorf("the peer did not respond in time: %w", err)
 	}
 	return slab.Part{}, &redoubt.Error{Op: "call " + method + " at", Object: c.addr, Err: err}
 }

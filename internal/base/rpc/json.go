@@ -48,7 +48,7 @@ func (a *Any) Call(ctx context.Context, method string, question, answer any) err
 		return err
 	}
 	addrs, first := a.Addrs(), int(a.last.Load())
-	why := fmt.Errorf("no address: %w", redoubt.ErrUnavailable)
+	why := fmt.Errorf("no node address is known: %w", redoubt.ErrUnavailable)
 	for i := range addrs {
 		at := (first + i) % len(addrs)
 		one, cancel := context.WithTimeout(ctx, a.Patience)

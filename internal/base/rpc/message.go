@@ -3,9 +3,11 @@ package rpc
 import (
 	"encoding/binary"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
@@ -29,6 +31,15 @@ const idLen = 8
 
 func tag() wire.Tag { return wire.Tag{'C', 'A', 'L', 'L'} }
 
+// writeTimeout bounds one frame: the slowest link that may carry shards moves 64 MiB in this time.
+const writeTimeout = 30 * time.Second
+
+func newConn(nc net.Conn) *wire.Conn {
+	c := wire.NewConn(nc, wire.Options{Tag: tag(), MaxBody: maxFrame, WriteTimeout: writeTimeout})
+	c.Take = slab.Get
+	return c
+}
+
 // maxFrame leaves room for the heads above.
 const maxFrame = MaxBody + 128
 
@@ -50,18 +61,18 @@ type request struct {
 
 func parseRequest(b []byte) (request, error) {
 	bad := func(what string) (request, error) {
-		return request{}, &redoubt.Error{Op: "read request", Err: fmt.Errorf("%s: %w", what, redoubt.ErrCorrupt)}
+		return request{}, &redoubt.Error{Op: "decode a request from a peer", Err: fmt.Errorf("%s: %w", what, redoubt.ErrCorrupt)}
 	}
 	if len(b) < idLen+9 {
-		return bad("too short")
+		return bad("the request is too short")
 	}
 	r := request{id: binary.LittleEndian.Uint64(b), timeout: time.Duration(binary.LittleEndian.Uint64(b[8:]))}
 	n := int(b[16])
 	if r.timeout < 0 {
-		return bad("negative timeout")
+		return bad("the request has a negative timeout")
 	}
 	if n == 0 || n > maxMethod || len(b) < 17+n {
-		return bad("method")
+		return bad("the request has an invalid method name")
 	}
 	r.method, r.body, r.frame = string(b[17:17+n]), b[17+n:], b
 	return r, nil
@@ -71,7 +82,7 @@ func idFrame(id uint64) []byte { return binary.LittleEndian.AppendUint64(nil, id
 
 func splitID(b []byte) (uint64, []byte, error) {
 	if len(b) < idLen {
-		return 0, nil, &redoubt.Error{Op: "read frame", Err: fmt.Errorf("no call id: %w", redoubt.ErrCorrupt)}
+		return 0, nil, &redoubt.Error{Op: "decode a message", Err: fmt.Errorf("the message has no request ID: %w", redoubt.ErrCorrupt)}
 	}
 	return binary.LittleEndian.Uint64(b), b[idLen:], nil
 }

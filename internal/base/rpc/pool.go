@@ -66,7 +66,7 @@ func (p *Pool) CallPart(ctx context.Context, addr, method string, body ...[]byte
 		size += len(b)
 	}
 	if method == "" || len(method) > maxMethod || size > MaxBody {
-		return slab.Part{}, &redoubt.Error{Op: "call", Object: method, Err: fmt.Errorf("body of %d bytes: %w", size, redoubt.ErrInvalid)}
+		return slab.Part{}, &redoubt.Error{Op: "call", Object: method, Err: fmt.Errorf("the request is too large (%d bytes) or its method name is invalid: %w", size, redoubt.ErrInvalid)}
 	}
 	c, err := p.conn(ctx, key{addr, size >= bulk})
 	if err != nil {
@@ -112,7 +112,7 @@ func (p *Pool) conn(ctx context.Context, k key) (*clientConn, error) {
 	case <-e.ready:
 		return e.conn, e.err
 	case <-ctx.Done():
-		return nil, &redoubt.Error{Op: "call", Object: k.addr, Err: fmt.Errorf("still connecting: %w: %w", redoubt.ErrUnavailable, ctx.Err())}
+		return nil, &redoubt.Error{Op: "call", Object: k.addr, Err: fmt.Errorf("the connection to the peer is not established yet: %w: %w", redoubt.ErrUnavailable, ctx.Err())}
 	}
 }
 

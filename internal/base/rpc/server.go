@@ -11,7 +11,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
-	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
 // Handler answers one call. ctx ends at the caller's deadline, at its cancel and
@@ -82,7 +81,7 @@ func (s *Server) handle(method string, h handling) {
 // Serve accepts until l or the server is closed, then returns nil. Connections
 // must have Identity() pki.Identity, as netmux.Conn has.
 func (s *Server) Serve(l net.Listener) error {
-	return s.acceptor.Serve("accept calls", l, s.serveConn)
+	return s.acceptor.Serve("accept RPC connections", l, s.serveConn)
 }
 
 // Close closes listeners and connections, cancels running handlers and waits for them.
@@ -101,34 +100,30 @@ func (s *Server) handler(method string) handling {
 }
 
 func (s *Server) serveConn(c net.Conn, peer pki.Identity) {
-	sc := &serverConn{s: s, peer: peer, w: newFrameWriter(c), cancels: map[uint64]context.CancelFunc{}}
+	sc := &serverConn{s: s, peer: peer, conn: newConn(c), cancels: map[uint64]context.CancelFunc{}}
 	sc.room = sync.NewCond(&sc.mu)
 	var cancel context.CancelFunc
 	sc.ctx, cancel = context.WithCancel(s.ctx)
 	// A reader that waits for room must notice the end, too.
 	stop := context.AfterFunc(sc.ctx, func() { c.Close(); sc.mu.Lock(); sc.room.Broadcast(); sc.mu.Unlock() })
-	err := sc.read(c)
+	err := sc.read()
 	cancel()
 	stop()
 	c.Close()
 	if !errors.Is(err, net.ErrClosed) {
-		s.log.Debug("call connection ended", "peer", peer.String(), "err", err)
+		s.log.Debug("RPC connection closed", "peer", peer.String(), "err", err)
 	}
 }
 
-// read serves the connection until it ends, and says why it did.
-func (sc *serverConn) read(c net.Conn) error {
-	_ = c.SetDeadline(time.Now().Add(prefaceWithin))
-	if err := wire.WritePreface(c, tag()); err != nil {
+// read serves the connection until it fails, and returns the reason.
+func (sc *serverConn) read() error {
+	_ = sc.conn.SetDeadline(time.Now().Add(prefaceWithin))
+	if err := sc.conn.Greet(); err != nil {
 		return err
 	}
-	if err := wire.ReadPreface(c, tag()); err != nil {
-		return err
-	}
-	_ = c.SetDeadline(time.Time{})
-	r := wire.Reader{R: c, Max: maxFrame, Take: slab.Get}
+	_ = sc.conn.SetDeadline(time.Time{})
 	for {
-		typ, body, err := r.Next()
+		typ, body, err := sc.conn.Next()
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 type serverConn struct {
 	s    *Server
 	peer pki.Identity
-	w    *frameWriter
+	conn *wire.Conn
 	ctx  context.Context
 
 	mu      sync.Mutex
@@ -29,7 +29,7 @@ type serverConn struct {
 func (sc *serverConn) frame(typ uint8, body []byte) error {
 	switch typ {
 	case framePing:
-		_, err := sc.w.write(sc.ctx, framePong, idFrame(0))
+		_, err := sc.conn.SendContext(sc.ctx, framePong, idFrame(0))
 		return err
 	case frameCancel:
 		id, _, err := splitID(body)
@@ -49,7 +49,7 @@ func (sc *serverConn) frame(typ uint8, body []byte) error {
 		}
 		return sc.start(req)
 	}
-	return wire.BadFrame("unexpected type %d", typ)
+	return wire.Unexpected(typ)
 }
 
 // start runs the call in a goroutine, after there is room for it.
@@ -62,7 +62,7 @@ func (sc *serverConn) start(req request) error {
 	if _, dup := sc.cancels[req.id]; dup || sc.ctx.Err() != nil {
 		sc.mu.Unlock()
 		cancel()
-		return &redoubt.Error{Op: "start call", Object: req.method, Err: fmt.Errorf("call id %d is in use or the connection ended: %w", req.id, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "start the request", Object: req.method, Err: fmt.Errorf("request ID %d is already in use, or the connection was closed: %w", req.id, redoubt.ErrInvalid)}
 	}
 	sc.calls++
 	sc.bytes += len(req.body)
@@ -90,7 +90,7 @@ func (sc *serverConn) run(ctx context.Context, req request) {
 	out, err := sc.call(ctx, req)
 	defer out.Free()
 	if err == nil && len(out.Data) > MaxBody {
-		err = &redoubt.Error{Op: "answer", Object: req.method, Err: fmt.Errorf("%d bytes are too many: %w", len(out.Data), redoubt.ErrInvalid)}
+		err = &redoubt.Error{Op: "respond to", Object: req.method, Err: fmt.Errorf("the response is too large (%d bytes): %w", len(out.Data), redoubt.ErrInvalid)}
 	}
 	// The id is free again before the answer tells the caller so.
 	sc.mu.Lock()
@@ -100,19 +100,19 @@ func (sc *serverConn) run(ctx context.Context, req request) {
 	sc.room.Signal()
 	sc.mu.Unlock()
 	if err != nil {
-		_, err = sc.w.write(sc.ctx, frameError, idFrame(req.id), errorBody(err))
+		_, err = sc.conn.SendContext(sc.ctx, frameError, idFrame(req.id), wire.EncodeError(err))
 	} else {
-		_, err = sc.w.write(sc.ctx, frameAnswer, idFrame(req.id), out.Data)
+		_, err = sc.conn.SendContext(sc.ctx, frameAnswer, idFrame(req.id), out.Data)
 	}
 	if err != nil {
-		sc.s.log.Debug("answer lost", "method", req.method, "peer", sc.peer.String(), "err", err)
+		sc.s.log.Debug("cannot send an RPC response", "method", req.method, "peer", sc.peer.String(), "err", err)
 	}
 }
 
 func (sc *serverConn) call(ctx context.Context, req request) (slab.Part, error) {
 	h := sc.s.handler(req.method)
 	if h.h == nil {
-		return slab.Part{}, &redoubt.Error{Op: "call", Object: req.method, Err: redoubt.ErrNotFound, Hint: "the peer does not know this method; is it of another version?"}
+		return slab.Part{}, &redoubt.Error{Op: "call", Object: req.method, Err: redoubt.ErrNotFound, Hint: "the peer does not support this request; check whether it runs a different version of Redoubt"}
 	}
 	if h.borrowed {
 		defer slab.Put(req.frame)

@@ -370,7 +370,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 	defer m.mu.Unlock()
 	p := clean(name)
 	if m.locks[p] {
-		return nil, &redoubt.Error{Op: "lock", Object: name, Err: redoubt.ErrState, Hint: "another process uses it"}
+		return nil, &redoubt.Error{Op: "lock", Object: name, Err: redoubt.ErrState, Hint: "another process holds the lock on this file"}
 	}
 	m.locks[p] = true
 	return unlock(func() {

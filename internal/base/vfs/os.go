@@ -30,7 +30,7 @@ type Locker interface {
 func Space(path string) (free, size uint64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(path, &st); err != nil {
-		return 0, 0, &redoubt.Error{Op: "look for free space", Object: path, Err: err}
+		return 0, 0, &redoubt.Error{Op: "get the free space of", Object: path, Err: err}
 	}
 	return st.Bavail * uint64(st.Bsize), st.Blocks * uint64(st.Bsize), nil
 }
@@ -83,7 +83,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = redoubt.ErrState
 		}
-		return nil, &redoubt.Error{Op: "lock", Object: name, Err: err, Hint: "another process uses it"}
+		return nil, &redoubt.Error{Op: "lock", Object: name, Err: err, Hint: "another process holds the lock on this file"}
 	}
 	return f, nil
 }

@@ -43,7 +43,7 @@ func CheckOutput(path string, replace bool) error {
 		}
 		return fmt.Errorf("a symbolic link of that name %w", redoubt.ErrExists)
 	case !info.Mode().IsRegular():
-		return fmt.Errorf("a folder or special file of that name %w", redoubt.ErrExists)
+		return fmt.Errorf("a directory or special file of that name %w", redoubt.ErrExists)
 	case !replace:
 		return redoubt.ErrExists
 	}
@@ -114,7 +114,7 @@ func (o *Output) Commit() error {
 		}
 	}
 	if err := o.rename(); errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s was created meanwhile: %w", o.path, redoubt.ErrExists)
+		return fmt.Errorf("another program created %s while the output was being written: %w", o.path, redoubt.ErrExists)
 	} else if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func EncodeError(err error) []byte {
 func DecodeError(op, object string, body []byte) error {
 	var e errorBody
 	if err := json.Unmarshal(body, &e); err != nil || e.Text == "" {
-		return &redoubt.Error{Op: op, Object: object, Err: redoubt.NewRemoteError("peer sent an unreadable error", redoubt.ErrCorrupt)}
+		return &redoubt.Error{Op: op, Object: object, Err: redoubt.NewRemoteError("the peer sent an error message that cannot be decoded", redoubt.ErrCorrupt)}
 	}
 	var is []error
 	for _, c := range redoubt.Conditions() {

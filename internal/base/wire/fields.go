@@ -50,7 +50,7 @@ func (f *Fields) Bytes(n int) []byte {
 // Err is redoubt.ErrCorrupt if a field could not be read.
 func (f *Fields) Err() error {
 	if f.bad {
-		return BadFrame("a field is cut off or too large")
+		return BadFrame("a field of the message is truncated or too large")
 	}
 	return nil
 }

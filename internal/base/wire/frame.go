@@ -28,11 +28,7 @@ const coalesce = 32 << 10
 // not keep parts. After an error the stream is unusable. It is not safe for
 // concurrent use of one writer.
 func WriteFrame(w io.Writer, typ uint8, parts ...[]byte) error {
-	sum := uint32(0)
-	for _, p := range parts {
-		sum = redoubt.ChecksumUpdate(sum, p)
-	}
-	return WriteSummed(w, typ, sum, parts...)
+	return WriteSummed(w, typ, checksum(parts), parts...)
 }
 
 // Corker is a writer that can hold back what it is given and pass it on in
@@ -51,7 +47,7 @@ func WriteSummed(w io.Writer, typ uint8, sum uint32, parts ...[]byte) (err error
 		total += len(p)
 	}
 	if uint64(total) > uint64(^uint32(0)) {
-		return &redoubt.Error{Op: "write frame", Err: fmt.Errorf("body of %d bytes: %w", total, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "send a message", Err: fmt.Errorf("the message is too large (%d bytes): %w", total, redoubt.ErrInvalid)}
 	}
 	small := total <= coalesce
 	room := HeaderLen
@@ -113,10 +109,10 @@ func (r *Reader) Next() (typ uint8, body []byte, err error) {
 	n := binary.LittleEndian.Uint32(r.hdr[:])
 	typ = r.hdr[4]
 	if int64(n) > int64(r.Max) {
-		return 0, nil, BadFrame("length %d is over the limit of %d", n, r.Max)
+		return 0, nil, BadFrame("the message has %d bytes, more than the limit of %d", n, r.Max)
 	}
 	if r.hdr[5]|r.hdr[6]|r.hdr[7] != 0 {
-		return 0, nil, BadFrame("reserved bytes are set")
+		return 0, nil, BadFrame("reserved bytes in the message header are not zero")
 	}
 	if r.Take != nil {
 		body = r.Take(int(n))
@@ -136,15 +132,18 @@ func (r *Reader) Next() (typ uint8, body []byte, err error) {
 		}
 	}
 	if crc := redoubt.ChecksumJoin(redoubt.Checksum(r.hdr[:8]), r.Sum, int64(n)); crc != binary.LittleEndian.Uint32(r.hdr[8:]) {
-		return 0, nil, BadFrame("checksum of a frame of type %d and %d bytes", typ, n)
+		return 0, nil, BadFrame("wrong checksum in a message of type %d with %d bytes", typ, n)
 	}
 	return typ, body, nil
 }
 
 // BadFrame says what is wrong with a frame: redoubt.ErrCorrupt.
 func BadFrame(format string, args ...any) error {
-	return &redoubt.Error{Op: "read frame", Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrCorrupt)}
+	return &redoubt.Error{Op: "decode a message", Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrCorrupt)}
 }
+
+// Unexpected is BadFrame for a frame type that the protocol does not allow at this point.
+func Unexpected(typ uint8) error { return BadFrame("unexpected message type %d", typ) }
 
 // DecodeJSON reads the body of a frame that is JSON.
 func DecodeJSON[T any](body []byte) (v T, err error) {

@@ -42,18 +42,18 @@ func ReadPreface(r io.Reader, want Tag) error {
 		return err
 	}
 	fail := func(err error, hint string) error {
-		return &redoubt.Error{Op: "read preface", Hint: hint, Err: err}
+		return &redoubt.Error{Op: "read the protocol header", Hint: hint, Err: err}
 	}
 	if string(b[:6]) != prefaceMagic {
-		return fail(fmt.Errorf("peer sent %q: %w", b[:6], redoubt.ErrCorrupt), "the peer does not speak Redoubt's framing; check address and port")
+		return fail(fmt.Errorf("the protocol header starts with %q, which is not Redoubt's: %w", b[:6], redoubt.ErrCorrupt), "the peer does not use a Redoubt protocol; check the address and port")
 	}
 	if v := binary.LittleEndian.Uint16(b[6:]); v > Version {
-		return fail(fmt.Errorf("peer speaks version %d, this program %d: %w", v, Version, redoubt.ErrVersion), "upgrade this program")
+		return fail(fmt.Errorf("the peer uses protocol version %d, but this program supports only version %d: %w", v, Version, redoubt.ErrVersion), "upgrade Redoubt on this computer")
 	} else if v != Version {
-		return fail(fmt.Errorf("version %d: %w", v, redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the protocol header has the invalid version %d: %w", v, redoubt.ErrCorrupt), "")
 	}
 	if Tag(b[8:12]) != want {
-		return fail(fmt.Errorf("peer speaks %q, not %q: %w", b[8:12], want[:], redoubt.ErrCorrupt), "check address and port")
+		return fail(fmt.Errorf("the peer uses the protocol %q instead of %q: %w", b[8:12], want[:], redoubt.ErrCorrupt), "check the address and port")
 	}
 	return nil
 }

@@ -36,9 +36,6 @@ func TestFrames(t *testing.T) {
 	if _, _, err := r.Next(); err != io.EOF {
 		t.Fatalf("end: %v", err)
 	}
-	if n, err := wire.Verify(bytes.NewReader(frames(t)), 40<<10); n != 4 || err != nil {
-		t.Fatal(n, err)
-	}
 }
 
 func TestFrameCap(t *testing.T) {

@@ -59,7 +59,7 @@ func (e envelope) unpack() (*adminv1.RelayReport, error) {
 	}
 	switch {
 	case len(plain) > maxBytes || tidy(r.ProtoReflect()) > maxParts:
-		return nil, fmt.Errorf("the report is too long: %w", redoubt.ErrInvalid)
+		return nil, fmt.Errorf("the relay status report is too large: %w", redoubt.ErrInvalid)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", redoubt.ErrInvalid, err)
 	}

@@ -37,7 +37,7 @@ func (b *Board) ServeHosts(s *rpc.Server, describe func() *adminv1.Relay) {
 func (b *Board) ServeSite(s *rpc.Server, pool *rpc.Pool, others func() []string) {
 	rpc.HandleJSON(s, method, func(ctx context.Context, peer pki.Identity, e envelope) (none envelope, _ error) {
 		if e.From != nil && peer.Role != pki.RoleTarget {
-			return none, fmt.Errorf("%s reports for another: %w", peer, redoubt.ErrDenied)
+			return none, fmt.Errorf("%s may not send a relay status report on behalf of another daemon: %w", peer, redoubt.ErrDenied)
 		}
 		r, err := e.unpack()
 		if err != nil {

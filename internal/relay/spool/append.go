@@ -21,12 +21,12 @@ func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	defer s.mu.Unlock()
 	switch {
 	case first == 0 || len(run.Warrant) > MaxWarrant:
-		return s.fail("begin a run in", fmt.Errorf("LSN %d, a warrant of %d bytes: %w", first, len(run.Warrant), redoubt.ErrInvalid))
+		return s.fail("start a stream of writes in spool", fmt.Errorf("the stream starts at LSN 0, or its signed header is too large (LSN %d, %d bytes): %w", first, len(run.Warrant), redoubt.ErrInvalid))
 	case run.Number < s.run.Number, run.Number == s.run.Number && !bytes.Equal(run.Warrant, s.run.Warrant):
-		return s.fail("begin a run in", fmt.Errorf("run %d behind run %d: %w", run.Number, s.run.Number, redoubt.ErrState))
+		return s.fail("start a stream of writes in spool", fmt.Errorf("stream %d is not newer than the spool's current stream %d: %w", run.Number, s.run.Number, redoubt.ErrState))
 	}
 	if err := s.untrim(first - 1); err != nil {
-		return s.fail("begin a run in", err)
+		return s.fail("start a stream of writes in spool", err)
 	}
 	s.run, s.next = run, first
 	s.cut(first - 1)
@@ -34,7 +34,7 @@ func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	for keep > 0 && s.files[keep-1].empty() {
 		keep--
 	}
-	return s.fail("begin a run in", s.remove(keep, len(s.files)))
+	return s.fail("start a stream of writes in spool", s.remove(keep, len(s.files)))
 }
 
 // Append adds the run's next record. Read finds it at once; it is durable after Sync. When the
@@ -52,11 +52,11 @@ func (s *Spool) write(r Record) (full bool, err error) {
 	defer s.mu.Unlock()
 	switch {
 	case s.next == 0:
-		return false, fmt.Errorf("its run has ended: %w", redoubt.ErrFailed)
+		return false, fmt.Errorf("the stream that these writes belong to has ended: %w", redoubt.ErrFailed)
 	case r.First != s.next || r.Last < r.First:
-		return false, fmt.Errorf("LSN %d to %d behind %d: %w", r.First, r.Last, s.next-1, redoubt.ErrGap)
+		return false, fmt.Errorf("LSNs %d to %d do not follow the spool's last LSN, %d: %w", r.First, r.Last, s.next-1, redoubt.ErrGap)
 	case r.Size() > MaxRecord:
-		return false, fmt.Errorf("%d bytes: %w", r.Size(), redoubt.ErrInvalid)
+		return false, fmt.Errorf("the batch of writes is too large for the spool (%d bytes): %w", r.Size(), redoubt.ErrInvalid)
 	case s.out == nil:
 		if err := s.create(); err != nil {
 			return false, err

@@ -65,7 +65,7 @@ func readRecord(f io.ReaderAt, off, end int64) (Record, error) {
 		return Record{}, err
 	}
 	if n[1] < n[0] || n[4] > uint64(len(rest)) {
-		return Record{}, wire.BadFrame("LSN %d to %d with a seal of %d bytes", n[0], n[1], n[4])
+		return Record{}, wire.BadFrame("malformed spool record (LSNs %d to %d, signature of %d bytes)", n[0], n[1], n[4])
 	}
 	return Record{redoubt.LSN(n[0]), redoubt.LSN(n[1]), int64(n[2]), int64(n[3]), rest[:n[4]], rest[n[4]:]}, nil
 }
@@ -109,7 +109,7 @@ func (r Run) head(first redoubt.LSN) []byte {
 
 func readRun(f io.ReaderAt, size int64) (Run, place, error) {
 	if size < runAt {
-		return Run{}, place{}, wire.BadFrame("a file of %d bytes", size)
+		return Run{}, place{}, wire.BadFrame("the spool file is too short (%d bytes)", size)
 	}
 	if err := wire.ReadPreface(io.NewSectionReader(f, 0, markAt), tag()); err != nil {
 		return Run{}, place{}, vfs.Lost(err)
@@ -135,11 +135,11 @@ func readFrame(f io.ReaderAt, off, end int64, want uint8, count int) (numbers []
 	typ, rest, err := in.Next()
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, nil, wire.BadFrame("the file is cut short")
+		return nil, nil, wire.BadFrame("the spool file is truncated")
 	case err != nil:
 		return nil, nil, vfs.Lost(err)
 	case typ != want || len(rest) < 8*count:
-		return nil, nil, wire.BadFrame("type %d with %d bytes", typ, len(rest))
+		return nil, nil, wire.BadFrame("unexpected spool record of type %d with %d bytes", typ, len(rest))
 	}
 	for range count {
 		numbers, rest = append(numbers, binary.LittleEndian.Uint64(rest)), rest[8:]
@@ -153,7 +153,7 @@ func walk(f io.ReaderAt, at place, end int64, visit func(Record) bool) (place, e
 	for at.off < end {
 		r, err := readRecord(f, at.off, end)
 		if err == nil && r.First != at.last+1 {
-			err = wire.BadFrame("LSN %d behind %d", r.First, at.last)
+			err = wire.BadFrame("LSN %d follows LSN %d in the spool file", r.First, at.last)
 		}
 		if err != nil || !visit(r) {
 			return at, err

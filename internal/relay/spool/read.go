@@ -36,7 +36,7 @@ func (s *Spool) Read(after redoubt.LSN) (Run, Record, error) {
 			f.read = at
 			return run, r, nil
 		case errors.Is(err, redoubt.ErrCorrupt), errors.Is(err, redoubt.ErrVersion), errors.Is(err, fs.ErrNotExist):
-			s.lose(f, fmt.Errorf("LSN %d to %d: %w", at.last+1, f.last, err))
+			s.lose(f, fmt.Errorf("cannot read LSNs %d to %d: %w", at.last+1, f.last, err))
 			if f.last = min(f.last, at.last); f == s.files[len(s.files)-1] {
 				s.next = 0
 			}
@@ -63,7 +63,7 @@ func (s *Spool) search(f *file, from place, end int64, after redoubt.LSN) (run R
 		return r.Last <= after
 	})
 	if err == nil && found.Last <= after {
-		err = fmt.Errorf("the file ends before its mark: %w", redoubt.ErrCorrupt)
+		err = fmt.Errorf("the spool file ends before the last write that was synced to it: %w", redoubt.ErrCorrupt)
 	}
 	return run, found, at, err
 }

@@ -92,7 +92,7 @@ func (s *Spool) load(number uint64) error {
 	if f.start.off != 0 {
 		s.cut(f.start.last)
 		if n := len(s.files); n > 0 && s.files[n-1].run == f.run && s.files[n-1].number+1 != number {
-			s.lose(f, fmt.Errorf("the file before it: %w", redoubt.ErrNotFound))
+			s.lose(f, fmt.Errorf("the preceding spool file is missing: %w", redoubt.ErrNotFound))
 		}
 	}
 	s.files = append(s.files, f)
@@ -148,7 +148,7 @@ func settle(f vfs.File, from, to int64) error {
 }
 
 func cutShort(mark place, size int64) error {
-	return fmt.Errorf("%d bytes were durable, %d are there: %w", mark.off, size, redoubt.ErrCorrupt)
+	return fmt.Errorf("%d bytes were synced to the spool file, but it now has only %d: %w", mark.off, size, redoubt.ErrCorrupt)
 }
 
 func (s *Spool) lose(f *file, err error) {

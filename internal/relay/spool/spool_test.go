@@ -145,7 +145,7 @@ func TestAPowerCutAtAnyStepKeepsWhatWasSynced(t *testing.T) {
 			}
 			fill(t, s, 9, reach+1, reach+10)
 			var r Report // a write that fails may tear a mark, and nothing else
-			if err := r.Check(cut, dir, io.Discard); err != nil || len(r.Damage) > strings.Count(fmt.Sprint(r.Damage), "frame of type 1") {
+			if err := r.Check(cut, dir, io.Discard); err != nil || len(r.Damage) > strings.Count(fmt.Sprint(r.Damage), "message of type 1") {
 				t.Fatalf("step %d: %v, %v", step, r.Damage, err)
 			}
 		}

@@ -17,9 +17,9 @@ func (s *Spool) Trim(upTo redoubt.LSN) error {
 		return nil
 	}
 	if s.noteTrimmed(upTo) != nil { // a full file system has room for it afterwards
-		return s.fail("trim spool", errors.Join(s.remove(0, n), s.noteTrimmed(upTo)))
+		return s.fail("delete old files of spool", errors.Join(s.remove(0, n), s.noteTrimmed(upTo)))
 	}
-	return s.fail("trim spool", s.remove(0, n))
+	return s.fail("delete old files of spool", s.remove(0, n))
 }
 
 // Void ends the runs below a number, and deletes their files.
@@ -27,7 +27,7 @@ func (s *Spool) Void(below uint64) error {
 	s.end(func() bool { return s.run.Number < below })
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fail("trim spool", s.remove(0, s.oldest(func(f *file) bool { return f.run < below })))
+	return s.fail("delete old files of spool", s.remove(0, s.oldest(func(f *file) bool { return f.run < below })))
 }
 
 // Drop ends the run and deletes everything, with the folder. Begin must not be called meanwhile.
@@ -36,9 +36,9 @@ func (s *Spool) Drop() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.remove(0, len(s.files)); err != nil {
-		return s.fail("drop spool", err)
+		return s.fail("delete spool", err)
 	}
-	return s.fail("drop spool", s.opt.FS.RemoveAll(s.opt.Dir))
+	return s.fail("delete spool", s.opt.FS.RemoveAll(s.opt.Dir))
 }
 
 // end ends the run if it is over.

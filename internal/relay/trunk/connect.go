@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
@@ -18,7 +17,7 @@ const headStart = time.Second
 
 // connection is one that a gateway has welcomed.
 type connection struct {
-	net.Conn
+	*wire.Conn
 	addr string
 	ring ringState
 }
@@ -37,7 +36,7 @@ func (t *Trunk) connect(ctx context.Context) (won connection, err error) {
 		err error
 	}
 	attempts := make(chan attempt)
-	err = fmt.Errorf("no node is named: %w", redoubt.ErrUnavailable)
+	err = fmt.Errorf("the relay knows no address of a node: %w", redoubt.ErrUnavailable)
 	for pending := 0; ; {
 		if len(addrs) > 0 {
 			go func(addr string) {
@@ -73,12 +72,12 @@ func (t *Trunk) greet(ctx context.Context, addr string) (c connection, err error
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	c = connection{Conn: conn, addr: addr}
-	if err = errors.Join(wire.WritePreface(conn, tag()), writeRing(conn, frameHello, t.index.ringState)); err == nil {
-		c.ring, err = readRing(conn, frameWelcome)
+	c = connection{Conn: newConn(conn, 0), addr: addr}
+	if err = c.GreetWith(frameHello, t.index.ringState); err == nil {
+		c.ring, err = readRing(c.Conn, frameWelcome)
 	}
 	if !stop() {
-		err = fmt.Errorf("no welcome: %w", redoubt.ErrUnavailable)
+		err = fmt.Errorf("the node did not complete the handshake in time: %w", redoubt.ErrUnavailable)
 	}
 	if err != nil {
 		conn.Close()
@@ -87,26 +86,13 @@ func (t *Trunk) greet(ctx context.Context, addr string) (c connection, err error
 	return c, nil
 }
 
-func writeRing(conn net.Conn, typ uint8, r ringState) error {
-	body, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return wire.WriteFrame(conn, typ, body)
-}
-
-// readRing reads the peer's preface, and its hello or welcome.
-func readRing(conn net.Conn, want uint8) (r ringState, err error) {
-	if err := wire.ReadPreface(conn, tag()); err != nil {
-		return r, err
-	}
-	switch typ, body, err := (&wire.Reader{R: conn, Max: maxPiece}).Next(); {
+// readRing reads the peer's hello or welcome.
+func readRing(conn *wire.Conn, want uint8) (r ringState, err error) {
+	switch typ, body, err := conn.Receive(); {
 	case err != nil:
 		return r, err
-	case typ == frameError:
-		return r, wire.DecodeError("open trunk", "", body)
 	case typ != want || json.Unmarshal(body, &r) != nil || r.Slots > maxSlots:
-		return r, wire.BadFrame("a greeting of type %d", typ)
+		return r, wire.BadFrame("invalid handshake message of type %d", typ)
 	}
 	return r, nil
 }

@@ -94,7 +94,7 @@ func (z *inflater) piece(fr frame) (lane uint64, packed []byte, err error) {
 		_, err = io.ReadFull(z.dec, packed)
 	}
 	if err != nil || z.in.Len() > 0 {
-		return 0, nil, wire.BadFrame("a piece does not inflate to %d bytes: %v", len(packed), err)
+		return 0, nil, wire.BadFrame("data from the relay does not decompress to the expected %d bytes: %v", len(packed), err)
 	}
 	return lane, packed, f.Err()
 }

@@ -36,8 +36,8 @@ type exit struct {
 	complete []flatDelta
 	arrived  signal // complete has grown
 	held     int    // of the window
-	news     report
-	told     *report
+	current  report
+	reported *report
 }
 
 // flatDelta is seal, outline and data.
@@ -52,11 +52,11 @@ func (in *inbound) open(f *wire.Fields) error {
 	var taken, crowded bool
 	in.locked(func() { taken, crowded = in.exits[x.id] != nil, in.warrants > maxWarrants })
 	if taken || f.Err() != nil {
-		return wire.BadFrame("the opening of lane %d", x.id)
+		return wire.BadFrame("the relay sent an invalid request to open stream %d", x.id)
 	}
 	if in.g.lanes.Add(1) > maxLanes || crowded {
-		x.end(&redoubt.Error{Op: "open lane", Err: fmt.Errorf("the gateway carries too many groups: %w", redoubt.ErrUnavailable),
-			Hint: "spread the hosts over relays that name different nodes first in relay.targets"})
+		x.end(&redoubt.Error{Op: "open a stream from a relay", Err: fmt.Errorf("the node already receives too many groups from relays: %w", redoubt.ErrUnavailable),
+			Hint: "spread the hosts over several relays, and list a different node first in each relay's relay.targets"})
 		return nil
 	}
 	x.ctx, x.cancel = context.WithCancelCause(in.ctx)
@@ -79,7 +79,7 @@ func (x *exit) end(why error) {
 }
 
 func (x *exit) acked(committed, whole redoubt.LSN) {
-	x.in.locked(func() { x.news.committed, x.news.whole = committed, min(whole, committed) })
+	x.in.locked(func() { x.current.committed, x.current.whole = committed, min(whole, committed) })
 }
 
 // gather takes a piece. The caller holds the lock.
@@ -90,13 +90,13 @@ func (x *exit) gather(data []byte) error {
 		p.size, p.entries = f.Int(maxWeight), f.Int(ship.MaxEntries)
 		w := weight(p.size, p.entries)
 		if f.Err() != nil || p.size == 0 || w > maxWeight || x.in.held+w > window {
-			return wire.BadFrame("a delta beyond the window")
+			return wire.BadFrame("the relay sent a batch of writes that is malformed or exceeds the node's receive buffer")
 		}
 		x.held, x.in.held = x.held+w, x.in.held+w
 		p.data, data = slab.Get(p.size)[:0], f.Rest
 	}
 	if len(p.data)+len(data) > p.size {
-		return wire.BadFrame("a piece beyond the end of its delta")
+		return wire.BadFrame("the relay sent more data than it announced for a batch of writes")
 	}
 	if p.data = append(p.data, data...); len(p.data) == p.size {
 		x.complete, *p = append(x.complete, *p), flatDelta{}
@@ -123,9 +123,9 @@ func (x *exit) deliver(warrant []byte) error {
 	})
 	in.locked(func() {
 		x.accepted, x.host, in.trusted = true, w.Source, true
-		x.news.committed, x.news.shared = to.Committed(), in.g.o.SharesLink(x.host)
+		x.current.committed, x.current.shared = to.Committed(), in.g.o.SharesLink(x.host)
 	})
-	in.hurry.Ring()
+	in.reportNow.Ring()
 	for {
 		var batch []flatDelta
 		err := x.arrived.await(x.ctx, &in.mu, func() bool {
@@ -133,7 +133,7 @@ func (x *exit) deliver(warrant []byte) error {
 			return len(batch) > 0
 		})
 		for i := 0; i < len(batch) && err == nil; i++ {
-			err = x.handOn(to, w.Group, &batch[i])
+			err = x.sendToOwner(to, w.Group, &batch[i])
 		}
 		if err != nil {
 			return err
@@ -141,7 +141,7 @@ func (x *exit) deliver(warrant []byte) error {
 	}
 }
 
-func (x *exit) handOn(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) error {
+func (x *exit) sendToOwner(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) error {
 	f := wire.Fields{Rest: p.data}
 	seal := bytes.Clone(f.Bytes(f.Int(maxPiece)))
 	c := x.in.g.compressors.Get().(*ship.Compressor)
@@ -156,17 +156,17 @@ func (x *exit) handOn(to *ship.Delivery, group redoubt.GroupID, p *flatDelta) er
 		seal = seal[:ship.SealLen]
 	}
 	defer time.AfterFunc(stuckFor, func() {
-		x.cancel(fmt.Errorf("its owner has taken nothing for %s: %w", stuckFor, redoubt.ErrUnavailable))
+		x.cancel(fmt.Errorf("the node that owns the group has accepted no writes for %s: %w", stuckFor, redoubt.ErrUnavailable))
 	}).Stop()
 	if err := to.Send(d, seal); err != nil {
 		return err
 	}
 	x.in.locked(func() {
 		w := weight(p.size, p.entries)
-		x.held, x.in.held, x.news.freed = x.held-w, x.in.held-w, x.news.freed+w
+		x.held, x.in.held, x.current.freed = x.held-w, x.in.held-w, x.current.freed+w
 		// Below this no lane waits for the window.
 		if x.in.unreported += w; x.in.held+x.in.unreported >= window/32 {
-			x.in.hurry.Ring()
+			x.in.reportNow.Ring()
 		}
 	})
 	return nil

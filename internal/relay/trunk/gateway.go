@@ -47,12 +47,12 @@ type Gateway struct {
 	lanes       atomic.Int64 // of all relays
 
 	mu     sync.Mutex
-	berths map[pki.Identity]*berth
-	left   signal // a berth has become free
+	relays map[pki.Identity]*relayState
+	left   signal // a relay has disconnected
 }
 
-// berth is what outlives a relay's connection.
-type berth struct {
+// relayState is what the gateway keeps for a relay between connections.
+type relayState struct {
 	in     *inbound // nil while it is away
 	ring   *ring    // belongs to in
 	expiry *time.Timer
@@ -70,9 +70,9 @@ const (
 func NewGateway(o GatewayOptions) *Gateway {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if err := o.FS.RemoveAll(o.Dir); err != nil {
-		o.Logger.Warn("an old cache of relayed blocks stays", "err", err)
+		o.Logger.Warn("cannot delete the old relay deduplication cache", "err", err)
 	}
-	g := &Gateway{o: o, berths: map[pki.Identity]*berth{}}
+	g := &Gateway{o: o, relays: map[pki.Identity]*relayState{}}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.compressors.New = func() any { return ship.NewCompressor(ship.CodecZstd) }
 	return g
@@ -80,9 +80,9 @@ func NewGateway(o GatewayOptions) *Gateway {
 
 // Serve accepts relays until l or the gateway is closed.
 func (g *Gateway) Serve(l net.Listener) error {
-	return g.acceptor.Serve("accept relays", l, func(conn net.Conn, peer pki.Identity) {
+	return g.acceptor.Serve("accept connections from relays", l, func(conn net.Conn, peer pki.Identity) {
 		if err := newInbound(g, conn, peer).run(); g.ctx.Err() == nil && !errors.Is(err, io.EOF) {
-			g.causes.Warn(g.o.Logger, time.Now(), peer.String(), "a relay's trunk ended", "relay", peer.Name, "err", err, "hint", redoubt.Hint(err))
+			g.causes.Warn(g.o.Logger, time.Now(), peer.String(), "a relay's connection to this node failed", "relay", peer.Name, "err", err, "hint", redoubt.Hint(err))
 		}
 	})
 }
@@ -94,7 +94,7 @@ func (g *Gateway) Close() error {
 	g.acceptor.Wait()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, b := range g.berths {
+	for _, b := range g.relays {
 		b.expiry.Stop()
 		b.ring.remove()
 	}
@@ -105,17 +105,17 @@ func (g *Gateway) Close() error {
 // the relay knows the old one.
 func (g *Gateway) enter(in *inbound, known ringState) error {
 	return g.left.await(in.ctx, &g.mu, func() bool {
-		b := g.berths[in.peer]
+		b := g.relays[in.peer]
 		switch {
 		case b == nil:
-			b = &berth{ring: &ring{}}
+			b = &relayState{ring: &ring{}}
 			b.expiry = time.AfterFunc(keepRing, func() { g.expire(in.peer) })
-			g.berths[in.peer] = b
+			g.relays[in.peer] = b
 		case b.in != nil:
-			b.in.cancel(errors.New("the same relay has connected again"))
+			b.in.cancel(errors.New("a new connection from the same relay has replaced this one"))
 			return false
 		}
-		if r := b.ring; r.ID != known.ID || r.Slots == 0 || !r.failed.IsZero() || g.crowds(r) {
+		if r := b.ring; r.ID != known.ID || r.Slots == 0 || !r.failed.IsZero() || g.ringTooLarge(r) {
 			g.renew(b)
 		}
 		b.in, in.ring = in, b.ring
@@ -123,14 +123,14 @@ func (g *Gateway) enter(in *inbound, known ringState) error {
 	})
 }
 
-// crowds reports whether the disk has filled so much that a ring must make way.
-func (g *Gateway) crowds(r *ring) bool { return int64(r.Slots)*blockSize > 4*g.o.Room() }
+// ringTooLarge reports whether the disk has filled so much that a ring must make way.
+func (g *Gateway) ringTooLarge(r *ring) bool { return int64(r.Slots)*blockSize > 4*g.o.Room() }
 
 // renew gives a relay an empty ring, with half of the room that the others leave.
-func (g *Gateway) renew(b *berth) {
+func (g *Gateway) renew(b *relayState) {
 	b.ring.remove()
 	room := g.o.Room()
-	for _, other := range g.berths {
+	for _, other := range g.relays {
 		if other != b && (other.in != nil || other.ring.file != nil) {
 			room -= int64(other.ring.Slots) * blockSize
 		}
@@ -147,7 +147,7 @@ func (g *Gateway) renew(b *berth) {
 func (g *Gateway) leave(in *inbound) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	b := g.berths[in.peer]
+	b := g.relays[in.peer]
 	b.in = nil
 	b.expiry.Reset(keepRing)
 	g.left.raise()
@@ -156,8 +156,8 @@ func (g *Gateway) leave(in *inbound) {
 func (g *Gateway) expire(relay pki.Identity) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if b := g.berths[relay]; b != nil && b.in == nil {
+	if b := g.relays[relay]; b != nil && b.in == nil {
 		b.ring.remove()
-		delete(g.berths, relay)
+		delete(g.relays, relay)
 	}
 }

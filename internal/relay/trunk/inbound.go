@@ -23,15 +23,14 @@ const (
 
 // inbound is one connection at the gateway. Its reader never waits for a lane.
 type inbound struct {
-	g       *Gateway
-	conn    net.Conn
-	peer    pki.Identity
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	workers sync.WaitGroup
-	wmu     sync.Mutex // one frame at a time
-	hurry   bell.Bell  // rings when the relay may be waiting for a report
-	ring    *ring
+	g         *Gateway
+	conn      *wire.Conn
+	peer      pki.Identity
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	workers   sync.WaitGroup
+	reportNow bell.Bell // rings when the relay may be waiting for a report
+	ring      *ring
 
 	mu         sync.Mutex // also guards the exits
 	exits      map[uint64]*exit
@@ -42,7 +41,7 @@ type inbound struct {
 }
 
 func newInbound(g *Gateway, conn net.Conn, peer pki.Identity) *inbound {
-	in := &inbound{g: g, conn: conn, peer: peer, hurry: bell.New(), exits: map[uint64]*exit{}}
+	in := &inbound{g: g, conn: newConn(conn, relayTimeout), peer: peer, reportNow: bell.New(), exits: map[uint64]*exit{}}
 	in.ctx, in.cancel = context.WithCancelCause(g.ctx)
 	return in
 }
@@ -51,24 +50,24 @@ func newInbound(g *Gateway, conn net.Conn, peer pki.Identity) *inbound {
 func (in *inbound) run() error {
 	context.AfterFunc(in.ctx, func() { in.conn.Close() })
 	if err := in.greet(); err != nil {
-		in.quit(err)
+		in.closeWithError(err)
 		return err
 	}
 	defer in.g.leave(in)
 	welcome := in.ring.ringState
 	welcome.Links = true
-	if err := writeRing(in.conn, frameWelcome, welcome); err != nil {
+	if err := in.conn.SendJSON(frameWelcome, welcome); err != nil {
 		in.cancel(err)
 	}
-	in.workers.Go(func() { in.quit(in.speak()) })
-	in.quit(in.read())
+	in.workers.Go(func() { in.closeWithError(in.sendReports()) })
+	in.closeWithError(in.read())
 	in.workers.Wait()
 	return context.Cause(in.ctx)
 }
 
 func (in *inbound) greet() error {
 	_ = in.conn.SetDeadline(time.Now().Add(helloTimeout))
-	if err := wire.WritePreface(in.conn, tag()); err != nil {
+	if err := in.conn.Greet(); err != nil {
 		return err
 	}
 	known, err := readRing(in.conn, frameHello)
@@ -81,8 +80,8 @@ func (in *inbound) greet() error {
 	return in.g.enter(in, known)
 }
 
-// quit ends the connection, and tells the relay why if it still listens.
-func (in *inbound) quit(why error) {
+// closeWithError sends the reason to the relay, if possible, and ends the connection.
+func (in *inbound) closeWithError(why error) {
 	_ = in.send(frame{frameError, wire.EncodeError(why)})
 	in.cancel(why)
 }
@@ -94,20 +93,20 @@ func (in *inbound) write(f frame) {
 }
 
 func (in *inbound) send(f frame) error {
-	in.wmu.Lock()
-	defer in.wmu.Unlock()
+	in.conn.Lock()
+	defer in.conn.Unlock()
 	if err := context.Cause(in.ctx); err != nil {
 		return err
 	}
-	_ = in.conn.SetWriteDeadline(time.Now().Add(relaySilence))
-	return wire.WriteFrame(in.conn, f.typ, f.body)
+	return in.conn.SendLocked(f.typ, f.body)
 }
 
 func (in *inbound) read() error {
 	body, room, z := make([]byte, maxFrame), make([]byte, maxPiece), &inflater{}
-	r := wire.Reader{R: wire.IdleReader{Conn: in.conn, Timeout: relaySilence}, Max: maxFrame, Take: func(n int) []byte { return body[:n] }}
+	in.conn.Max, in.conn.Take = maxFrame, func(n int) []byte { return body[:n] }
+	in.conn.SetIdleTimeout(relayTimeout, nil)
 	for {
-		typ, body, err := r.Next()
+		typ, body, err := in.conn.Next()
 		if err != nil {
 			return err
 		}
@@ -127,7 +126,7 @@ func (in *inbound) read() error {
 		case typ == frameClaim && len(body) <= blockSize:
 			err = in.lend(body)
 		case typ != frameAlive:
-			err = wire.BadFrame("unexpected type %d", typ)
+			err = wire.Unexpected(typ)
 		}
 		if err != nil {
 			return err
@@ -153,29 +152,29 @@ func (in *inbound) piece(z *inflater, room []byte, f frame) error {
 	return nil
 }
 
-// speak sends reports. Without news every other one goes out, as a sign of life.
-func (in *inbound) speak() error {
+// sendReports sends reports. If nothing has changed, every second one is still sent as a heartbeat.
+func (in *inbound) sendReports() error {
 	tick := time.NewTicker(reportEvery)
 	defer tick.Stop()
-	for spoke, ready := time.Now(), time.Now(); ; {
+	for sent, ready := time.Now(), time.Now(); ; {
 		select {
 		case <-in.ctx.Done():
 			return context.Cause(in.ctx)
-		case <-in.hurry:
+		case <-in.reportNow:
 		case now := <-tick.C:
 			if err := in.g.o.Ready(); err == nil {
 				ready = now
 			} else if now.Sub(ready) > unreadyFor {
 				return err
 			}
-			if in.g.crowds(in.ring) {
-				return errors.New("the node's disk fills, and the cache of relayed blocks makes way")
+			if in.g.ringTooLarge(in.ring) {
+				return errors.New("the node's disk is filling up, so the relay must reconnect with a smaller deduplication cache")
 			}
 			in.reviewLimits()
 		}
-		if body := in.news(); len(body) > 0 || time.Since(spoke) > reportEvery*3/2 {
+		if body := in.pendingReports(); len(body) > 0 || time.Since(sent) > reportEvery*3/2 {
 			in.write(frame{frameReport, body})
-			spoke = time.Now()
+			sent = time.Now()
 		}
 	}
 }
@@ -189,19 +188,19 @@ func (in *inbound) reviewLimits() {
 		if _, known := limited[x.host]; !known {
 			limited[x.host] = in.g.o.SharesLink(x.host)
 		}
-		x.news.shared = x.accepted && limited[x.host]
+		x.current.shared = x.accepted && limited[x.host]
 	}
 }
 
-func (in *inbound) news() (body []byte) {
+func (in *inbound) pendingReports() (body []byte) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.unreported = 0
 	for id, x := range in.exits {
-		if x.accepted && (x.told == nil || *x.told != x.news) {
-			body = x.news.append(body, id)
-			x.news.freed = 0
-			x.told = new(x.news)
+		if x.accepted && (x.reported == nil || *x.reported != x.current) {
+			body = x.current.append(body, id)
+			x.current.freed = 0
+			x.reported = new(x.current)
 		}
 	}
 	return body

@@ -54,7 +54,7 @@ func (s *session) claim(ctx context.Context, name string, question, answer any) 
 	s.t.locked(func() {
 		n := &s.hosts[name].loan
 		n.asked, n.answer = n.asked+1, got
-		s.tell(frame{frameClaim, append(wire.AppendUvarints(appendSized(nil, name), n.asked), body...)})
+		s.queueControl(frame{frameClaim, append(wire.AppendUvarints(appendSized(nil, name), n.asked), body...)})
 	})
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
@@ -84,7 +84,7 @@ func (in *inbound) lend(body []byte) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, x := range in.exits {
-		if x.host != name || !x.news.shared || x.claiming {
+		if x.host != name || !x.current.shared || x.claiming {
 			continue
 		}
 		x.claiming = true

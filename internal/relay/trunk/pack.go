@@ -79,7 +79,7 @@ func unpack(room, packed []byte, r *ring) ([]byte, error) {
 		var err error
 		switch at += len(data); {
 		case len(data) == 0 || kind > spanKnown || kind != spanPlain && (len(data)%blockSize != 0 || r.Slots == 0):
-			err = wire.BadFrame("a span of kind %d and %d bytes", kind, len(data))
+			err = wire.BadFrame("data from the relay has a malformed section (kind %d, %d bytes)", kind, len(data))
 		case kind == spanKnown:
 			err = r.read(data, f.Int(maxSlots), uint32(f.Uvarint()))
 		case copy(data, f.Bytes(len(data))) > 0 && kind == spanNew:

@@ -1,6 +1,7 @@
 package trunk
 
 import (
+	"net"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -8,7 +9,9 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-func tag() wire.Tag { return wire.Tag{'T', 'R', 'N', 'K'} }
+func newConn(c net.Conn, writeTimeout time.Duration) *wire.Conn {
+	return wire.NewConn(c, wire.Options{Tag: wire.Tag{'T', 'R', 'N', 'K'}, MaxBody: maxPiece, WriteTimeout: writeTimeout, ErrorFrame: frameError, Op: "forward writes to"})
+}
 
 // Types of frames; docs/internals/formats/trunk.md has their bodies.
 const (
@@ -41,9 +44,9 @@ const maxSlots = 2 << 20
 
 const (
 	helloTimeout = 5 * time.Second
-	// An idle relay speaks rarely: nobody waits for the gateway to miss it.
-	aliveEvery   = 10 * time.Second
-	relaySilence = 3 * aliveEvery
+	// An idle relay sends few heartbeats, because nothing waits for the gateway to notice its loss.
+	heartbeatInterval = 10 * time.Second
+	relayTimeout      = 3 * heartbeatInterval
 )
 
 // weight is the memory in bytes that a gateway needs for a flat delta.
@@ -73,7 +76,7 @@ type ringState struct {
 	Links bool `json:"links,omitempty"`
 }
 
-// report is a gateway's news of a lane.
+// report is the state of a lane, as the gateway sends it to the relay.
 type report struct {
 	committed, whole redoubt.LSN
 	freed            int  // weight that it has handed on since the last report

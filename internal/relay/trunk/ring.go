@@ -63,8 +63,8 @@ func (r *ring) read(blocks []byte, slot int, sum uint32) error {
 func (r *ring) fail(err error) error {
 	r.failed = time.Now()
 	r.remove()
-	return &redoubt.Error{Op: "use the cache of relayed blocks in", Object: r.dir, Err: err,
-		Hint: "nothing is lost: the relay sends the blocks again; check this node's disk and its free space"}
+	return &redoubt.Error{Op: "use the relay deduplication cache in", Object: r.dir, Err: err,
+		Hint: "no data is lost, because the relay sends the blocks again; check this node's disk and its free space"}
 }
 
 func (r *ring) remove() {

@@ -43,7 +43,7 @@ type host struct {
 func newSession(ctx context.Context, t *Trunk, c connection) *session {
 	s := &session{t: t, conn: c, flow: meter.Window{Every: time.Second}, lanes: map[uint64]*Lane{}, hosts: map[string]*host{}}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
-	if c, ok := c.Conn.(interface{ LimitUnsent(int) }); ok {
+	if c, ok := c.Conn.Conn.(interface{ LimitUnsent(int) }); ok {
 		c.LimitUnsent(usualPiece / 2)
 	}
 	return s
@@ -54,7 +54,7 @@ func (s *session) run() error {
 	for _, work := range []func() error{s.read, s.write} {
 		s.workers.Go(func() {
 			// The cause is text only: a lane must not take it for a verdict on its deltas.
-			s.cancel(&redoubt.Error{Op: "deliver through", Object: s.conn.addr, Err: fmt.Errorf("%s: %w", work().Error(), redoubt.ErrUnavailable)})
+			s.cancel(&redoubt.Error{Op: "deliver writes through node", Object: s.conn.addr, Err: fmt.Errorf("%s: %w", work().Error(), redoubt.ErrUnavailable)})
 		})
 	}
 	<-s.ctx.Done()
@@ -74,12 +74,12 @@ func (s *session) open(r Route) *Lane {
 	l := &Lane{s: s, id: s.opened, route: r, host: s.hosts[r.Host], accepted: make(chan struct{}), bucket: throttle.NewBucket()}
 	l.ctx, l.cancel = context.WithCancelCause(s.ctx)
 	s.lanes[l.id] = l
-	s.tell(laneFrame(frameOpen, l.id, r.Warrant))
+	s.queueControl(laneFrame(frameOpen, l.id, r.Warrant))
 	return l
 }
 
-// tell queues a frame that no limit holds back. The caller holds the lock.
-func (s *session) tell(f frame) {
+// queueControl queues a frame that no limit holds back. The caller holds the lock.
+func (s *session) queueControl(f frame) {
 	s.control = append(s.control, f)
 	s.work.raise()
 }
@@ -101,7 +101,7 @@ func (s *session) write() error {
 		}
 		s.account(p, shared, wire.HeaderLen+len(f.body))
 		began := time.Now()
-		if err := wire.WriteFrame(s.conn.Conn, f.typ, f.body); err != nil {
+		if err := s.conn.Send(f.typ, f.body); err != nil {
 			return err
 		}
 		deflater.gauge.stalled += time.Since(began)
@@ -110,7 +110,7 @@ func (s *session) write() error {
 
 // next waits for the control frame or the piece whose turn it is.
 func (s *session) next(g *gauge) (f frame, p *piece, err error) {
-	for idle := time.Now().Add(aliveEvery); time.Now().Before(idle); {
+	for idle := time.Now().Add(heartbeatInterval); time.Now().Before(idle); {
 		now, wait, limited := time.Now(), time.Until(idle), false
 		var work <-chan struct{}
 		s.t.locked(func() {
@@ -140,7 +140,7 @@ func (s *session) next(g *gauge) (f frame, p *piece, err error) {
 
 // account counts a frame of n bytes, and lets go of its piece if it has one.
 func (s *session) account(p *piece, shared, n int) {
-	if c, ok := s.conn.Conn.(interface{ WireSize(int) int }); ok {
+	if c, ok := s.conn.Conn.Conn.(interface{ WireSize(int) int }); ok {
 		n = c.WireSize(n)
 	}
 	s.t.mu.Lock()
@@ -161,9 +161,10 @@ func (s *session) account(p *piece, shared, n int) {
 }
 
 func (s *session) read() error {
-	r := wire.Reader{R: wire.IdleReader{Conn: s.conn, Timeout: s.t.o.Silence}, Max: maxFrame}
+	s.conn.Max = maxFrame
+	s.conn.SetIdleTimeout(s.t.o.Silence, nil)
 	for {
-		typ, body, err := r.Next()
+		typ, body, err := s.conn.Receive()
 		if err != nil {
 			return err
 		}
@@ -180,10 +181,8 @@ func (s *session) read() error {
 			s.ended(id, f.Rest)
 		case frameGrant:
 			s.granted(f)
-		case frameError:
-			return wire.DecodeError("gateway", "", body)
 		default:
-			return wire.BadFrame("unexpected type %d", typ)
+			return wire.Unexpected(typ)
 		}
 		if err := f.Err(); err != nil {
 			return err
@@ -218,7 +217,7 @@ func (s *session) ended(id uint64, why []byte) {
 	s.t.mu.Lock()
 	defer s.t.mu.Unlock()
 	if l := s.lanes[id]; l != nil {
-		l.cancel(wire.DecodeError("deliver", string(l.route.Group), why))
+		l.cancel(wire.DecodeError("deliver the writes of group", string(l.route.Group), why))
 		s.queue.drop(l)
 		l.free(l.held)
 		delete(s.lanes, id)

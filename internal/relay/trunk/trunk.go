@@ -1,8 +1,27 @@
-// Package trunk carries the sealed deltas of all groups of a relay over one connection to any
-// node of the secondary site, the Gateway, which delivers each to its group's owner. Blocks
-// that went before are not sent again, the rest is compressed, and hosts share the link
-// fairly. Nothing here is durable or trusted: seals are checked behind it.
+// Package trunk carries the sealed deltas of all groups of a relay over one connection to a node
+// of the secondary site, the Gateway, which delivers each delta to its group's owner.
 // See DESIGN.md and docs/internals/formats/trunk.md.
+//
+// # Protocol
+//
+//  1. Hello and welcome agree on the ring: the gateway's cache of recent 4 KiB blocks, of which
+//     the relay keeps an index. If the relay does not know the gateway's ring, a new one starts.
+//  2. The relay opens a lane for a run by sending its warrant, the signed stream header. The
+//     gateway passes that to the group's owner; its first report accepts the lane.
+//  3. The relay reserves a delta's weight in the window and cuts the delta into pieces. Hosts take
+//     turns. At its turn a piece has known blocks replaced by references, and is compressed.
+//  4. The gateway rebuilds the delta and sends it to the owner. Its reports return the weight
+//     and carry the committed position.
+//  5. An end frame closes a lane and frees all of its weight. All lanes end with the connection.
+//
+// # Invariants
+//
+//   - Nothing here is durable or trusted. The owner checks the seal of every delta.
+//   - Both ends add the same blocks to the ring in the same order. So the gateway unpacks every
+//     piece, even one of a lane that has ended.
+//   - The window bounds the gateway's memory, so its reader never waits for a lane.
+//   - The gateway accepts no piece before an owner has accepted one of the relay's warrants.
+//   - A failed connection is only redoubt.ErrUnavailable to its lanes, never a refusal of deltas.
 package trunk
 
 import (
@@ -15,10 +34,10 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -73,22 +92,23 @@ const redial = 250 * time.Millisecond
 // Run keeps the trunk connected until ctx is done.
 func (t *Trunk) Run(ctx context.Context) {
 	var causes complaint.Causes
-	for pause := redial; ; pause = min(2*pause, 4*redial) {
+	for delay := (backoff.Delay{Min: redial, Max: 4 * redial}); ; {
 		c, err := t.connect(ctx)
 		if err == nil {
-			t.o.Logger.Info("the relay has reached the secondary site", "gateway", c.addr)
-			pause, err = redial, t.carry(ctx, c)
+			t.o.Logger.Info("the relay has connected to the secondary site", "gateway", c.addr)
+			delay.Reset()
+			err = t.runSession(ctx, c)
 		}
 		t.locked(func() { t.status.Err = err })
-		if uptime.Sleep(ctx, pause) != nil {
+		if delay.Wait(ctx) != nil {
 			return
 		}
-		causes.Warn(t.o.Logger, time.Now(), "", "the relay cannot deliver to the secondary site", "err", err, "hint", redoubt.Hint(err))
+		causes.Warn(t.o.Logger, time.Now(), "", "the relay cannot deliver writes to the secondary site", "err", err, "hint", redoubt.Hint(err))
 	}
 }
 
-// carry offers a connection to lanes until it breaks.
-func (t *Trunk) carry(ctx context.Context, c connection) error {
+// runSession offers a connection to lanes until it breaks.
+func (t *Trunk) runSession(ctx context.Context, c connection) error {
 	t.index.resume(c.ring)
 	s := newSession(ctx, t, c)
 	use := func(s *session, err error) {
@@ -109,7 +129,7 @@ func (t *Trunk) carry(ctx context.Context, c connection) error {
 // A refusal is the owner's error. ctx bounds the opening only.
 func (t *Trunk) Open(ctx context.Context, r Route) (*Lane, error) {
 	if len(r.Warrant) > ship.MaxWarrant || len(r.Host) > maxName {
-		return nil, &redoubt.Error{Op: "deliver", Object: string(r.Group), Err: fmt.Errorf("its warrant or the name of its host is too long: %w", redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "deliver the writes of group", Object: string(r.Group), Err: fmt.Errorf("the signed stream header or the host name is too long: %w", redoubt.ErrInvalid)}
 	}
 	var l *Lane
 	err := t.changed.await(ctx, &t.mu, func() bool {

@@ -61,7 +61,7 @@ func TestSealedWriteCostsLessThanADirectOne(t *testing.T) {
 	for range 50 {
 		delta, seal := g.seal(noise(b.rng, blockSize))
 		relayed += b.cost(func() { g.deliver(delta, seal) })
-		direct += g.lane.s.conn.Conn.(*netmux.Conn).WireSize(wire.HeaderLen + len(delta))
+		direct += g.lane.s.conn.Conn.Conn.(*netmux.Conn).WireSize(wire.HeaderLen + len(delta))
 	}
 	if t.Logf("%d bytes against %d", relayed/50, direct/50); relayed >= direct {
 		t.Fail()
@@ -128,7 +128,7 @@ func TestRefusalEndsOneLane(t *testing.T) {
 	delta, seal := bad.seal(data)
 	seal[0]++
 	b.must(bad.lane.Send(b.ctx, delta, seal))
-	if <-bad.lane.Done(); !strings.Contains(bad.lane.Err().Error(), "sealed") || bad.safe() != 0 {
+	if <-bad.lane.Done(); !strings.Contains(bad.lane.Err().Error(), "differ from those that h signed") || bad.safe() != 0 {
 		t.Errorf("a wrong seal: %v", bad.lane.Err())
 	}
 	b.groups.Delete(bad.route.Group)

@@ -30,7 +30,7 @@ func (r *Relay) passOn(ctx context.Context, c net.Conn, hello []byte) {
 		return r.greet(ctx, addr, hello)
 	})
 	if err != nil {
-		r.causes.Warn(r.log, time.Now(), "applicant", "a request for a certificate reaches no node", "peer", c.RemoteAddr().String(), "err", err)
+		r.causes.Warn(r.log, time.Now(), "applicant", "cannot forward a certificate request to any node", "peer", c.RemoteAddr().String(), "err", err)
 		return
 	}
 	splice(ctx, readFrom{c, io.LimitReader(c, maxApplication)}, node)

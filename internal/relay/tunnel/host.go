@@ -181,7 +181,7 @@ func (h *Host) Run(ctx context.Context, port *netmux.Mux) {
 			for pause := time.Duration(0); sleep(ctx, pause); pause = min(pause+redial, beat) {
 				if err := h.attend(ctx, r, port, &wg); ctx.Err() == nil {
 					h.lost(r, err)
-					h.causes.Warn(h.log, time.Now(), r.name, "no line to a relay", "relay", r.addr, "err", err, "hint", redoubt.Hint(err))
+					h.causes.Warn(h.log, time.Now(), r.name, "cannot connect to a relay", "relay", r.addr, "err", err, "hint", redoubt.Hint(err))
 				}
 			}
 		})

@@ -65,18 +65,18 @@ func (m message) refusal() error {
 
 // unavailable keeps the words of what went wrong at a relay, and not its kind.
 func unavailable(relay string, err error) error {
-	return &redoubt.Error{Op: "pass relay", Object: relay, Err: fmt.Errorf("%s: %w", err.Error(), redoubt.ErrUnavailable), Hint: redoubt.Hint(err)}
+	return &redoubt.Error{Op: "connect through relay", Object: relay, Err: fmt.Errorf("%s: %w", err.Error(), redoubt.ErrUnavailable), Hint: redoubt.Hint(err)}
 }
 
 // line carries frames. One goroutine receives; any may send.
 type line struct {
 	*netmux.Conn
-	sending sync.Mutex
-	rings   chan struct{}
+	frames *wire.Conn
+	rings  chan struct{}
 }
 
 func newLine(c net.Conn) *line {
-	return &line{Conn: c.(*netmux.Conn), rings: make(chan struct{}, maxRings)}
+	return &line{Conn: c.(*netmux.Conn), frames: wire.NewConn(c, wire.Options{MaxBody: maxMessage, WriteTimeout: patience}), rings: make(chan struct{}, maxRings)}
 }
 
 // Close implements net.Conn, and never waits.
@@ -90,13 +90,12 @@ func (l *line) endWith(ctx context.Context) (stop func() bool) {
 // send closes the line if it fails, so that whoever reads it finds out.
 func (l *line) send(typ uint8, m message) {
 	body, _ := json.Marshal(m) // has nothing that could fail
-	l.sending.Lock()
-	defer l.sending.Unlock()
-	_ = l.SetWriteDeadline(time.Now().Add(patience))
-	if wire.WriteFrame(l.Conn, typ, body) != nil {
+	l.frames.Lock()
+	defer l.frames.Unlock()
+	if l.frames.SendLocked(typ, body) != nil {
 		l.Close()
 	}
-	_ = l.SetWriteDeadline(time.Time{})
+	_ = l.SetWriteDeadline(time.Time{}) // the line may become a tunnel
 }
 
 // receive waits for a frame; without a limit if within is 0.
@@ -105,7 +104,7 @@ func (l *line) receive(within time.Duration) (typ uint8, m message, err error) {
 		_ = l.SetReadDeadline(time.Now().Add(within))
 		defer func() { _ = l.SetReadDeadline(time.Time{}) }()
 	}
-	typ, body, err := (&wire.Reader{R: l.Conn, Max: maxMessage}).Next()
+	typ, body, err := l.frames.Next()
 	if err == nil {
 		m, err = wire.DecodeJSON[message](body)
 	}
@@ -189,7 +188,7 @@ func (c *calls) accept(ctx context.Context, l net.Listener, serve func(l *line, 
 	var a netmux.Acceptor
 	defer a.Wait()
 	defer context.AfterFunc(ctx, a.Close)()
-	_ = a.Serve("accept tunnels", l, func(conn net.Conn, _ pki.Identity) { // a listener of netmux only ends
+	_ = a.Serve("accept tunnel connections", l, func(conn net.Conn, _ pki.Identity) { // a listener of netmux only ends
 		l := newLine(conn)
 		defer l.endWith(ctx)()
 		switch typ, m, err := l.receive(patience); {

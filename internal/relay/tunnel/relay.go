@@ -83,7 +83,7 @@ func (r *Relay) connect(ctx context.Context, addr string) (net.Conn, error) {
 	case slices.Contains(ports, addr):
 		return r.direct(ctx, addr)
 	}
-	return nil, fmt.Errorf("%.260s is no node of its site; if it is one, add it to relay.targets in this spelling", addr)
+	return nil, fmt.Errorf("the relay does not know %.260s as a node of the secondary site; if it is one, add exactly this address to relay.targets", addr)
 }
 
 // ports is Nodes without names.

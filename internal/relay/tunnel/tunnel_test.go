@@ -125,8 +125,8 @@ func TestRelayIsNoOpenProxy(t *testing.T) {
 		role           pki.Role
 		relay, to, why string
 	}{
-		{pki.RoleSource, r.entry(), other, "is no node of its site"},
-		{pki.RoleSource, "relay/r2@" + r.addr, t1.addr, "relay/r1 answers there"},
+		{pki.RoleSource, r.entry(), other, "as a node of the secondary site"},
+		{pki.RoleSource, "relay/r2@" + r.addr, t1.addr, "a different daemon, relay/r1"},
 		{pki.RoleViewer, r.entry(), t1.addr, "viewer"},
 	} {
 		dial := w.dials(NewHost([]string{c.relay}, netmux.Direct, w.daemon(c.role, "x").cred, w.log), c.to)

@@ -57,7 +57,7 @@ func (u *uplink) run(ctx context.Context) {
 			pause = redial
 		}
 		if ctx.Err() == nil {
-			u.causes.Warn(u.log, time.Now(), u.addr, "no line to a node: it cannot call hosts through this relay", "node", u.addr, "err", err, "hint", redoubt.Hint(err))
+			u.causes.Warn(u.log, time.Now(), u.addr, "cannot connect to a node, so that node cannot reach hosts through this relay", "node", u.addr, "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }
@@ -138,13 +138,13 @@ func (u *uplink) putThrough(ctx context.Context, m message) {
 func (u *uplink) ringHost(ctx context.Context, m message) (*line, error) {
 	l := u.lineOf(m.Host, m.Addr)
 	if l == nil {
-		return nil, fmt.Errorf("%s is not connected to it", m.Host)
+		return nil, fmt.Errorf("%s is not connected to the relay", m.Host)
 	}
 	ctx, cancel := context.WithTimeout(ctx, silence)
 	defer cancel()
 	back, err := u.calls.ring(ctx, l, message{})
 	if err != nil {
-		return nil, fmt.Errorf("%s does not call back: %w", m.Host, err)
+		return nil, fmt.Errorf("%s did not open the connection that the relay requested: %w", m.Host, err)
 	}
 	return back, nil
 }
