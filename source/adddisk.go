@@ -86,15 +86,15 @@ func (g *Group) mayAdd(id *identity, name string) error {
 	}
 	switch _, taken := id.disk(name); {
 	case taken:
-		return refuse(redoubt.ErrExists, "choose another name")
+		return refuse(redoubt.ErrExists, "the group already has a disk of that name; choose another name")
 	case len(id.Disks) >= maxDisks:
-		return refuse(obstacle("the group has %d disks", maxDisks), "protect it in another group")
+		return refuse(obstacle("the group already has the maximum of %d disks", maxDisks), "protect the disk in another group")
 	case slices.ContainsFunc(id.Wanted, func(d redoubt.Disk) bool { return d.Name == name }):
 		return nil
 	case g.authority.Role().Mode != ModeWriter:
-		return g.authority.onlyWriter("add disk", name, "add it when the group is back here")
+		return g.authority.onlyWriter("add disk", name, "add the disk after the group has failed back to this host")
 	case g.failingOver():
-		return refuse(obstacle("a failover is under way"), "wait for it, or cancel it")
+		return refuse(obstacle("a failover of the group is in progress"), "wait for the failover to finish, or cancel it")
 	}
 	return redoubt.ValidName("disk name", name)
 }
@@ -115,7 +115,7 @@ func (d *newDisk) identify(id *identity) (err error) {
 	}
 	d.disk = id.add(redoubt.Disk{Name: d.Name, Size: d.image.Size(), Sector: d.image.Sector()})
 	if d.disk.Size > d.image.Size() {
-		return &redoubt.Error{Op: "add disk", Object: d.Name, Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("reverse replication needs an image of %d bytes for it", d.disk.Size)}
+		return &redoubt.Error{Op: "add disk", Object: d.Name, Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("reverse replication needs an image of at least %d bytes for this disk", d.disk.Size)}
 	}
 	if d.mark, _, err = markImage(d.Path); err != nil {
 		return err

@@ -30,7 +30,7 @@ func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error
 		return false, nil
 	}
 	if !vacant(g.journalDir()) {
-		return false, &redoubt.Error{Op: "make a journal in", Object: g.journalDir(), Err: redoubt.ErrExists, Hint: "journal.dir of a new group is an empty folder, or is not there yet"}
+		return false, &redoubt.Error{Op: "create a journal in", Object: g.journalDir(), Err: redoubt.ErrExists, Hint: "journal.dir of a new group must be an empty directory, or not exist yet"}
 	}
 	cfg.earlier, err = g.contact.vetName(ctx)
 	return true, err
@@ -48,8 +48,8 @@ func (c *core) vetImages(disks []DiskConfig) error {
 		}
 		for _, d := range disks {
 			if m, ok, _ := markImage(d.Path); ok && id.markedAs(m) != "" {
-				return &redoubt.Error{Op: "protect", Object: d.Path, Err: obstacle("the journal of group %s is still there, and may have writes for it", other),
-					Hint: fmt.Sprintf("if no group has used the image since, create group %s again with its disks, and delete it; to give these writes up, remove %s", other, c.host.groupDir(other))}
+				return &redoubt.Error{Op: "protect", Object: d.Path, Err: obstacle("the journal of group %s still exists, and may hold writes for this image", other),
+					Hint: fmt.Sprintf("if no group has used the image since then, create group %s again with its disks and then delete it, which applies the writes; to discard the writes, remove %s", other, c.host.groupDir(other))}
 			}
 		}
 	}
@@ -74,19 +74,19 @@ func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error
 	})
 	switch w := answer.Load(); {
 	case err == nil && w.State == stateUnprotected:
-		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary keeps an earlier group of that name: %w", redoubt.ErrExists),
-			Hint: fmt.Sprintf("to go on with its disks and recovery points: redoubt group protect %[1]s at the secondary, this command again, then redoubt resync %[1]s there; "+
-				"or choose another name (redoubt protect --group NAME); or give up the points, at the secondary: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s", name)}
+		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary site still has an earlier group of that name: %w", redoubt.ErrExists),
+			Hint: fmt.Sprintf("to continue with that group's disks and recovery points, run redoubt group protect %[1]s at the secondary site, repeat this command, then run redoubt resync %[1]s at the secondary site; "+
+				"or choose another name (redoubt protect --group NAME); or delete the recovery points at the secondary site: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s", name)}
 	case errors.Is(err, redoubt.ErrExists):
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("another host has a group of that name: %w", redoubt.ErrExists),
-			Hint: "names are unique at the secondary site: choose another one (redoubt protect --group NAME)"}
+			Hint: "group names must be unique at the secondary site: choose another name (redoubt protect --group NAME)"}
 	case err == nil && !sameDisks(c.cfg.Disks, w.Disks):
 		var disks []string
 		for _, d := range w.Disks {
 			disks = append(disks, fmt.Sprintf("%s=PATH of %d bytes", d.Name, d.Size))
 		}
-		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary has a group of that name with other disks: %w", redoubt.ErrExists),
-			Hint: "choose another name (redoubt protect --group NAME), or name all of its disks: " + strings.Join(disks, ", ")}
+		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary site has a group of that name with different disks: %w", redoubt.ErrExists),
+			Hint: "choose another name (redoubt protect --group NAME), or list all disks of that group: " + strings.Join(disks, ", ")}
 	case err == nil:
 		return w, nil
 	}

@@ -103,7 +103,7 @@ func (a *authority) adoptIdentity(uuid string) error {
 	if err := a.changeIdentity(func(id *identity) { id.UUID = uuid }); err != nil {
 		return err
 	}
-	a.log.Warn("the group has its identity back", "uuid", uuid)
+	a.log.Warn("restored the group's UUID from the secondary site", "uuid", uuid)
 	return nil
 }
 
@@ -149,12 +149,12 @@ func (a *authority) onlyWriter(op, object, hint string) error {
 	if a.Role().Mode == ModeWriter {
 		return nil
 	}
-	return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("this host is not the group's writer at present: %w", redoubt.ErrState), Hint: hint}
+	return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("this host is not the group's writer at the moment: %w", redoubt.ErrState), Hint: hint}
 }
 
 func (a *authority) stopError(job uint64) error {
-	return &redoubt.Error{Op: "write to group", Object: string(a.cfg.Name), Err: fmt.Errorf("stopped for the planned failover (job %d): %w", job, redoubt.ErrReadOnly),
-		Hint: "use the disks that the secondary exports; if the failover is cancelled, writes go on here"}
+	return &redoubt.Error{Op: "write to group", Object: string(a.cfg.Name), Err: fmt.Errorf("writes are stopped for a planned failover (job %d): %w", job, redoubt.ErrReadOnly),
+		Hint: "use the disks that the secondary site exports; if the failover is cancelled, this host accepts writes again"}
 }
 
 // expire notes whether the lease is over, and returns whether it was. The caller holds step.
@@ -167,6 +167,6 @@ func (a *authority) expire(over bool) (was bool) {
 
 // noContact is what clients get while the lease is over.
 func (a *authority) noContact() error {
-	return &redoubt.Error{Op: "write to group", Object: string(a.cfg.Name), Err: fmt.Errorf("no contact with the secondary for %s: %w", a.settings().Lease, redoubt.ErrReadOnly),
-		Hint: "writes go on by themselves when the secondary can be reached; without a secondary: redoubt group unprotect --alone " + string(a.cfg.Name) + " at this host, or take lease out of its configuration, or say lease=0s with redoubt group set"}
+	return &redoubt.Error{Op: "write to group", Object: string(a.cfg.Name), Err: fmt.Errorf("the lease has expired after no contact with the secondary site for %s: %w", a.settings().Lease, redoubt.ErrReadOnly),
+		Hint: "writes resume automatically when the secondary site can be reached; to write without it, run redoubt group unprotect --alone " + string(a.cfg.Name) + " on this host, or remove lease from the group's configuration, or set lease=0s with redoubt group set"}
 }

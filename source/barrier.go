@@ -39,7 +39,7 @@ type Released struct {
 }
 
 func barrierError(name string, err error, hint string) error {
-	return &redoubt.Error{Op: "take part in bookmark", Object: name, Err: err, Hint: hint}
+	return &redoubt.Error{Op: "create the multi-group bookmark", Object: name, Err: err, Hint: hint}
 }
 
 // over reports whether no peer waits for b any more.
@@ -53,7 +53,7 @@ func (ba *jointMarks) join(m redoubt.Bookmark) (*partOf, error) {
 		return nil, err
 	}
 	if m.Set.IsZero() {
-		return nil, barrierError(m.Name, redoubt.ErrInvalid, "it names no set")
+		return nil, barrierError(m.Name, redoubt.ErrInvalid, "the request has no ID for the multi-group bookmark")
 	}
 	if err := ba.bookmarks.mayMark(m.Name); err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (ba *jointMarks) join(m redoubt.Bookmark) (*partOf, error) {
 	case b == nil || b.mark.Set != m.Set && b.over():
 		ba.part = &partOf{mark: m}
 	case b.mark.Set != m.Set:
-		return nil, barrierError(m.Name, fmt.Errorf("the group takes part in %s: %w", b.mark.Name, redoubt.ErrState), "try again when that is done")
+		return nil, barrierError(m.Name, fmt.Errorf("the group is busy with the multi-group bookmark %s: %w", b.mark.Name, redoubt.ErrState), "try again when that bookmark is finished")
 	}
 	return ba.part, nil
 }
@@ -123,7 +123,7 @@ func (ba *jointMarks) release(ctx context.Context, set redoubt.SetID) (Released,
 	defer ba.mu.Unlock()
 	b := ba.part
 	if b == nil || b.mark.Set != set || b.hold == nil {
-		return Released{}, barrierError(set.String(), fmt.Errorf("the group does not take part: %w", redoubt.ErrState), "its part was given up, or the daemon has started again")
+		return Released{}, barrierError(set.String(), fmt.Errorf("the group is no longer part of this multi-group bookmark: %w", redoubt.ErrState), "the bookmark was cancelled or timed out for this group, or redoubtd was restarted")
 	}
 	r := Released{Position: b.at}
 	var err error

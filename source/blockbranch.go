@@ -22,12 +22,12 @@ func (br *branches) waived() bool {
 	if os.Remove(path) != nil {
 		return false
 	}
-	br.log.Warn("blocks that only this host has are overwritten without a branch", "because", path)
+	br.log.Warn("overwriting blocks that only this host has without saving them as a branch, as the operator requested", "because", path)
 	return true
 }
 
 func (br *branches) howToWaive() string {
-	return "on " + br.host.Name + ": " + touch(filepath.Join(br.folder(), noBranchFile))
+	return "run on " + br.host.Name + ": " + touch(filepath.Join(br.folder(), noBranchFile))
 }
 
 // saveDiffering keeps what the disks hold in the extents as a new branch on the point at, before a
@@ -42,8 +42,8 @@ func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, exte
 	}
 	id := br.unusedID(at)
 	if err := br.saveBlocks(ctx, id, at, br.authority.identity().Disks, changed); err != nil {
-		return "", &redoubt.Error{Op: "save the blocks that differ as branch", Object: br.dir(id), Err: err,
-			Hint: "nothing is overwritten. To go on without a copy of these blocks, " + br.howToWaive()}
+		return "", &redoubt.Error{Op: "save the differing blocks as branch", Object: br.dir(id), Err: err,
+			Hint: "nothing was overwritten. To continue without a copy of these blocks, " + br.howToWaive()}
 	}
 	return id, nil
 }
@@ -89,7 +89,7 @@ func (br *branches) saveBlocks(ctx context.Context, id string, at redoubt.Positi
 	}
 	info, err := br.journal.MakeBranch(br.dir(id), at, func(add func(redoubt.Write) error) error {
 		if free, _, err := vfs.Space(br.dir("")); err == nil && free < need {
-			return fmt.Errorf("it needs %d MiB of its file system, and %d are free: %w", need>>20, free>>20, redoubt.ErrState)
+			return fmt.Errorf("the branch needs %d MiB, and its file system has only %d MiB free: %w", need>>20, free>>20, redoubt.ErrState)
 		}
 		for _, w := range ws {
 			if w.Kind == redoubt.KindWrite {

@@ -85,15 +85,15 @@ func (bm *bookmarks) mayMark(name string) error {
 	if s, stopped := bm.authority.stopped(); stopped { // its last write is its last record
 		return bm.authority.stopError(s.Job)
 	}
-	if err := bm.authority.onlyWriter("add bookmark", name, "add it at the host that writes the group; `redoubt status` names it"); err != nil {
+	if err := bm.authority.onlyWriter("add bookmark", name, "add the bookmark on the host that is the group's writer, which `redoubt status` shows"); err != nil {
 		return err
 	}
 	if bm.authority.held().State == stateUnprotected || bm.contact.heard().lost != "" {
-		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("these writes will not be replicated one by one: %w", redoubt.ErrState),
-			Hint: "redoubt status says how to get new recovery points again"}
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the group's current writes are not being replicated as recovery points: %w", redoubt.ErrState),
+			Hint: "run redoubt status to see how to resume replication"}
 	}
 	if _, gap := bm.custody.Gap(); gap {
-		return &redoubt.Error{Op: "add bookmark", Object: name, Err: redoubt.ErrState, Hint: "the journal overflowed: there is no recovery point until the secondary has caught up"}
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: redoubt.ErrState, Hint: "the journal overflowed, so there are no new recovery points until the secondary site has caught up"}
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (bm *bookmarks) open() (err error) {
 	o := bm.hooks(&bm.cfg)
 	for _, m := range o.Mounts {
 		if _, err := os.Lstat(m); errors.Is(err, fs.ErrNotExist) {
-			bm.complain("a mount point of hooks.mounts is not there: application-consistent bookmarks fail until it is", "mount", m, "hint", "is it misspelt?")
+			bm.complain("a mount point in hooks.mounts does not exist; application-consistent bookmarks fail until it does", "mount", m, "hint", "check the spelling of the path in hooks.mounts")
 		}
 	}
 	bm.freezer, err = freeze.Open(o)
@@ -192,7 +192,7 @@ func (bm *bookmarks) open() (err error) {
 		return err
 	}
 	if err != nil {
-		bm.log.Error("what an earlier run has frozen could not be thawed", "err", err, "hint", redoubt.Hint(err))
+		bm.log.Error("cannot thaw the file systems or applications that redoubtd had frozen before it restarted", "err", err, "hint", redoubt.Hint(err))
 	}
 	return nil
 }
@@ -230,9 +230,9 @@ func (bm *bookmarks) repeat(ctx, schedule context.Context, every time.Duration) 
 		case err != nil:
 			bm.log.Warn("a scheduled bookmark failed", "err", err, "hint", redoubt.Hint(err))
 		case b.Why != nil:
-			bm.log.Warn("a scheduled bookmark is only crash-consistent", "position", b.Position.String(), "err", b.Why, "hint", redoubt.Hint(b.Why))
+			bm.log.Warn("a scheduled bookmark is only crash-consistent, because the freeze failed", "position", b.Position.String(), "err", b.Why, "hint", redoubt.Hint(b.Why))
 		default:
-			bm.log.Info("scheduled bookmark", "position", b.Position.String(), "app", b.App, "frozen", b.Hooks.Frozen.Round(time.Millisecond))
+			bm.log.Info("created a scheduled bookmark", "position", b.Position.String(), "app", b.App, "frozen", b.Hooks.Frozen.Round(time.Millisecond))
 		}
 	}
 }

@@ -124,7 +124,7 @@ func (br *branches) find(op, id string) (Branch, error) {
 	}
 	i := slices.IndexFunc(bs, func(b Branch) bool { return b.ID == id })
 	if i < 0 {
-		return Branch{}, &redoubt.Error{Op: op, Object: string(br.cfg.Name) + "/" + id, Err: redoubt.ErrNotFound, Hint: "`redoubt branch list` names the branches"}
+		return Branch{}, &redoubt.Error{Op: op, Object: string(br.cfg.Name) + "/" + id, Err: redoubt.ErrNotFound, Hint: "run `redoubt branch list` to see the branches"}
 	}
 	return bs[i], nil
 }

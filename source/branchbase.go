@@ -30,7 +30,7 @@ const (
 func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position) error {
 	base, err := br.askBase(ctx, at)
 	if err != nil {
-		br.log.Warn("cannot identify the point that a branch begins at", "branch", id, "point", at.String(), "err", err)
+		br.log.Warn("cannot get the fingerprint of the recovery point that a branch starts from", "branch", id, "point", at.String(), "err", err)
 	}
 	b, err := json.Marshal(base)
 	if err != nil {
@@ -72,7 +72,7 @@ func (br *branches) base(id string) (base ship.Fingerprint, err error) {
 	}
 	if err := json.Unmarshal(b, &base); err != nil {
 		return base, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err),
-			Hint: "delete the file; the branch then opens without a check of the point that it begins at"}
+			Hint: "delete the file; the branch then opens without verifying the recovery point that it starts from"}
 	}
 	return base, nil
 }

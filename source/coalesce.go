@@ -18,7 +18,7 @@ func (c *overflow) coalesce(ctx context.Context) {
 			acked := c.shipped()
 			if acked > before && ctx.Err() == nil && c.behind(after) { // a link that carries nothing would gain nothing
 				if err := c.leaveOut(); err != nil {
-					c.complain("overwritten blocks cannot be left out", "err", err, "hint", redoubt.Hint(err))
+					c.complain("cannot skip overwritten blocks to reduce the replication lag", "err", err, "hint", redoubt.Hint(err))
 				}
 			}
 			before = acked
@@ -58,7 +58,7 @@ func (c *overflow) leaveOut() error {
 	if changed == 0 || changed > written/2 {
 		return nil
 	}
-	c.log.Warn("the link is behind by more than link.coalesce_after: overwritten blocks are left out, and with them their points", "after", cur.Acked(), "written_bytes", written, "changed_bytes", changed)
+	c.log.Warn("replication lag exceeds link.coalesce_after: sending only the newest version of each block, which leaves a gap in the recovery points", "after", cur.Acked(), "written_bytes", written, "changed_bytes", changed)
 	return c.custody.Abandon(cur)
 }
 

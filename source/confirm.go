@@ -22,13 +22,13 @@ func (c *contact) confirmed(ctx context.Context, peer pki.Identity, epoch redoub
 			c.keepWelcome(w)
 			return nil
 		}
-		return fmt.Errorf("the node at %s says %s, epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)
+		return fmt.Errorf("the node at %s reports writer %s in epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)
 	})
 	if err == nil {
 		return nil
 	}
-	return &redoubt.Error{Op: "reverse replicate", Object: string(c.cfg.Name), Err: fmt.Errorf("the secondary does not confirm that %s writes epoch %d: %w", peer, epoch, err),
-		Hint: "source.targets at this host must lead to nodes of that secondary site"}
+	return &redoubt.Error{Op: "start reverse replication of group", Object: string(c.cfg.Name), Err: fmt.Errorf("the secondary site does not confirm that %s is the writer of epoch %d: %w", peer, epoch, err),
+		Hint: "source.targets on this host must list nodes of the secondary site that is replicating back"}
 }
 
 // Belongs returns nil if the secondary that this host ships to counts the node of this
@@ -39,7 +39,7 @@ func (h *Host) Belongs(ctx context.Context, name string) error {
 	}
 	groups := h.Groups()
 	if len(groups) == 0 {
-		return &redoubt.Error{Op: "obey node", Object: name, Err: fmt.Errorf("no group is open, so the secondary cannot be asked: %w", redoubt.ErrUnavailable), Hint: "redoubt status at this host says why"}
+		return &redoubt.Error{Op: "authorise node", Object: name, Err: fmt.Errorf("this host has no open group, so it cannot ask the secondary site about the node: %w", redoubt.ErrUnavailable), Hint: "run redoubt status on this host to see why"}
 	}
 	err := error(redoubt.ErrNotFound)
 	for i := 0; i < len(groups) && errors.Is(err, redoubt.ErrNotFound); i++ { // of a group that it does not know the secondary says nothing
@@ -47,11 +47,11 @@ func (h *Host) Belongs(ctx context.Context, name string) error {
 			if len(w.Nodes) == 0 || slices.Contains(w.Nodes, name) {
 				return nil
 			}
-			return fmt.Errorf("the node at %s knows no such member: %w", addr, redoubt.ErrDenied)
+			return fmt.Errorf("the node at %s reports that the caller is not a member of the secondary site: %w", addr, redoubt.ErrDenied)
 		})
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "obey node", Object: name, Err: err, Hint: "source.targets at this host must lead to nodes of its secondary site"}
+		return &redoubt.Error{Op: "authorise node", Object: name, Err: err, Hint: "source.targets on this host must list nodes of its secondary site"}
 	}
 	h.members.note(name, h.cfg.Now())
 	return nil

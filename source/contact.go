@@ -87,15 +87,15 @@ func (c *contact) askOf(ctx context.Context, ask *ship.Ask, r *ship.JobReport) (
 		}
 		if err == nil && w.Refused() {
 			c.keepWelcome(w)
-			return ship.Welcome{}, w.RefusedError("ask the secondary about group", c.cfg.Name)
+			return ship.Welcome{}, w.RefusedError("ask the secondary site about group", c.cfg.Name)
 		}
 		if err == nil && w.Redirect == "" {
 			c.keepRefusal(nil)
 			return w, nil
 		}
 		if errors.Is(err, redoubt.ErrNotFound) {
-			err = &redoubt.Error{Op: "ask the secondary about group", Object: string(c.cfg.Name), Err: redoubt.ErrNotFound,
-				Hint: "it was forgotten there, or the site is a new one; redoubt group protect " + string(c.cfg.Name) + " makes this host its writer and copies the disks"}
+			err = &redoubt.Error{Op: "ask the secondary site about group", Object: string(c.cfg.Name), Err: redoubt.ErrNotFound,
+				Hint: "the group was removed with redoubt group forget, or the secondary site is new; redoubt group protect " + string(c.cfg.Name) + " makes this host the group's writer and copies the disks"}
 			c.keepRefusal(err)
 			return ship.Welcome{}, err
 		}
@@ -104,7 +104,7 @@ func (c *contact) askOf(ctx context.Context, ask *ship.Ask, r *ship.JobReport) (
 		}
 		last = err
 	}
-	return ship.Welcome{}, &redoubt.Error{Op: "ask the secondary", Object: string(c.cfg.Name), Err: redoubt.ErrUnavailable, Hint: hintOf(last)}
+	return ship.Welcome{}, &redoubt.Error{Op: "contact the secondary site for group", Object: string(c.cfg.Name), Err: redoubt.ErrUnavailable, Hint: hintOf(last)}
 }
 
 func (c *contact) probe(ctx context.Context, addr string, ask *ship.Ask, r *ship.JobReport) (ship.Welcome, error) {
@@ -230,5 +230,5 @@ func (c *contact) dialCompare(ctx context.Context) (*compare.Client, error) {
 		}
 		last = err
 	}
-	return nil, &redoubt.Error{Op: "reach the secondary of group", Object: string(c.cfg.Name), Err: errors.Join(redoubt.ErrUnavailable, last)}
+	return nil, &redoubt.Error{Op: "connect to the secondary site for group", Object: string(c.cfg.Name), Err: errors.Join(redoubt.ErrUnavailable, last)}
 }

@@ -79,7 +79,7 @@ func (c *copier) differing(ctx context.Context, st copyState, q *queue) error {
 		if !errors.Is(err, redoubt.ErrUnavailable) {
 			return err
 		}
-		c.log.Warn("the comparison with the secondary is interrupted", "err", err, "hint", redoubt.Hint(err))
+		c.log.Warn("the comparison with the secondary site was interrupted; will retry", "err", err, "hint", redoubt.Hint(err))
 		_ = uptime.Sleep(ctx, retryAfter)
 	}
 	return ctx.Err()
@@ -101,7 +101,7 @@ func (c *copier) compareOn(ctx context.Context, st *copyState, q *queue) error {
 			continue
 		}
 		if d.Smaller(disk) {
-			return fmt.Errorf("the secondary does not know yet that disk %s has grown: %w", disk.Name, redoubt.ErrUnavailable)
+			return fmt.Errorf("the secondary site has not yet received the new size of disk %s: %w", disk.Name, redoubt.ErrUnavailable)
 		}
 		from := uint64(0)
 		if disk.ID == st.Disk {

@@ -52,7 +52,7 @@ func (c *overflow) entrust(ctx context.Context) {
 				continue
 			}
 			if err := c.custody.Entrust(cur, upTo); err != nil && !errors.Is(err, redoubt.ErrClosed) {
-				c.complain("the journal keeps what relays hold", "err", err, "hint", redoubt.Hint(err))
+				c.complain("cannot free journal space for writes that the relays already hold", "err", err, "hint", redoubt.Hint(err))
 			}
 		}
 	})

@@ -37,7 +37,7 @@ func (m fenced) enter(w ship.Welcome) error {
 		}
 	}
 	if err := m.receipts.keep(nil); err != nil { // one of an earlier failover must not be told for this one
-		m.log.Error("the receipt of an earlier failover could not be removed", "err", err)
+		m.log.Error("cannot remove the loss receipt of an earlier failover", "err", err)
 	}
 	r, err := r.after(evFenced, cause{lineage: w.Lineage, reason: w.Reason})
 	if err != nil {
@@ -53,7 +53,7 @@ func (m fenced) enter(w ship.Welcome) error {
 	crashpoint.Here("source.fence.durable")
 	m.exports.renew(func() {})
 	m.receipts.ensure()
-	m.log.Warn("fenced: a later epoch has taken over; the disks are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
+	m.log.Warn("fenced: the group has another writer in a newer epoch, so the disks on this host are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
 	return nil
 }
 
@@ -83,7 +83,7 @@ func (m fenced) repeat(w ship.Welcome) {
 		err = m.receipts.keep(nil)
 	}
 	if err != nil {
-		m.log.Error("the loss receipt could not be made again", "err", err)
+		m.log.Error("cannot update the loss receipt after the repeated failover", "err", err)
 		return
 	}
 	m.receipts.ensure()

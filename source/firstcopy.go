@@ -61,7 +61,7 @@ func (c *copier) start(ctx context.Context) error {
 	c.mu.Lock()
 	c.state = st
 	c.mu.Unlock()
-	c.log.Info("the first copy begins", "bytes", st.Total)
+	c.log.Info("starting the first copy", "bytes", st.Total)
 	// The sender may have left out a write that is in the journal and cannot be read yet.
 	// It can when another submission has had its turn.
 	return c.disks.AppendControl([]redoubt.Write{{Disk: st.Disk, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Len: redoubt.SectorSize}}})
@@ -70,8 +70,8 @@ func (c *copier) start(ctx context.Context) error {
 // WriteSeed writes the disks as a seed while clients go on using them. It changes nothing.
 func (g *Group) WriteSeed(ctx context.Context, out io.Writer) error {
 	if _, _, complete := g.copy.Progress(); complete && g.secondary() != nil {
-		return &redoubt.Error{Op: "export seed of group", Object: string(g.cfg.Name), Err: fmt.Errorf("its first copy is complete: %w", redoubt.ErrState),
-			Hint: "a seed takes the place of the first copy only; redoubt export --to writes a recovery point as an image"}
+		return &redoubt.Error{Op: "export a seed of group", Object: string(g.cfg.Name), Err: fmt.Errorf("the group's first copy is already complete: %w", redoubt.ErrState),
+			Hint: "a seed only replaces the first copy; to write a recovery point as an image, use redoubt export --to"}
 	}
 	id := g.authority.identity()
 	h := seed.Header{Group: g.cfg.Name, UUID: id.UUID, Source: g.host.Name, Written: g.host.Now().UTC(), Disks: id.members()}

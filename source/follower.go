@@ -27,7 +27,7 @@ func (m follower) run(ctx context.Context) {
 	m.stopper.thaw() // no application stays frozen over disks that are read-only
 	// Only a writer keeps what the secondary has without its redundancy.
 	if err := m.journal.RemoveCursor(keepName); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
-		m.log.Warn("records stay in the journal that are not needed", "err", err)
+		m.log.Warn("cannot release journal records that are no longer needed", "err", err)
 	}
 	for ctx.Err() == nil {
 		if w, err := m.contact.ask(ctx); err == nil {
@@ -36,7 +36,7 @@ func (m follower) run(ctx context.Context) {
 				if err := m.writer().resynchronise(ctx, w); err == nil {
 					return
 				} else {
-					m.complain("the resynchronisation could not begin", "err", err, "hint", redoubt.Hint(err))
+					m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
 				}
 				m.waitToAsk(ctx)
 				continue
@@ -68,10 +68,10 @@ func (m follower) tryTakeover(w ship.Welcome) bool {
 		if err = m.writer().enter(w); err == nil {
 			return true
 		}
-		m.complain("the catalog names this host as the writer, but it cannot take over", "err", err, "hint", redoubt.Hint(err))
+		m.complain("the secondary site has made this host the group's writer, but this host cannot take over", "err", err, "hint", redoubt.Hint(err))
 	}
-	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("no site takes writes: %w", err),
-		Hint: fmt.Sprintf("at the secondary: if this host's disks are right, redoubt resync %[1]s; otherwise redoubt failover unplanned %[1]s, commit it, and replicate back", m.cfg.Name)}
+	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("neither site accepts writes: %w", err),
+		Hint: fmt.Sprintf("at the secondary site: if this host's disks hold the right data, run redoubt resync %[1]s; otherwise run redoubt failover unplanned %[1]s, commit the failover, and start reverse replication", m.cfg.Name)}
 	m.stranded.Store(&err)
 	return false
 }

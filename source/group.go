@@ -87,7 +87,7 @@ func (g *Group) run(ctx context.Context) {
 	wg.Go(func() { g.tenant().Run(ctx) })
 	for ctx.Err() == nil {
 		if err := g.writer().beginDecided(); err != nil {
-			g.complain("the group could not begin its new history", "err", err, "hint", redoubt.Hint(err))
+			g.complain("cannot restart the group's protection in a new epoch; will retry", "err", err, "hint", redoubt.Hint(err))
 			_ = uptime.Sleep(ctx, retryAfter)
 			continue
 		}
@@ -149,10 +149,10 @@ func (g *Group) handleNewerEpoch(w ship.Welcome) bool {
 		if err == nil {
 			return true
 		}
-		g.log.Warn("the catalog names this host as the writer, but it cannot take over", "err", err, "hint", redoubt.Hint(err))
+		g.log.Warn("the secondary site has made this host the group's writer, but this host cannot take over", "err", err, "hint", redoubt.Hint(err))
 	}
 	if err := g.fenced().enter(w); err != nil {
-		g.log.Error("could not record the fence; the disks are read-only until restart", "err", err)
+		g.log.Error("cannot record that the group is fenced; the disks are read-only now, but may accept writes again after redoubtd restarts", "err", err)
 	}
 	return true
 }

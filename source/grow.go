@@ -87,17 +87,17 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 	}
 	d, ok := gr.authority.identity().disk(name)
 	if !ok {
-		return fail(redoubt.ErrNotFound, "`redoubt disk list` names the disks")
+		return fail(redoubt.ErrNotFound, "run `redoubt disk list` to see the disks")
 	}
 	out.Before, out.After = d, d
-	if err := gr.authority.onlyWriter("grow disk", name, "grow it when the group is back here"); err != nil {
+	if err := gr.authority.onlyWriter("grow disk", name, "grow the disk after the group has failed back to this host"); err != nil {
 		return out, err
 	}
 	if _, stopped := gr.authority.stopped(); stopped {
-		return fail(obstacle("a failover is under way"), "wait for it, or cancel it")
+		return fail(obstacle("a failover of the group is in progress"), "wait for the failover to finish, or cancel it")
 	}
 	if gr.authority.identity().joins(d.ID) {
-		return fail(fmt.Errorf("it is being added: %w", redoubt.ErrState), "wait until it is a part of the group's points; `redoubt status` shows it")
+		return fail(fmt.Errorf("the disk is still being added to the group: %w", redoubt.ErrState), "wait until `redoubt status` shows that the disk has been copied")
 	}
 	room, err := gr.disks.Room(d.ID)
 	if err != nil {
@@ -112,13 +112,13 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 	}
 	switch {
 	case size < d.Size:
-		return fail(fmt.Errorf("it has %d bytes and would have %d: %w", d.Size, size, redoubt.ErrInvalid), "a protected disk does not shrink; protect a smaller one beside it")
+		return fail(fmt.Errorf("the disk has %d bytes, and would shrink to %d: %w", d.Size, size, redoubt.ErrInvalid), "a protected disk cannot shrink; add a smaller disk to the group instead")
 	case size == out.Before.Size:
 		return out, nil
 	case size > room:
-		return fail(fmt.Errorf("its image has %d bytes only: %w", room, redoubt.ErrInvalid), "enlarge the image or device first, for example with truncate or lvextend")
+		return fail(fmt.Errorf("the disk's image has only %d bytes: %w", room, redoubt.ErrInvalid), "enlarge the image or device first, for example with truncate or lvextend")
 	case size > redoubt.MaxDiskSize || size%sector != 0:
-		return fail(fmt.Errorf("%d bytes: %w", size, redoubt.ErrInvalid), fmt.Sprintf("a size is a multiple of %d, up to %d", sector, uint64(redoubt.MaxDiskSize)))
+		return fail(fmt.Errorf("a disk cannot have a size of %d bytes: %w", size, redoubt.ErrInvalid), fmt.Sprintf("the size must be a multiple of %d bytes, and at most %d bytes", sector, uint64(redoubt.MaxDiskSize)))
 	}
 	if err := gr.noteSize(d); err != nil {
 		return out, err

@@ -59,7 +59,7 @@ func (h *Host) HandOver() ([]handover.Conn, error) {
 func (g *Group) handOver() ([]handover.Conn, error) {
 	stopTracking := g.trackToTheEnd()
 	if err := g.bookmarks.freezer.Close(); err != nil { // said again by the next life, which tries again
-		g.log.Error("not everything is thawed", "err", err, "hint", redoubt.Hint(err))
+		g.log.Error("cannot thaw all frozen file systems and applications", "err", err, "hint", redoubt.Hint(err))
 	}
 	g.applyAhead()
 	began := time.Now()
@@ -75,7 +75,7 @@ func (g *Group) handOver() ([]handover.Conn, error) {
 	for i := range conns {
 		conns[i].Group, conns[i].Disk = string(g.cfg.Name), g.exports.behind(conns[i].Export)
 	}
-	g.log.Info("group closed for a restart", "handed_over", len(conns), "took", time.Since(began).Round(time.Millisecond))
+	g.log.Info("closed the group for a restart of redoubtd", "handed_over", len(conns), "took", time.Since(began).Round(time.Millisecond))
 	return conns, nil
 }
 
@@ -102,7 +102,7 @@ func (h *Host) Adopt(conns []handover.Conn) {
 			err = g.exports.adopt(c)
 		}
 		if err != nil {
-			h.cfg.Logger.Warn("NBD connection closed: it cannot go on after the restart", "group", c.Group, "export", name, "err", err, "hint", redoubt.Hint(err))
+			h.cfg.Logger.Warn("closed an NBD connection that cannot continue after the restart", "group", c.Group, "export", name, "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }
@@ -138,11 +138,11 @@ func (x *exports) adopt(c handover.Conn) error {
 	r := x.authority.Role()
 	older := c.Disk == x.diskBehind(c.Export) && r.Mode == ModeWriter && r.Swaps == 0
 	if c.Disk != x.behind(c.Export) && !older {
-		return fail("the export shows another disk, or another state of it, than the client knows; the client must connect again")
+		return fail("the export is now a different disk, or its content has changed since the client connected; the client must connect again")
 	}
 	tcp, err := c.TCP()
 	if c.FD >= 0 && (err != nil || tcp) && (x.settings().Listen == "" || len(x.settings().Clients) > 0) {
-		return fail("the group takes no plain TCP clients any more")
+		return fail("the group no longer accepts TCP clients without TLS")
 	}
 	return x.server.Adopt(c)
 }

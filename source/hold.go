@@ -51,10 +51,10 @@ func (m writer) adoptHold(said *ship.Hold) (changed bool) {
 		return false
 	}
 	if err := m.authority.setHold(next); err != nil {
-		m.log.Error("what the secondary says of a pause could not be stored", "err", err)
+		m.log.Error("cannot store the pause or protection state that the secondary site reported", "err", err)
 		return false
 	}
-	m.log.Info("replication", "hold", next.State, "by", next.By, "reason", next.Reason)
+	m.log.Info("replication was paused, resumed or stopped", "hold", next.State, "by", next.By, "reason", next.Reason)
 	return true
 }
 
@@ -73,7 +73,7 @@ func (m writer) runHeld(ctx context.Context) {
 		if err == nil {
 			m.contact.keepWelcome(w)
 			if changed, err := m.heed(w); err != nil {
-				m.complain("the secondary refuses what was asked for here", "err", err, "hint", redoubt.Hint(err))
+				m.complain("the secondary site refused the operation that was requested on this host", "err", err, "hint", redoubt.Hint(err))
 			} else if changed {
 				return
 			}
@@ -81,7 +81,7 @@ func (m writer) runHeld(ctx context.Context) {
 				if err := m.resynchronise(ctx, w); err == nil {
 					return
 				} else {
-					m.complain("the resynchronisation could not begin", "err", err, "hint", redoubt.Hint(err))
+					m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
 				}
 			}
 		}
@@ -99,7 +99,7 @@ func (m writer) resumeUnknown() (changed bool) {
 		return false
 	}
 	if err := m.authority.setHold(hold{}); err != nil {
-		m.log.Error("the end of the pause could not be stored", "err", err)
+		m.log.Error("cannot record that replication was resumed", "err", err)
 		return false
 	}
 	return true

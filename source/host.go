@@ -105,7 +105,7 @@ func (h *Host) slot(id redoubt.GroupID) (*slot, error) {
 			return s, nil
 		}
 	}
-	return nil, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups of this host"}
+	return nil, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see this host's groups"}
 }
 
 // Group returns the group with the given name. The error wraps
@@ -199,7 +199,7 @@ func (s *slot) open(host *Config) error {
 		s.since = host.Now()
 	}
 	if host.KeepTrying && (s.err == nil || s.err.Error() != err.Error()) {
-		host.Logger.Error("the group is not served", "group", string(s.name), "err", err, "hint", redoubt.Hint(err), "again_every", reopenAfter)
+		host.Logger.Error("cannot open the group, so its disks are not served; will retry", "group", string(s.name), "err", err, "hint", redoubt.Hint(err), "again_every", reopenAfter)
 	}
 	s.err = err
 	return err
@@ -218,7 +218,7 @@ func (s *slot) run(ctx context.Context, host *Config) {
 			return
 		}
 		if s.open(host) == nil {
-			host.Logger.Info("the group is served now", "group", string(s.name))
+			host.Logger.Info("opened the group; its disks are now served", "group", string(s.name))
 		}
 	}
 	s.opened().run(ctx)
@@ -236,7 +236,7 @@ func (s *slot) failure() *Failure {
 
 // refusal is what those get who ask for the group.
 func (f *Failure) refusal() error {
-	return &redoubt.Error{Op: "use group", Object: string(f.ID), Hint: redoubt.Hint(f.Err), Err: fmt.Errorf("it could not be opened: %v: %w", f.Err, redoubt.ErrUnavailable)}
+	return &redoubt.Error{Op: "use group", Object: string(f.ID), Hint: redoubt.Hint(f.Err), Err: fmt.Errorf("the group could not be opened: %v: %w", f.Err, redoubt.ErrUnavailable)}
 }
 
 // Failures returns the groups that are not served. There are none without

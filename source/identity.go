@@ -70,7 +70,7 @@ func readIdentity(dir string) (id identity, known bool, err error) {
 		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	if id.Version > identityVersion {
-		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Hint: "install the newer redoubtd again", Err: redoubt.ErrVersion}
+		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Hint: "reinstall the newer version of redoubtd that wrote this file", Err: redoubt.ErrVersion}
 	}
 	return id, true, nil
 }
@@ -93,8 +93,8 @@ func (id *identity) settle(dir string, known bool, want []redoubt.Disk) (changed
 	}
 	for _, d := range id.Disks {
 		if !slices.ContainsFunc(want, func(w redoubt.Disk) bool { return w.Name == d.Name }) {
-			return false, &redoubt.Error{Op: "open group", Object: path, Err: fmt.Errorf("the configuration does not name disk %s: %w", d.Name, redoubt.ErrInvalid),
-				Hint: "put it back; to remove it, start with it and use `redoubt disk remove GROUP " + d.Name + "` first"}
+			return false, &redoubt.Error{Op: "open group", Object: path, Err: fmt.Errorf("disk %s belongs to the group, but is missing from the configuration: %w", d.Name, redoubt.ErrInvalid),
+				Hint: "put the disk back into the configuration; to remove it, start redoubtd with the disk and run `redoubt disk remove GROUP " + d.Name + "` first"}
 		}
 	}
 	for i := range want {
@@ -104,7 +104,7 @@ func (id *identity) settle(dir string, known bool, want []redoubt.Disk) (changed
 		}
 		if d.Size > want[i].Size {
 			return false, &redoubt.Error{Op: "open disk", Object: want[i].Name, Err: redoubt.ErrInvalid,
-				Hint: fmt.Sprintf("it was protected with %d bytes and has %d now; give it back its size: a protected disk does not shrink", d.Size, want[i].Size)}
+				Hint: fmt.Sprintf("the disk has shrunk: it was protected with %d bytes and now has %d. Restore its size, because a protected disk cannot shrink", d.Size, want[i].Size)}
 		}
 		if d.Sector < want[i].Sector { // it was protected before they were noted
 			d.Sector = want[i].Sector

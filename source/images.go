@@ -76,21 +76,21 @@ func (o *opening) checkDevices() error {
 		}
 		other := cmp.Or(id.markedAs(m), o.markedInOtherGroup(m))
 		if m.Inode != 0 && other != "" {
-			return &redoubt.Error{Op: "open disk", Object: d.Path, Err: fmt.Errorf("the path of disk %s leads to the image of disk %s: %w", d.Name, other, redoubt.ErrState),
-				Hint: "give the file back its name, or name it where it is now. If disk " + d.Name + " is to have what it holds: touch " + word}
+			return &redoubt.Error{Op: "open disk", Object: d.Path, Err: fmt.Errorf("the path of disk %s now leads to the image of disk %s: %w", d.Name, other, redoubt.ErrState),
+				Hint: "rename the image file back, or put its current path into the configuration. If disk " + d.Name + " really should use this other image, run touch " + word}
 		}
 		if old.Device == "" {
 			continue // checkImages notes that the file is another one
 		}
-		what := "something that cannot be identified"
+		what := "a device that cannot be identified"
 		if m.Device != "" {
 			what = m.Device
 		}
 		if other != "" {
 			what += ", which is disk " + other
 		}
-		return &redoubt.Error{Op: "open disk", Object: d.Path, Err: fmt.Errorf("disk %s was %s, and the path leads to %s: %w", d.Name, old.Device, what, redoubt.ErrState),
-			Hint: "name it in the configuration by a path that stays, such as one in /dev/disk/by-id, or by-path if it has none there. If the disk was replaced on purpose, or put at another place on its bus: touch " + word}
+		return &redoubt.Error{Op: "open disk", Object: d.Path, Err: fmt.Errorf("disk %s was the device %s, but its path now leads to %s: %w", d.Name, old.Device, what, redoubt.ErrState),
+			Hint: "use a stable path in the configuration, such as one in /dev/disk/by-id, or in /dev/disk/by-path if the device has no ID. If the device was replaced or moved to another bus address on purpose, run touch " + word}
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (o *opening) checkImages() error {
 	now, changed := map[redoubt.DiskID]imageMark{}, made
 	if made && o.journal.Head().LSN > 0 {
 		role.Replaced = true
-		o.log.Error("the group's folder is new and its journal is not: what the disks hold is not known", "journal", o.journalDir())
+		o.log.Error("the group's directory is new but its journal is not, so the content of the disks is unknown", "journal", o.journalDir())
 	}
 	for i, d := range o.cfg.Disks {
 		id := o.disks[i].ID
@@ -151,8 +151,8 @@ func (o *opening) checkImages() error {
 		changed = changed || known != ok || old != m
 		if known && !old.leadsTo(d.Path, m) {
 			role.Replaced, role.Swaps = true, role.Swaps+1
-			o.log.Error("the image is another file or device than before: what it holds is not known", "disk", d.Name, "path", d.Path,
-				"hint", "if it is not a copy of the old one, stop redoubtd and fail over; redoubt verify finds what differs from the secondary")
+			o.log.Error("the disk's image was replaced by another file or device, so its content is unknown", "disk", d.Name, "path", d.Path,
+				"hint", "if the new image is not a copy of the old one, stop redoubtd and fail over; redoubt verify shows which blocks differ from the secondary site")
 		}
 	}
 	if !changed && !moved {

@@ -72,7 +72,7 @@ type watchedImage struct {
 // watch adds the image of a disk.
 func (in *interference) watch(id redoubt.DiskID, im *blockdev.Image) error {
 	if err := im.Watch(in.host.monitor); errors.Is(err, errors.ErrUnsupported) {
-		in.log.Warn("other programs' writes to the image may go unnoticed while it is busy", "err", err, "hint", redoubt.Hint(err))
+		in.log.Warn("writes to the image by other programs may go unnoticed while redoubtd is also writing to it", "err", err, "hint", redoubt.Hint(err))
 	} else if err != nil {
 		return err
 	}
@@ -165,23 +165,23 @@ func (in *interference) problemsOf(d redoubt.Disk, im *watchedImage) (out []Imag
 	case now.Name == "":
 		// The export is copied and not the open file, which lacks what is only in the journal.
 		add("image-missing", "was deleted or replaced: the disk's data is lost on this host when redoubtd stops",
-			fmt.Sprintf("do not restart or reload redoubtd yet. Stop the disk's clients, move away any file that is at that path now, save the disk with nbdcopy 'nbd+unix:///%s?socket=%s' %s, and then restart redoubtd. For a virtual machine, redoubt vm release saves its disks",
+			fmt.Sprintf("do not restart or reload redoubtd yet. Stop the disk's clients, move away any file that is now at that path, save the disk with nbdcopy 'nbd+unix:///%s?socket=%s' %s, and then restart redoubtd. For a virtual machine, redoubt vm release saves its disks",
 				d.Name, in.exports.socket, im.Path()))
 	default:
 		add("image-missing", "is no longer at that path: redoubtd still uses "+now.Name+", and would not find it after a restart",
 			"before redoubtd is restarted or reloaded, make "+im.Path()+" lead to "+now.Name+" again: move it back, or restore the link or mount")
 	}
 	if now.Missing > 0 {
-		add("image-truncated", fmt.Sprintf("was truncated: its last %d bytes are gone", now.Missing),
-			fmt.Sprintf("the secondary still has that data, and redoubt resync would overwrite it. Stop the disk's clients, enlarge the image to %d bytes again, and run redoubt repair %s; or fail over", d.Size, group))
+		add("image-truncated", fmt.Sprintf("was truncated: its last %d bytes are missing", now.Missing),
+			fmt.Sprintf("the secondary site still has that data, and redoubt resync would overwrite it. Stop the disk's clients, enlarge the image to %d bytes again, and run redoubt repair %s; or fail over", d.Size, group))
 	}
 	if now.Loop != "" {
 		what, undo := "is attached to "+now.Loop, "losetup -d "+now.Loop
 		if len(now.Mounts) > 0 {
 			mounts := strings.Join(now.Mounts, " ")
-			what, undo = "is mounted at "+mounts+" through "+now.Loop, "umount "+mounts+", remove its line from /etc/fstab, and if the device stays, "+undo
+			what, undo = "is mounted at "+mounts+" through "+now.Loop, "umount "+mounts+", remove its line from /etc/fstab, and if the loop device remains, run "+undo
 		}
-		add("image-in-use", what+": what is written there is not replicated", undo+". Use the disk through its export instead: redoubt disk attach")
+		add("image-in-use", what+": writes through the loop device are not replicated", undo+". Use the disk through its NBD export instead, with redoubt disk attach")
 	}
 	return out
 }

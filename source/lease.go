@@ -142,8 +142,8 @@ func (l *lease) apply(ctx context.Context) {
 	}
 	l.disks.SetReadOnly(l.authority.mayWrite())
 	if over {
-		l.log.Warn("no contact with the secondary: the disks take no writes until there is one", "lease", length)
+		l.log.Warn("the lease has expired: the disks are read-only until the secondary site can be reached", "lease", length)
 	} else {
-		l.log.Info("the secondary grants the lease: writes go on")
+		l.log.Info("the secondary site renewed the lease: the disks accept writes again")
 	}
 }

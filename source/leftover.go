@@ -22,16 +22,16 @@ import (
 func (c *Config) leftover(name redoubt.GroupID, id identity) error {
 	dir := cmp.Or(id.JournalDir, filepath.Join(c.groupDir(name), "journal"))
 	unapplied, err := journal.HasUnapplied(dir)
-	why := obstacle("its journal holds acknowledged writes that its images may lack")
+	why := obstacle("the group's journal holds acknowledged writes that its images may lack")
 	switch {
 	case errors.Is(err, redoubt.ErrNotFound), err == nil && !unapplied:
 		return nil
 	case err != nil:
-		why = obstacle("its images may lack acknowledged writes, and its journal cannot be read (%v)", err)
+		why = obstacle("the group's images may lack acknowledged writes, and its journal cannot be read (%v)", err)
 	}
-	return &redoubt.Error{Op: "unconfigured group", Object: string(name), Err: why,
-		Hint: fmt.Sprintf("do not use the images yet. Configure or create group %s again with its disks, and take it out once it has been served: that applies the writes. "+
-			"If the images were changed meanwhile, or to give up the writes, remove %s instead", name, c.groupDir(name))}
+	return &redoubt.Error{Op: "check the unconfigured group", Object: string(name), Err: why,
+		Hint: fmt.Sprintf("do not use the images yet. To apply the writes, configure or create group %s again with its disks, and remove it once its disks have been served. "+
+			"If the images were changed in the meantime, or to discard the writes, remove %s instead", name, c.groupDir(name))}
 }
 
 // findLeftovers looks at the folders of groups that this host does not run.
@@ -46,7 +46,7 @@ func (h *Host) findLeftovers() {
 		if id, known, _ := readIdentity(h.cfg.groupDir(name)); known {
 			if err := h.cfg.leftover(name, id); err != nil {
 				found[name] = err
-				h.cfg.Logger.Error("images may lack acknowledged writes", "err", err, "hint", redoubt.Hint(err))
+				h.cfg.Logger.Error("the images of a group that is no longer configured may lack acknowledged writes", "err", err, "hint", redoubt.Hint(err))
 			}
 		}
 	}

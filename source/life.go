@@ -54,7 +54,7 @@ func (c *contact) noteTaken(w *ship.Welcome) {
 	}
 	st.Taken = st.ID
 	if err := c.putState(lifeKey, st); err != nil {
-		c.log.Warn("the journal does not note that the secondary knows it", "err", err)
+		c.log.Warn("cannot record in the journal that the secondary site has accepted this host's replication stream", "err", err)
 		return
 	}
 	c.mu.Lock()

@@ -55,10 +55,10 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 	}
 	refuse := func(what string, cause error, hint string) (uint64, journalMark, error) {
 		return 0, was, &redoubt.Error{Op: "open journal", Object: at, Err: fmt.Errorf("%s: %w", what, cause),
-			Hint: hint + "To go on without it, and lose the writes that had not come to the disks: " + touch(word)}
+			Hint: hint + "To continue with a new journal, and lose the writes that had not reached the disks, run " + touch(word)}
 	}
-	const other = "is the right file system mounted there? A journal that is put back after another one was in use would overwrite newer data, so move what is in the folder elsewhere first. "
-	away := "is data_dir (" + o.host.DataDir + ") the right one, and mounted? "
+	const other = "check that the right file system is mounted at the journal's path. A journal that is restored after another one was in use would overwrite newer data, so move the directory's contents elsewhere first. "
+	away := "check that data_dir (" + o.host.DataDir + ") is the right directory and is mounted. "
 	_, err = os.Stat(filepath.Join(dir, newDiskFile))
 	marks, err := o.readTraces(err == nil)
 	if err != nil {
@@ -71,7 +71,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 		}
 		newest = max(newest, m.Start)
 		if !known && !told && m.Store != o.store {
-			return refuse("disk "+m.disk+" was protected from another data_dir", redoubt.ErrNotFound, away)
+			return refuse("disk "+m.disk+" was protected using a different data_dir", redoubt.ErrNotFound, away)
 		}
 	}
 	if missing && !known && !told && len(marks) == 0 {
@@ -80,7 +80,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 		}
 	}
 	if o.cfg.Begun && !known && !told {
-		return refuse("the group was served here, and its "+identityFile+" is gone", redoubt.ErrNotFound, away)
+		return refuse("this host has served the group before, but its "+identityFile+" is missing", redoubt.ErrNotFound, away)
 	}
 	start = max(newest, number) + 1
 	making := !known || was.ID == "" && was.Start > 0 // a crash came before it was noted
@@ -88,11 +88,11 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 	case missing && (making || told):
 		return start, journalMark{Start: start}, nil
 	case missing:
-		return refuse("the group's journal is not there", redoubt.ErrNotFound, "is its file system mounted? ")
+		return refuse("the group's journal is missing", redoubt.ErrNotFound, "check that the journal's file system is mounted. ")
 	case was.ID != "" && was.ID != there:
-		return refuse("it is not the group's journal", redoubt.ErrState, other)
+		return refuse("the directory holds a different journal than the group's", redoubt.ErrState, other)
 	case number < newest && !(making && number == 0):
-		return refuse(fmt.Sprintf("it is older than the disks: it knows %d starts of the group, and there were %d", number, newest), redoubt.ErrState, other)
+		return refuse(fmt.Sprintf("the journal is older than the disks: it records %d starts of the group, but there were %d", number, newest), redoubt.ErrState, other)
 	}
 	if !known {
 		was = journalMark{ID: there, Start: number}
@@ -152,7 +152,7 @@ func (o *opening) useUp(words ...string) error {
 		if err != nil {
 			return err
 		}
-		o.log.Warn("an operator's word was for this start alone, and is used up", "file", word)
+		o.log.Warn("removed the operator's confirmation file, which is valid for one start only", "file", word)
 	}
 	return nil
 }
@@ -162,14 +162,14 @@ func (o *opening) useUp(words ...string) error {
 // group's folder, at is that of its journal.
 func (o *opening) forgotten(dir, at string) string {
 	if m := o.host.unmounted(dir, at); m != "" {
-		return o.host.Fstab + " has a file system for " + m + ", and none is mounted there"
+		return o.host.Fstab + " lists a file system for " + m + ", which is not mounted"
 	}
 	bare := slices.ContainsFunc(o.cfg.Disks, func(d DiskConfig) bool { // an image file would have a trace
 		m, _, err := markImage(d.Path)
 		return err == nil && m.Inode == 0
 	})
 	if bare && o.storedThere() {
-		return "the secondary has writes of this group from this host"
+		return "the secondary site has writes of this group from this host"
 	}
 	return ""
 }
@@ -187,10 +187,10 @@ func (o *opening) storedThere() bool {
 		if w.UUID != "" && w.Committed.LSN > 0 {
 			return nil
 		}
-		return fmt.Errorf("the node at %s has nothing of the group: %w", addr, redoubt.ErrNotFound)
+		return fmt.Errorf("the node at %s has no data of the group: %w", addr, redoubt.ErrNotFound)
 	})
 	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !errors.Is(err, redoubt.ErrExists) {
-		o.log.Warn("the group begins a journal, and no node of the secondary can say whether it had one", "err", err)
+		o.log.Warn("creating a new journal for the group, although no node could be reached to check whether the group had one before", "err", err)
 	}
 	return err == nil
 }

@@ -33,14 +33,14 @@ func (g *Group) matchForResync(w ship.Welcome) (err error) {
 	here := g.Disks()
 	missing := disksNotIn(w.Disks, here)
 	if len(missing) == len(w.Disks) {
-		return &redoubt.Error{Op: "resynchronise", Object: string(g.cfg.Name), Err: obstacle("this host has none of the disks that the secondary knows"),
-			Hint: "protect the disks in a group of another name; the recovery points of this group stay"}
+		return &redoubt.Error{Op: "resynchronise", Object: string(g.cfg.Name), Err: obstacle("this host has none of the disks that the secondary site has for the group"),
+			Hint: "protect the disks in a group with another name; the recovery points of this group are kept"}
 	}
 	if err := g.growth.catchUpSizes(w.Disks); err != nil {
 		return err
 	}
 	for _, d := range disksNotIn(missing, g.authority.identity().Gone) {
-		g.log.Warn("this host does not have a disk that the secondary knows, so it leaves the group; earlier recovery points keep it", "disk", d.Name)
+		g.log.Warn("removing a disk from the group, because the secondary site has it but this host does not; earlier recovery points keep the disk", "disk", d.Name)
 	}
 	return g.authority.changeIdentity(func(id *identity) {
 		id.Next, id.Joining, id.Leaving = max(id.Next, w.NextDisk), diskIDs(disksNotIn(here, w.Disks)), diskIDs(missing)
@@ -75,13 +75,13 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 		from := v.Disk().Size
 		d.Size = there[i].Size
 		if err := gr.disks.MakeRoom(d.ID, d.Size); err != nil {
-			return &redoubt.Error{Op: "enlarge disk", Object: d.Name, Err: obstacle("it has %d bytes here and %d at the secondary: %v", from, d.Size, err),
-				Hint: fmt.Sprintf("enlarge its device on %s to at least %d bytes, for example with lvextend; replication then continues by itself", gr.host.Name, d.Size)}
+			return &redoubt.Error{Op: "enlarge disk", Object: d.Name, Err: obstacle("the disk has %d bytes on this host but %d at the secondary site, and cannot be enlarged: %v", from, d.Size, err),
+				Hint: fmt.Sprintf("enlarge the disk's device on %s to at least %d bytes, for example with lvextend; replication then continues automatically", gr.host.Name, d.Size)}
 		}
 		if err := gr.disks.Resize(d.ID, from, d.Size, func() error { return gr.adoptSize(d, from) }); err != nil {
 			return err
 		}
-		gr.log.Warn("the disk was enlarged to the size that it has at the secondary", "disk", d.Name, "from", from, "to", d.Size)
+		gr.log.Warn("enlarged the disk to the size that it has at the secondary site", "disk", d.Name, "from", from, "to", d.Size)
 	}
 	return nil
 }

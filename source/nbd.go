@@ -86,10 +86,10 @@ func (x *exports) checkTCP(cfg *GroupConfig) error {
 	host, _, _ := net.SplitHostPort(cfg.Listen)
 	switch secure := len(cfg.Clients) > 0; {
 	case secure && (x.host.Credentials == nil || cfg.Listen == ""):
-		return &redoubt.Error{Op: "serve NBD with TLS", Object: string(x.cfg.Name), Err: redoubt.ErrInvalid, Hint: "clients need an address to listen on and the host's certificate"}
+		return &redoubt.Error{Op: "serve NBD with TLS for group", Object: string(x.cfg.Name), Err: redoubt.ErrInvalid, Hint: "nbd.clients requires an address in nbd.listen and a certificate for this host"}
 	case !secure && cfg.Listen != "" && !net.ParseIP(host).IsLoopback():
 		return &redoubt.Error{Op: "serve NBD on", Object: cfg.Listen, Err: redoubt.ErrInvalid,
-			Hint: "plain NBD over TCP is served on loopback addresses only, such as 127.0.0.1:10809; list clients to serve others with TLS"}
+			Hint: "NBD over TCP without TLS is served only on loopback addresses, such as 127.0.0.1:10809; to serve other hosts with TLS, list them in nbd.clients"}
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func (x *exports) guard(peer tls.ConnectionState, end func(why error)) (release 
 }
 
 func errListen(addr string, err error) error {
-	return &redoubt.Error{Op: "serve NBD on", Object: addr, Err: err, Hint: "is another program, or another group, using the port?"}
+	return &redoubt.Error{Op: "serve NBD on", Object: addr, Err: err, Hint: "check whether another program or another group is using the port"}
 }
 
 func (x *exports) listenTCP(addr string, secure bool) (net.Listener, error) {
@@ -215,7 +215,7 @@ func (x *exports) listenTCP(addr string, secure bool) (net.Listener, error) {
 	}
 	x.setPort(&port{l, secure})
 	if netmux.Absent(l.Addr()) {
-		x.log.Warn("this host does not have the address yet; clients reach the disks there when it does", "listen", addr)
+		x.log.Warn("this host does not have the nbd.listen address yet; clients can connect as soon as it does", "listen", addr)
 	}
 	return l, nil
 }
@@ -231,11 +231,11 @@ func mayUse(s tls.ConnectionState, clients []string, export string) error {
 	if id.Role == pki.RoleClient && slices.Contains(clients, id.Name) {
 		return nil
 	}
-	hint := "add " + id.Name + " to nbd.clients of the group in redoubtd.yaml, or by redoubt group set"
+	hint := "add " + id.Name + " to nbd.clients of the group, in redoubtd.yaml or with redoubt group set"
 	if id.Role != pki.RoleClient {
-		hint = "use a certificate of the role client: at a node, redoubt token create --role client --name NAME"
+		hint = "use a certificate with the role client; to get one, run on a node: redoubt token create --role client --name NAME"
 	}
-	return &redoubt.Error{Op: "use export", Object: export, Hint: hint, Err: fmt.Errorf("it is not for %s: %w", id, redoubt.ErrDenied)}
+	return &redoubt.Error{Op: "use export", Object: export, Hint: hint, Err: fmt.Errorf("%s is not allowed to use this export: %w", id, redoubt.ErrDenied)}
 }
 
 // era is the role's, of this journal: another one knows nothing of its clients.

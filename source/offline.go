@@ -84,9 +84,9 @@ func (o *opening) refuseOlderJournal(image string) error {
 		return nil
 	}
 	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
-		Err: fmt.Errorf("it is an older copy: it ends at %s, and %s has seen writes up to %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
-		Hint: "replaying it would overwrite newer data. Put the right data_dir back. " +
-			"To go on without this journal, first move what is in its folder elsewhere, and then: " + touch(filepath.Join(o.folder(), withoutFile))}
+		Err: fmt.Errorf("the journal is an older copy: it ends at %s, but %s already has writes up to %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
+		Hint: "replaying this journal would overwrite newer data. Restore the current data_dir. " +
+			"To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
 }
 
 // offlineChange describes the evidence that an image does not hold what the journal wrote
@@ -100,7 +100,7 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 	t, head := o.traceAt(path, o.store), o.journal.Head()
 	switch {
 	case marked && !oldMark.leadsTo(path, mark):
-		return "is another file or device than before", nil
+		return "was replaced by another file or device", nil
 	case t.Start < before.Trace && mark.Inode != 0:
 		return "was rolled back to an earlier state", nil
 	case t.after(head):

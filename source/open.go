@@ -75,7 +75,7 @@ func (g *Group) open(o *opening) (err error) {
 	}
 	lingers := o.id.Lingers
 	if len(lingers) > 0 {
-		g.complain("the configuration still names disks that were removed; they are not served", "disks", lingers, "hint", "take them out; to protect such a disk again, do that, reload, and put it in again")
+		g.complain("the configuration still lists disks that were removed from the group; they are not served", "disks", lingers, "hint", "remove the disks from the configuration; to protect one again, remove it, reload redoubtd, and then add it again")
 	}
 	if err := g.bookmarks.open(); err != nil { // first: what an earlier run has frozen is thawed
 		return err
@@ -209,7 +209,7 @@ func (o *opening) numberAs(w *ship.Welcome) {
 func (o *opening) fitImages() error {
 	for i, im := range o.images {
 		if have := im.Size(); have > o.disks[i].Size {
-			o.complain("the image is larger than the disk", "disk", o.disks[i].Name, "image", have, "size", o.disks[i].Size, "hint", "redoubt disk grow")
+			o.complain("the image is larger than the protected disk; the extra space is not used", "disk", o.disks[i].Name, "image", have, "size", o.disks[i].Size, "hint", "run redoubt disk grow to use the extra space")
 		}
 		if err := im.Resize(o.disks[i].Size); err != nil {
 			return err
@@ -232,7 +232,7 @@ func (g *Group) openJournal() (err error) {
 	})
 	if errors.Is(err, redoubt.ErrCorrupt) {
 		return &redoubt.Error{Op: "open group", Object: string(g.cfg.Name), Err: err, Hint: redoubt.Hint(err) +
-			". To go on without the journal, and lose the writes that had not come to the disks: move " + g.journalDir() + " elsewhere, then " + touch(filepath.Join(g.folder(), withoutFile))}
+			". To continue without the journal, and lose the writes that had not reached the disks, move " + g.journalDir() + " elsewhere, then run " + touch(filepath.Join(g.folder(), withoutFile))}
 	}
 	if err != nil {
 		return err

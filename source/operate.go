@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -31,7 +32,7 @@ const askTime = 10 * time.Second
 // ErrState: the secondary refuses.
 func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) (Outcome, error) {
 	if len(reason) > ship.MaxReason {
-		return Outcome{}, &redoubt.Error{Op: op, Object: string(g.cfg.Name), Err: fmt.Errorf("the reason is longer than %d bytes: %w", ship.MaxReason, redoubt.ErrInvalid)}
+		return Outcome{}, &redoubt.Error{Op: strings.ToLower(op) + " group", Object: string(g.cfg.Name), Err: fmt.Errorf("the reason is longer than %d bytes: %w", ship.MaxReason, redoubt.ErrInvalid)}
 	}
 	ask := &ship.Ask{Op: op, By: by, Reason: reason}
 	waits := op == ship.AskPause || op == ship.AskResume || op == ship.AskUnprotect && alone
@@ -47,12 +48,12 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 	case op == ship.AskProtect && errors.Is(err, redoubt.ErrNotFound):
 		return Outcome{State: g.stateHere(), Epoch: g.authority.Role().Epoch}, g.writer().protectUnknown()
 	case err != nil && waits && g.authority.Role().Mode == ModeWriter:
-		g.log.Warn("the secondary hears of it at the next contact", "operation", op, "err", err, "hint", redoubt.Hint(err))
+		g.log.Warn("cannot reach the secondary site; the operation is sent at the next contact", "operation", op, "err", err, "hint", redoubt.Hint(err))
 		return Outcome{State: g.stateHere(), Epoch: g.authority.Role().Epoch}, nil
 	case err != nil:
 		return Outcome{}, err
 	case w.Answer == nil:
-		return Outcome{}, &redoubt.Error{Op: op, Object: string(g.cfg.Name), Err: redoubt.ErrVersion, Hint: "the secondary does not know the request: install the newer redoubtd there first"}
+		return Outcome{}, &redoubt.Error{Op: strings.ToLower(op) + " group", Object: string(g.cfg.Name), Err: redoubt.ErrVersion, Hint: "the secondary site does not support this request: upgrade redoubtd on its nodes first"}
 	}
 	refused := w.Answer.Err(op, g.cfg.Name)
 	g.contact.keepWelcome(w)
@@ -72,7 +73,7 @@ func (m writer) begin(ask *ship.Ask, alone bool) error {
 	h := m.authority.held()
 	switch {
 	case ask.Op == ship.AskPause && h.State == stateUnprotected:
-		return &redoubt.Error{Op: ask.Op, Object: string(m.cfg.Name), Err: fmt.Errorf("the group is %s: %w", h.State, redoubt.ErrState), Hint: "nothing is shipped"}
+		return &redoubt.Error{Op: "pause group", Object: string(m.cfg.Name), Err: fmt.Errorf("the group is in state %s: %w", h.State, redoubt.ErrState), Hint: "the group is not being replicated, so there is nothing to pause"}
 	case ask.Op == ship.AskPause:
 		h.Hold = ship.Hold{State: statePaused, By: ask.By, Since: m.host.Now().UnixNano(), Reason: ask.Reason}
 	case ask.Op == ship.AskUnprotect && alone:
@@ -92,7 +93,7 @@ func (g *Group) askFor(ctx context.Context, ask *ship.Ask) (ship.Welcome, error)
 		case fenced && (ask.Op == ship.AskUnprotect || ask.Op == ship.AskProtect):
 			re.Hint = g.lastCopy() + re.Hint
 		case ask.Op == ship.AskUnprotect:
-			re.Hint = "to end it here alone, for good: redoubt group unprotect --alone " + string(g.cfg.Name) + "; " + re.Hint
+			re.Hint = "to end the protection permanently without the secondary site, run redoubt group unprotect --alone " + string(g.cfg.Name) + "; " + re.Hint
 		}
 		return w, err
 	}
@@ -108,6 +109,6 @@ func (g *Group) lastCopy() string {
 	if !g.authority.Role().Whole(head.LSN) {
 		return ""
 	}
-	return fmt.Sprintf("is the secondary lost for good? The disks here are those of %s: stop redoubtd, rm -r %s && mkdir -p %s && touch %s, and start it: this host writes then, unless a secondary answers that has production; ",
+	return fmt.Sprintf("if the secondary site is permanently lost, you can continue from this host's disks, which are at position %s: stop redoubtd, run rm -r %s && mkdir -p %s && touch %s, and start redoubtd. This host then accepts writes, unless it reaches a secondary site that has the production disks; ",
 		head, dir, dir, filepath.Join(dir, withoutFile))
 }

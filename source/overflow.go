@@ -78,7 +78,7 @@ func (c *overflow) keepRoom(ctx context.Context) {
 		}
 		if err := c.relieve(); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
 			complained = time.Now()
-			c.log.Error("the journal is full and its records cannot be given up: writes wait and then fail", "err", err, "hint", redoubt.Hint(err))
+			c.log.Error("the journal is full and its unreplicated records cannot be dropped: writes wait and then fail", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (c *overflow) relieve() error {
 		return err
 	}
 	if gap, ok := c.custody.Gap(); ok && !already {
-		c.log.Warn("the journal overflowed: what was not shipped is given up, and caught up later; older points stay",
+		c.log.Warn("the journal overflowed: unreplicated writes are dropped from it, and the changed blocks are sent later; older recovery points are kept",
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
 	return nil
@@ -148,7 +148,7 @@ func (c *overflow) run(ctx context.Context) {
 		busy, err := c.step()
 		if err != nil && ctx.Err() == nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
 			complained = time.Now()
-			c.log.Error("catching up stopped; it is tried again", "err", err, "hint", redoubt.Hint(err))
+			c.log.Error("cannot send the blocks that changed during the journal overflow; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 		if !busy || err != nil {
 			_ = uptime.Sleep(ctx, catchUpPoll)
@@ -174,7 +174,7 @@ func (c *overflow) step() (busy bool, err error) {
 			return false, err
 		}
 		c.stream, c.serial, c.ahead, c.pending = stream, gap.Serial, nil, 0
-		c.log.Info("catching up", "after", gap.From, "up_to", gap.UpTo, "bytes", gap.Dirty)
+		c.log.Info("catching up: sending the blocks that changed during the gap in the recovery points", "after", gap.From, "up_to", gap.UpTo, "bytes", gap.Dirty)
 	case gap.Serial != c.serial:
 		return true, c.fold(cur)
 	}
@@ -221,7 +221,7 @@ func (c *overflow) fold(cur *journal.Cursor) error {
 			return err
 		}
 		c.serial, c.ahead, c.pending = gap.Serial, nil, 0
-		c.log.Info("the journal overflowed again while catching up", "up_to", gap.UpTo, "bytes", gap.Dirty)
+		c.log.Info("the journal overflowed again while replication was catching up", "up_to", gap.UpTo, "bytes", gap.Dirty)
 	}
 	return nil
 }

@@ -102,13 +102,13 @@ func (p *planned) unreachable(err error) {
 	p.contact.keepAskError(err)
 	if now := time.Now(); ok && now.Sub(p.warned) >= warnEvery {
 		p.warned = now
-		p.log.Warn("the disks stay read-only: the secondary cannot be asked what has become of the planned failover", "job", s.Job,
+		p.log.Warn("the disks stay read-only: cannot reach the secondary site to get the result of the planned failover", "job", s.Job,
 			"stopped_for", time.Duration(p.heldFor(s)), "err", err, "hint", forceHint(p.cfg.Name))
 	}
 }
 
 func forceHint(id redoubt.GroupID) string {
-	return "restore the link; only if the secondary is known not to have taken over: redoubt failover cancel " + string(id) + " --force at this host"
+	return "restore the connection to the secondary site; only if you are sure that it has not taken over, run redoubt failover cancel " + string(id) + " --force on this host"
 }
 
 // act carries out an order; o is nil if there is none.
@@ -127,22 +127,22 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	case o == nil:
 		return 0
 	case o.Step == "resume":
-		return p.resumed(o.ID, "the source takes writes")
+		return p.resumed(o.ID, "the host accepts writes")
 	case p.authority.lastStop().Forced == o.ID:
-		return p.refuse(o.ID, "an operator let the source go on by force", "")
+		return p.refuse(o.ID, "an operator forced the host to accept writes again", "")
 	case held && time.Duration(p.heldFor(s)) > time.Duration(s.Limit) && s.Limit > 0:
-		return p.refuse(o.ID, "the writers at the source were stopped for longer than "+time.Duration(s.Limit).String(),
-			"the source goes on; see where the job stood, and try again with a longer --stop-limit")
+		return p.refuse(o.ID, "writes on the host were stopped for longer than "+time.Duration(s.Limit).String(),
+			"the host accepts writes again; check which step the job had reached, and try again with a longer --stop-limit")
 	case !held && p.authority.identity().added() != "":
-		return p.refuse(o.ID, "disk "+p.authority.identity().added()+" is being added: the secondary does not have all of it", "wait until `redoubt status` shows it as a part of the group, or remove it")
+		return p.refuse(o.ID, "disk "+p.authority.identity().added()+" is still being added, so the secondary site does not have all of it", "wait until `redoubt status` shows that the disk has been copied, or remove the disk")
 	case unverified != "":
-		return p.refuse(o.ID, unverified, "redoubt verify "+string(p.cfg.Name)+" shows whether the sites differ, and what to do")
+		return p.refuse(o.ID, unverified, "redoubt verify "+string(p.cfg.Name)+" shows whether the sites differ, and how to fix that")
 	case o.Step == "ship":
 		return p.catchUp(ctx, o)
 	case o.Step == "quiesce":
 		return p.stop(ctx, o, held)
 	case !held:
-		return p.refuse(o.ID, "the source has lost that its writers were stopped", "begin the failover again")
+		return p.refuse(o.ID, "the host no longer has a record that its writes were stopped", "start the failover again")
 	}
 	return stopPoll
 }
@@ -164,7 +164,7 @@ func (p *planned) unverified() string {
 // refuse asks for the end of the job. It is said with the next probe, and again
 // until the job is over.
 func (p *planned) refuse(job uint64, why, hint string) time.Duration {
-	p.log.Warn("planned failover: this side asks to cancel", "job", job, "why", why)
+	p.log.Warn("this host is asking the secondary site to cancel the planned failover", "job", job, "why", why)
 	p.report = &ship.JobReport{ID: job, What: ship.JobRefused, Why: clip(why), Hint: clip(hint)}
 	return lookAgain
 }
@@ -173,10 +173,10 @@ func (p *planned) refuse(job uint64, why, hint string) time.Duration {
 func (p *planned) resume(s stopped) time.Duration {
 	lasted := time.Duration(p.heldFor(s)).Round(time.Millisecond)
 	if err := p.stopper.resume(s.Job, false); err != nil {
-		p.log.Error("writes cannot go on", "err", err)
+		p.log.Error("cannot resume writes after the planned failover was cancelled", "err", err)
 		return stopPoll
 	}
-	return p.resumed(s.Job, "the source takes writes again after "+lasted.String())
+	return p.resumed(s.Job, "the host accepts writes again after "+lasted.String())
 }
 
 // resumed has the secondary told how the job ended here. It asks until it hears it.
@@ -239,7 +239,7 @@ func (p *planned) stop(ctx context.Context, o *ship.JobOrder, held bool) time.Du
 	} else if p.report, err = p.stopper.stop(ctx, o); err == nil {
 		return 0
 	}
-	return p.refuse(o.ID, "the source cannot stop its writers: "+err.Error(), redoubt.Hint(err))
+	return p.refuse(o.ID, "the host cannot stop writes to the disks: "+err.Error(), redoubt.Hint(err))
 }
 
 // clip bounds a text for a report.

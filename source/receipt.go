@@ -141,7 +141,7 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 	head := rs.journal.Head()
 	if cur := rs.secondary(); cur != nil { // relays may have delivered while this host heard no acks
 		if err := rs.custody.Arrived(cur, fork); err != nil {
-			rs.log.Warn("the journal goes on counting entrusted writes that have arrived", "err", err)
+			rs.log.Warn("cannot record that the relays have delivered writes; the journal still counts them as held only by a relay", "err", err)
 		}
 	}
 	if old := rs.last.Load(); old != nil && old.Head == head && old.Fork == (redoubt.Position{Epoch: role.Epoch, LSN: min(fork, head.LSN)}) {
@@ -152,10 +152,10 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 		err = rs.keep(&r)
 	}
 	if err != nil {
-		rs.log.Error("the loss receipt could not be made", "err", err)
+		rs.log.Error("cannot create the loss receipt", "err", err)
 		return
 	}
-	rs.log.Warn("loss receipt", "fork", r.Fork.String(), "head", r.Head.String(), "records", r.Records, "bytes", r.Bytes)
+	rs.log.Warn("created the loss receipt, which lists the writes that the failover lost", "fork", r.Fork.String(), "head", r.Head.String(), "records", r.Records, "bytes", r.Bytes)
 }
 
 // noteGone says that no receipt can be made, unless the old journal has left its own.
@@ -163,9 +163,9 @@ func (rs *receipts) noteGone() {
 	if rs.last.Load() != nil {
 		return
 	}
-	rs.log.Warn("no loss receipt: the journal of before the failover is gone")
+	rs.log.Warn("cannot create a loss receipt: the journal from before the failover no longer exists")
 	if err := rs.keep(&Receipt{Bound: true, Gone: true}); err != nil {
-		rs.log.Error("the loss receipt could not be made", "err", err)
+		rs.log.Error("cannot create the loss receipt", "err", err)
 	}
 }
 
@@ -215,7 +215,7 @@ func (rs *receipts) load() error {
 	r := new(Receipt)
 	if err := json.Unmarshal(b, r); err != nil {
 		return &redoubt.Error{Op: "read loss receipt", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err),
-			Hint: "move the file away; the writes themselves are in the journal or its branch"}
+			Hint: "move the file elsewhere; the lost writes themselves are in the journal or in a branch"}
 	}
 	rs.last.Store(r)
 	return nil

@@ -38,7 +38,7 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 	if f := s.failure(); f == nil {
 		out.Told, err = s.opened().resign(ctx, by, force)
 	} else if out.Unapplied = f.Err; !force {
-		err = refuseRemoval(id, obstacle("it is not served, so its journal may have writes that its images lack (%v)", f.Err), "mend that first; --force deletes the group and leaves its journal")
+		err = refuseRemoval(id, obstacle("the group could not be opened, so its journal may hold writes that its images lack (%v)", f.Err), "fix that problem first, or add --force to delete the group and keep its journal")
 	}
 	if err != nil {
 		return Removed{}, err
@@ -91,21 +91,21 @@ func (g *Group) mayResign(force bool) error {
 	case err != nil:
 		return err
 	case len(branches) > 0:
-		return refuseRemoval(id, obstacle("it has orphan branches, the only copy of writes that a failover lost"), "redoubt branch list names them, redoubt branch drop deletes one")
+		return refuseRemoval(id, obstacle("the group has branches, which are the only copy of writes that a failover lost"), "list the branches with redoubt branch list, and delete them with redoubt branch drop")
 	case frozen:
-		return refuseRemoval(id, obstacle("a freeze is under way"), "try again in a moment")
+		return refuseRemoval(id, obstacle("the group's file systems or applications are frozen right now"), "try again in a moment")
 	case force:
 		return nil
 	case g.authority.Role().Mode != ModeWriter:
-		return refuseRemoval(id, obstacle("it has failed over, and the disks here are not production"), "fail back first; --force gives that up, and what was written here and never replicated is in the images alone")
+		return refuseRemoval(id, obstacle("the group has failed over, so the disks on this host are not the production disks"), "fail back first, or add --force to delete the group without a failback; writes that this host never replicated then remain only in its images")
 	case g.failingOver():
-		return refuseRemoval(id, obstacle("a failover is under way"), "wait for it, or cancel it")
+		return refuseRemoval(id, obstacle("a failover of the group is in progress"), "wait for the failover to finish, or cancel it")
 	case g.disks.Err() != nil:
 		return g.disks.Err()
 	}
 	for _, d := range g.Disks() {
 		if g.exports.server.Clients(d.Name) > 0 {
-			return refuseRemoval(id, obstacle("clients are connected to disk %s", d.Name), "stop them, or unmount it and use redoubt disk detach; --force sends them away")
+			return refuseRemoval(id, obstacle("clients are connected to disk %s", d.Name), "stop the clients, or unmount the disk and run redoubt disk detach; --force disconnects the clients")
 		}
 	}
 	return nil
@@ -125,14 +125,14 @@ func (g *Group) awaitReplication(ctx context.Context) error {
 			return nil
 		}
 		if ctx.Err() != nil || st.Sender == nil || !st.Sender.Connected {
-			return refuseRemoval(st.ID, obstacle("there are unreplicated writes"), "wait until redoubt status shows no lag; with --force the images have them, and no recovery point does")
+			return refuseRemoval(st.ID, obstacle("the group has unreplicated writes"), "wait until redoubt status shows no replication lag; with --force, these writes are kept in the images but are in no recovery point")
 		}
 		_ = uptime.Sleep(ctx, ackPoll)
 	}
 }
 
 func (g *Group) unprotect(ctx context.Context, by string) error {
-	if err := g.authority.onlyWriter("delete group", string(g.cfg.Name), "it has failed over just now"); err != nil {
+	if err := g.authority.onlyWriter("delete group", string(g.cfg.Name), "the group has just failed over"); err != nil {
 		return err
 	}
 	if h := g.authority.held(); h.State == stateUnprotected && h.Ask == nil {
@@ -142,7 +142,7 @@ func (g *Group) unprotect(ctx context.Context, by string) error {
 	if err == nil || errors.Is(err, redoubt.ErrNotFound) || o.State == stateUnprotected {
 		return nil
 	}
-	return refuseRemoval(g.cfg.Name, err, "the secondary has not agreed; --force deletes the group without that")
+	return refuseRemoval(g.cfg.Name, err, "the secondary site has not confirmed the deletion; --force deletes the group without its confirmation")
 }
 
 // closeForGood is close for a group whose sockets no next life takes over.

@@ -78,13 +78,13 @@ func (ro *roster) newNumbers() map[string]redoubt.DiskID {
 }
 
 func (ro *roster) renumberError() error {
-	hint := "restart or reload redoubtd on " + ro.host.Name + ", which renumbers them; their clients must then connect again"
+	hint := "restart or reload redoubtd on " + ro.host.Name + ", which renumbers the disks; their clients must then connect again"
 	if ro.keepsOnlyCopy() {
-		hint = fmt.Sprintf("the disks on %s hold writes that the secondary may lack, and they cannot be saved as a branch. Copy what you need from the disks, then run there: touch %s, and restart or reload redoubtd",
+		hint = fmt.Sprintf("the disks on %s hold writes that the secondary site may lack and that cannot be saved as a branch. Copy the data that you need from the disks, then run on that host: touch %s, and restart or reload redoubtd",
 			ro.host.Name, filepath.Join(ro.folder(), renumberFile))
 	}
 	names := slices.Sorted(maps.Keys(ro.newNumbers()))
-	return &redoubt.Error{Op: "match the disks of group", Object: string(ro.cfg.Name), Err: obstacle("the secondary uses other disk numbers than this host does for %s", strings.Join(names, ", ")), Hint: hint}
+	return &redoubt.Error{Op: "match the disks of group", Object: string(ro.cfg.Name), Err: obstacle("the secondary site and this host use different internal disk numbers for %s", strings.Join(names, ", ")), Hint: hint}
 }
 
 // keepsOnlyCopy reports whether the journal may know of writes that reverse replication would
@@ -119,7 +119,7 @@ func (o *opening) renumber() error {
 	if err := journal.Remove(o.journalDir()); err != nil {
 		return err
 	}
-	o.log.Warn("the disks get the numbers that the secondary uses, and a new journal", "numbers", o.authority.identity().Renumber)
+	o.log.Warn("renumbering the disks to match the secondary site, and creating a new journal", "numbers", o.authority.identity().Renumber)
 	if err := o.authority.changeIdentity((*identity).renumber); err != nil {
 		return err
 	}

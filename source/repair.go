@@ -19,13 +19,13 @@ type Repair struct {
 // repairTries is how often a range is fetched again because a client has just written to it.
 const repairTries = 20
 
-var errWrittenMeanwhile = fmt.Errorf("a client keeps writing to a range that differs: %w", redoubt.ErrUnavailable)
+var errWrittenMeanwhile = fmt.Errorf("a client keeps writing to a range that differs between the sites: %w", redoubt.ErrUnavailable)
 
 // requestRepair does Group.StartRepair.
 func (v *verifier) requestRepair() error {
 	if v.authority.Role().Mode != ModeWriter {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("this host is not the writer: %w", redoubt.ErrState),
-			Hint: "reverse replication repairs the old primary by itself: redoubt reverse " + string(v.cfg.Name) + " --wait"}
+		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("this host is not the group's writer: %w", redoubt.ErrState),
+			Hint: "after a failover, reverse replication repairs this host's disks: run redoubt reverse " + string(v.cfg.Name) + " --wait"}
 	}
 	return v.request(passRepair)
 }
@@ -39,14 +39,14 @@ func (v *verifier) repair(ctx context.Context, c *compare.Client, o compare.Opti
 		return err
 	}
 	if found.ChangedRemotely > 0 {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("%d blocks have changed at the secondary, not here: %w", found.ChangedRemotely, redoubt.ErrState),
-			Hint: "nothing was changed; redoubt resync " + string(v.cfg.Name) + " ships this host's content"}
+		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("%d blocks have changed at the secondary site, not on this host: %w", found.ChangedRemotely, redoubt.ErrState),
+			Hint: "nothing was changed; redoubt resync " + string(v.cfg.Name) + " sends this host's content to the secondary site"}
 	}
 	branch, err := v.branches.saveDiffering(ctx, found.At, differing)
 	if err != nil {
 		return err
 	}
-	v.log.Warn("blocks that differ are rewritten from the secondary", "blocks", found.Differing, "branch", branch)
+	v.log.Warn("overwriting the differing blocks with the secondary site's content", "blocks", found.Differing, "branch", branch)
 	for _, x := range differing {
 		for rest := x.Extent; !rest.Empty(); {
 			x.Extent = redoubt.Extent{Off: rest.Off, Len: min(rest.Len, compare.MaxRead)}
@@ -79,7 +79,7 @@ func (v *verifier) restoreOnce(ctx context.Context, c *compare.Client, o compare
 		return err
 	}
 	if point.At.Epoch != o.Writes.Newest().Epoch {
-		return &redoubt.Error{Op: "repair group", Object: string(o.Group), Err: fmt.Errorf("epoch %d began meanwhile: %w", point.At.Epoch, redoubt.ErrState)}
+		return &redoubt.Error{Op: "repair group", Object: string(o.Group), Err: fmt.Errorf("a new epoch (%d) began during the operation: %w", point.At.Epoch, redoubt.ErrState)}
 	}
 	data, err := c.Read(0, x)
 	if err != nil {

@@ -15,27 +15,27 @@ import (
 // later than this side's asks to write to the group's disks.
 func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (ship.Welcome, ship.Stream, error) {
 	deny := func(err error, hint string) (ship.Welcome, ship.Stream, error) {
-		return ship.Welcome{}, nil, &redoubt.Error{Op: "reverse replicate", Object: string(hello.Group), Err: err, Hint: hint}
+		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(hello.Group), Err: err, Hint: hint}
 	}
 	if !hello.Reverse || peer.Role != pki.RoleTarget {
-		return deny(redoubt.ErrDenied, "a source takes only reverse replication, and only from a master target")
+		return deny(redoubt.ErrDenied, "a protected host accepts only reverse replication, and only from a node of the secondary site")
 	}
 	g, err := h.Group(hello.Group)
 	if err != nil {
 		return ship.Welcome{}, nil, err
 	}
 	if hello.UUID != g.authority.uuid() {
-		return deny(redoubt.ErrInvalid, "the group here has the same name and another identity; nothing was changed")
+		return deny(redoubt.ErrInvalid, "the group on this host has the same name but a different UUID; nothing was changed")
 	}
 	if err := hello.Lineage.Validate(); err != nil {
 		return ship.Welcome{}, nil, err
 	}
 	if hello.Lineage.Current() != hello.Epoch {
-		return deny(redoubt.ErrInvalid, "the epoch is not the lineage's last one")
+		return deny(redoubt.ErrInvalid, "the stream's epoch is not the newest one in its list of epochs")
 	}
 	role := g.authority.Role()
 	if hello.Epoch < role.Epoch || hello.Epoch == role.Epoch && role.Mode == ModeWriter {
-		return ship.Welcome{Fenced: true, Epoch: role.Epoch, Lineage: role.Lineage, Reason: "this side has a later epoch"}, nil, nil
+		return ship.Welcome{Fenced: true, Epoch: role.Epoch, Lineage: role.Lineage, Reason: "the protected host is in a newer epoch"}, nil, nil
 	}
 	if hello.Probe {
 		g.follower().askSoon() // a failback waits for this side to take over
@@ -68,7 +68,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	}
 	role := m.authority.Role()
 	if role.Mode == ModeWriter || hello.Epoch < role.Epoch { // Hello looked before the secondary was asked, which takes time
-		return ship.Welcome{}, nil, &redoubt.Error{Op: "reverse replicate", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("this side is the %s of epoch %d; try again", role.Mode, role.Epoch)}
+		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the protected host is in mode %s in epoch %d; try again", role.Mode, role.Epoch)}
 	}
 	defer func() { m.roster.noteBlocked(err) }()
 	if err := m.matchForReverse(hello.Disks); err != nil {
@@ -79,7 +79,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 		here.trimmed = min(here.trimmed, cur.Acked())
 	}
 	if !role.Unrelated && here.diverged(hello) {
-		m.log.Warn("the writes on this host are not known to be those of production; the disks are compared", "head", here.head.String(), "differs_at", hello.DiffersAt)
+		m.log.Warn("cannot confirm that the writes on this host match the production disks; comparing the disks", "head", here.head.String(), "differs_at", hello.DiffersAt)
 		here.role.Unrelated = true
 		if err := errors.Join(m.receipts.distrust(), m.authority.amend(here.role)); err != nil {
 			return ship.Welcome{}, nil, err
@@ -206,7 +206,7 @@ func (m replica) follow(hello ship.Hello) error {
 func (m replica) mayFollow() error {
 	in, ok, err := loadState[newHistory](m.core, historyKey)
 	if err == nil && ok {
-		err = &redoubt.Error{Op: "reverse replicate", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "this side is about to begin epoch " + in.Epoch.String() + " as the writer; try again"}
+		err = &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the protected host is about to start epoch " + in.Epoch.String() + " as the writer; try again"}
 	}
 	return err
 }

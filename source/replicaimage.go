@@ -23,7 +23,7 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 		return nil, &redoubt.Error{Op: "compare group", Object: string(a.Group), Err: err, Hint: hint}
 	}
 	if peer.Role != pki.RoleTarget {
-		return deny(redoubt.ErrDenied, "only a master target compares the disks of a source")
+		return deny(redoubt.ErrDenied, "only a node of the secondary site may compare a protected host's disks")
 	}
 	if err := f.h.Belongs(ctx, peer.Name); err != nil {
 		return nil, err
@@ -33,10 +33,10 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 		return nil, err
 	}
 	if a.UUID != g.authority.uuid() {
-		return deny(fmt.Errorf("it has another identity here: %w", redoubt.ErrInvalid), "")
+		return deny(fmt.Errorf("the group has a different UUID on the protected host: %w", redoubt.ErrInvalid), "")
 	}
 	if g.authority.Role().Mode == ModeWriter {
-		return deny(redoubt.ErrState, "this host is the writer: it compares its disks itself")
+		return deny(redoubt.ErrState, "the protected host is the group's writer, so it runs comparisons itself")
 	}
 	at := g.journal.Head()
 	// A proof is about the images, so they must have taken what the journal has.
@@ -56,7 +56,7 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 func (g *Group) imagesInPlace() error {
 	if problems := g.ImageProblems(); len(problems) > 0 {
 		p := problems[0]
-		return &redoubt.Error{Op: "prove the disks of group", Object: string(g.cfg.Name), Err: fmt.Errorf("%s: %w", p.Text, redoubt.ErrFailed), Hint: p.Hint}
+		return &redoubt.Error{Op: "verify the disks of group", Object: string(g.cfg.Name), Err: fmt.Errorf("%s: %w", p.Text, redoubt.ErrFailed), Hint: p.Hint}
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ type resyncState struct {
 // writes go on, and nothing of the journal is worth keeping.
 func (m writer) awaitResync(ctx context.Context, w ship.Welcome) {
 	if w.Lost != "" && !w.Seeding {
-		m.log.Error("the secondary takes nothing from this host", "why", w.Lost, "hint", "redoubt resync "+string(m.cfg.Name))
+		m.log.Error("replication has stopped: the secondary site requires a resynchronisation", "why", w.Lost, "hint", "at the secondary site, run redoubt resync "+string(m.cfg.Name))
 	}
 	for err := error(nil); ctx.Err() == nil; w, err = m.contact.ask(ctx) {
 		switch {
@@ -33,14 +33,14 @@ func (m writer) awaitResync(ctx context.Context, w ship.Welcome) {
 			if err := m.resynchronise(ctx, w); err == nil {
 				return
 			} else {
-				m.complain("the resynchronisation could not begin", "err", err, "hint", redoubt.Hint(err))
+				m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
 			}
 		default:
 			if m.contact.keepWelcome(w); w.Lost == "" {
 				return
 			}
 			if err := m.forgetRecords(); err != nil {
-				m.complain("the journal keeps what is not shipped any more", "err", err)
+				m.complain("cannot free the journal records that will not be replicated", "err", err)
 			}
 		}
 		_ = uptime.Sleep(ctx, m.cfg.PollInterval)
@@ -68,10 +68,10 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)
 	if err := w.Lineage.Validate(); err != nil || !ok || f.Parent != w.Compare.Epoch || f.At != w.Compare.LSN {
-		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("epoch %d does not begin at %s: %w", w.Epoch, w.Compare, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("the secondary site's epoch %d does not begin at position %s: %w", w.Epoch, w.Compare, redoubt.ErrInvalid)}
 	}
 	if e := m.authority.Role().Epoch; w.Epoch <= e { // it came later than the answer
-		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("epoch %d is not later than %d: %w", w.Epoch, e, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("the secondary site's epoch %d is not later than this host's epoch %d: %w", w.Epoch, e, redoubt.ErrInvalid)}
 	}
 	if w.UUID != "" && w.UUID != m.authority.uuid() {
 		if err := m.authority.adoptIdentity(w.UUID); err != nil {
@@ -105,7 +105,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	}
 	m.authority.publish(role)
 	m.exports.reopen()
-	m.log.Warn("the disks are compared with the secondary, and what differs is shipped", "epoch", r.Epoch, "from", r.Base.String())
+	m.log.Warn("resynchronising: comparing the disks with the secondary site and sending the blocks that differ", "epoch", r.Epoch, "from", r.Base.String())
 	return nil
 }
 

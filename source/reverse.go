@@ -60,12 +60,12 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 	g.authority.step.Lock()
 	defer g.authority.step.Unlock()
 	if g.reverse.Load() != r {
-		return &redoubt.Error{Op: "begin reverse replication", Object: string(g.cfg.Name), Err: redoubt.ErrFenced}
+		return &redoubt.Error{Op: "begin reverse replication of group", Object: string(g.cfg.Name), Err: redoubt.ErrFenced}
 	}
 	if !r.start.resync {
 		if want := g.journal.Head().LSN + 1; start != want {
-			return &redoubt.Error{Op: "begin reverse replication", Object: string(g.cfg.Name), Err: redoubt.ErrGap,
-				Hint: fmt.Sprintf("this side goes on at LSN %d, the stream at %d", want, start)}
+			return &redoubt.Error{Op: "begin reverse replication of group", Object: string(g.cfg.Name), Err: redoubt.ErrGap,
+				Hint: fmt.Sprintf("the protected host expects LSN %d next, but the stream starts at %d", want, start)}
 		}
 		// A crash may have come before the last records were released. If they fill the journal,
 		// no later record could come and release them.
@@ -117,7 +117,7 @@ func (r *reverse) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ended {
-		done(redoubt.Position{}, &redoubt.Error{Op: "take reverse replication", Object: string(d.Group), Err: redoubt.ErrFenced})
+		done(redoubt.Position{}, &redoubt.Error{Op: "receive reverse replication of group", Object: string(d.Group), Err: redoubt.ErrFenced})
 		return
 	}
 	ws, err := d.Writes()
@@ -160,7 +160,7 @@ func (r *reverse) replicate(ws []redoubt.Write) error {
 func (r *reverse) noteBaseline(at redoubt.LSN) error {
 	ok, err := r.group.authority.noteWhole(r.epoch, at)
 	if err == nil && !ok {
-		err = &redoubt.Error{Op: "take reverse replication", Object: string(r.group.cfg.Name), Err: redoubt.ErrFenced}
+		err = &redoubt.Error{Op: "receive reverse replication of group", Object: string(r.group.cfg.Name), Err: redoubt.ErrFenced}
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func loadRole(j *journal.Journal) (Role, error) {
 	}
 	var r Role
 	if err := json.Unmarshal(b, &r); err != nil {
-		return Role{}, &redoubt.Error{Op: "read role", Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+		return Role{}, &redoubt.Error{Op: "read the group's role from the journal", Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	return r, r.Lineage.Validate()
 }

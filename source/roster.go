@@ -41,7 +41,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 		return d, &redoubt.Error{Op: "remove disk", Object: name, Err: err, Hint: hint}
 	}
 	if !ok {
-		return fail(redoubt.ErrNotFound, "`redoubt disk list` names the disks")
+		return fail(redoubt.ErrNotFound, "run `redoubt disk list` to see the disks")
 	}
 	joining, follows := slices.Contains(id.Joining, d.ID), ro.authority.Role().Mode != ModeWriter
 	w := ro.contact.heard().welcome
@@ -53,15 +53,15 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	switch {
 	case follows && unknown && len(id.Disks) > 1:
 	case follows:
-		return d, ro.authority.onlyWriter("remove disk", name, "remove it when the group is back here")
+		return d, ro.authority.onlyWriter("remove disk", name, "remove the disk after the group has failed back to this host")
 	case stopped || job:
-		return fail(fmt.Errorf("a failover is under way: %w", redoubt.ErrState), "wait for it, or cancel it")
+		return fail(fmt.Errorf("a failover of the group is in progress: %w", redoubt.ErrState), "wait for the failover to finish, or cancel it")
 	case ro.secondary() == nil:
-		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "protect it first, or its points would keep the disk for ever: redoubt group protect "+string(ro.cfg.Name))
+		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "protect the group first, or its recovery points would keep the disk for ever: redoubt group protect "+string(ro.cfg.Name))
 	case !joining && (gap || !copied):
-		return fail(fmt.Errorf("the disks are being copied to the secondary: %w", redoubt.ErrState), "wait until the group is Protected")
+		return fail(fmt.Errorf("the disks are being copied to the secondary site: %w", redoubt.ErrState), "wait until the group's state is Protected")
 	case !joining && len(ro.authority.identity().members()) == 1:
-		return fail(fmt.Errorf("it is the group's last disk: %w", redoubt.ErrState), "to end the protection: redoubt group unprotect "+string(ro.cfg.Name))
+		return fail(fmt.Errorf("the disk is the group's last disk: %w", redoubt.ErrState), "to end the group's protection, run redoubt group unprotect "+string(ro.cfg.Name))
 	}
 	v, _ := ro.disks.Volume(name)
 	if err := ro.exports.server.Remove(name); err != nil {
@@ -73,10 +73,10 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	}
 	crashpoint.Here("source.remove.closed")
 	if err := ro.authority.changeIdentity(func(id *identity) { id.remove(d) }); err != nil {
-		return fail(err, "the disk is not served any more; restart redoubtd, and remove it again")
+		return fail(err, "the disk is no longer served; restart redoubtd, and remove the disk again")
 	}
 	crashpoint.Here("source.remove.durable")
-	ro.log.Warn("disk removed", "disk", name, "hint", "if the configuration names it, take it out")
+	ro.log.Warn("disk removed", "disk", name, "hint", "if the configuration still lists the disk, remove it there too")
 	if follows {
 		return d, nil
 	}
@@ -118,12 +118,12 @@ func (ro *roster) learn(w ship.Welcome) {
 		}
 	})
 	if err != nil {
-		ro.log.Warn("what the secondary knows of the disks could not be stored", "err", err)
+		ro.log.Warn("cannot store the secondary site's list of the group's disks", "err", err)
 		return
 	}
 	for _, d := range now.Disks {
 		if slices.Contains(now.Joining, d.ID) && there(d.ID) {
-			ro.log.Info("disk added: points have it from here on", "disk", d.Name)
+			ro.log.Info("disk added: new recovery points include it", "disk", d.Name)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func (ro *roster) run(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil && time.Since(complained) > complainEvery {
 			complained = time.Now()
-			ro.log.Warn("a disk is added or removed later", "err", err, "hint", redoubt.Hint(err))
+			ro.log.Warn("cannot finish adding or removing a disk; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 		_ = uptime.Sleep(ctx, settlePoll)
 	}
@@ -185,12 +185,12 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 	for _, d := range lacks {
 		names = append(names, "disk "+d.Name)
 		if _, taken := id.disk(d.Name); taken {
-			steps = append(steps, fmt.Sprintf("remove the disk of that name first, which this history does not have: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
+			steps = append(steps, fmt.Sprintf("first remove the different disk of the same name, which the failover's recovery point does not have: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
 		}
-		steps = append(steps, fmt.Sprintf("name disk %s in the configuration, with an image of %d bytes", d.Name, d.Size))
+		steps = append(steps, fmt.Sprintf("add disk %s to the configuration, with an image of %d bytes", d.Name, d.Size))
 	}
-	return &redoubt.Error{Op: "reverse replicate", Object: string(ro.cfg.Name),
-		Err: obstacle("the point that was failed over to has %s, which this host does not have", strings.Join(names, " and ")),
-		Hint: fmt.Sprintf("on %s: %s; then restart redoubtd. For a group that a command made, use redoubt disk add instead. The content of an added image will be overwritten",
+	return &redoubt.Error{Op: "start reverse replication of group", Object: string(ro.cfg.Name),
+		Err: obstacle("the failover's recovery point has %s, which this host does not have", strings.Join(names, " and ")),
+		Hint: fmt.Sprintf("on %s: %s; then restart redoubtd. If the group was created by a command and not in the configuration file, use redoubt disk add instead. The content of an added image will be overwritten",
 			ro.host.Name, strings.Join(steps, "; "))}
 }

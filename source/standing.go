@@ -41,7 +41,7 @@ func (a *authority) openRole() (err error) {
 		return err
 	}
 	a.role.Unrelated = true
-	a.log.Warn("the group had to take no writes when its journal was lost, and takes none now", "why", why.Reason, "epoch", why.By.Current())
+	a.log.Warn("the journal was lost while the group was read-only on this host; staying read-only", "why", why.Reason, "epoch", why.By.Current())
 	return a.role.save(a.journal)
 }
 
@@ -210,6 +210,6 @@ func (a *authority) noteBar(why *barred) {
 		return
 	}
 	if err := a.changeIdentity(func(id *identity) { id.Barred = why }); err != nil {
-		a.log.Error("group.json does not know whether the disks take writes", "err", err, "hint", "if the journal is lost before the next start, keep clients away")
+		a.log.Error("cannot record in group.json whether the disks accept writes", "err", err, "hint", "if the journal is lost before redoubtd next starts, do not let clients write to the disks")
 	}
 }

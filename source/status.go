@@ -115,11 +115,11 @@ func (g *Group) Status() Status {
 	case g.disks.Err() != nil:
 		s.Err = g.disks.Err()
 	case s.Journal.NoSpace != nil:
-		hint := "writes wait and then fail; free space on the journal's file system: nothing is lost, and writes go on by themselves"
+		hint := "writes wait and then fail. Free up space on the journal's file system: no data is lost, and writes then resume automatically"
 		if g.settings().Track {
-			hint = "what is not shipped is given up, and caught up later, so that writes go on; free space on the journal's file system, or make journal.max fit"
+			hint = "so that writes can continue, unreplicated writes are dropped from the journal and their blocks are sent later; free up space on the journal's file system, or lower journal.max to fit"
 		}
-		s.Err = &redoubt.Error{Op: "grow journal of", Object: string(s.ID), Err: s.Journal.NoSpace, Hint: hint}
+		s.Err = &redoubt.Error{Op: "grow the journal of group", Object: string(s.ID), Err: s.Journal.NoSpace, Hint: hint}
 	}
 	s.Stopped = g.stopper.status()
 	s.Bookmarks = g.bookmarks.counted()

@@ -72,7 +72,7 @@ func (sp *stopper) thaw() {
 		return
 	}
 	if r := thaw(); r.Err != nil {
-		sp.log.Error("not everything could be thawed", "err", r.Err, "hint", redoubt.Hint(r.Err))
+		sp.log.Error("cannot thaw all frozen file systems and applications", "err", r.Err, "hint", redoubt.Hint(r.Err))
 	}
 }
 
@@ -81,7 +81,7 @@ func (sp *stopper) stopClients(s stopped) error {
 	sp.authority.step.Lock()
 	defer sp.authority.step.Unlock()
 	if r := sp.authority.Role(); r.Mode != ModeWriter || r.Epoch != s.Epoch {
-		return &redoubt.Error{Op: "stop writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "this host is not the group's writer any more"}
+		return &redoubt.Error{Op: "stop writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "this host is no longer the group's writer"}
 	}
 	s.At = sp.host.Now().UnixNano()
 	sp.disks.SetReadOnly(sp.authority.stopError(s.Job))
@@ -99,7 +99,7 @@ func (sp *stopper) stopClients(s stopped) error {
 		return err
 	}
 	crashpoint.Here("source.stop.durable")
-	sp.log.Warn("planned failover: the disks take no writes", "job", s.Job, "head", s.Head, "limit", time.Duration(s.Limit))
+	sp.log.Warn("planned failover: the disks are now read-only", "job", s.Job, "head", s.Head, "limit", time.Duration(s.Limit))
 	return nil
 }
 
@@ -154,7 +154,7 @@ func (sp *stopper) release(job uint64, forced bool) error {
 	defer sp.authority.step.Unlock()
 	s, ok := sp.authority.stopped()
 	if !ok || s.Job != job {
-		return &redoubt.Error{Op: "resume writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "they are not stopped for this job"}
+		return &redoubt.Error{Op: "resume writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "writes are not stopped for this job"}
 	}
 	n := stopped{Forced: s.Forced}
 	if forced {
@@ -165,7 +165,7 @@ func (sp *stopper) release(job uint64, forced bool) error {
 	}
 	crashpoint.Here("source.resume.durable")
 	sp.disks.SetReadOnly(sp.authority.mayWrite())
-	sp.log.Warn("the planned failover came to nothing: writes go on", "job", job, "stopped_for", time.Duration(sp.heldFor(s)), "forced", forced)
+	sp.log.Warn("the planned failover did not complete: the disks accept writes again", "job", job, "stopped_for", time.Duration(sp.heldFor(s)), "forced", forced)
 	return nil
 }
 
@@ -173,7 +173,7 @@ func (sp *stopper) release(job uint64, forced bool) error {
 func (sp *stopper) force() (job uint64, err error) {
 	s, ok := sp.authority.stopped()
 	if !ok {
-		return 0, &redoubt.Error{Op: "force writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "its writers are not stopped by a planned failover"}
+		return 0, &redoubt.Error{Op: "force writes to resume on group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "no planned failover has stopped writes to this group"}
 	}
 	if err := sp.resume(s.Job, true); err != nil {
 		return 0, err

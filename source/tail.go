@@ -40,8 +40,8 @@ func (r *reverse) keepTail(role Role) (string, error) {
 	if err := save(); errors.Is(err, errNothingDiffers) {
 		return "", nil
 	} else if err != nil {
-		return "", &redoubt.Error{Op: "keep the lost writes as branch", Object: dir, Err: err,
-			Hint: "nothing is overwritten, and it is tried again. To go on without these writes, " + g.branches.howToWaive()}
+		return "", &redoubt.Error{Op: "save the lost writes as branch", Object: dir, Err: err,
+			Hint: "nothing was overwritten, and saving is retried automatically. To continue without these writes, " + g.branches.howToWaive()}
 	}
 	return dir, nil
 }
@@ -133,11 +133,11 @@ func (r *reverse) withPoint(ctx context.Context, at redoubt.Position, fn func(*c
 	return fn(d)
 }
 
-var errNothingDiffers = errors.New("the disks equal the point")
+var errNothingDiffers = errors.New("the disks are identical to the recovery point")
 
 // saveDiffering makes a branch of the blocks whose hashes differ from a point's.
 func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Position) error {
-	r.group.log.Warn("the disks are compared, to keep the lost writes as a branch", "point", at.String())
+	r.group.log.Warn("comparing the disks with the failover's recovery point, to save the lost writes as a branch", "point", at.String())
 	changed, differs := map[redoubt.DiskID][]redoubt.Extent{}, false
 	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
 		for _, d := range r.shared() {

@@ -78,7 +78,7 @@ func (m writer) takeOver(w ship.Welcome) error {
 	}
 	m.lease.begin()
 	m.exports.reopen()
-	m.log.Info("took over as the writer", "epoch", w.Epoch, "head", m.journal.Head())
+	m.log.Info("this host is now the group's writer", "epoch", w.Epoch, "head", m.journal.Head())
 	return nil
 }
 
@@ -103,13 +103,13 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)
 	if !ok || w.Epoch <= m.authority.Role().Epoch {
-		return &redoubt.Error{Op: "protect again", Object: string(m.cfg.Name), Err: redoubt.ErrInvalid, Hint: "the secondary's lineage does not hold its epoch"}
+		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrInvalid, Hint: "the epoch that the secondary site reported is missing from its list of epochs, or is not newer than this host's"}
 	}
 	in := newHistory{Epoch: w.Epoch, At: f.At, Lineage: w.Lineage}
 	if w.Hold != nil {
 		in.Hold = *w.Hold
 	} else if err := m.matchForResync(w); err != nil { // the secondary refuses the stream then, and says why
-		m.log.Warn("the disks do not match those at the secondary", "err", err)
+		m.log.Warn("the disks on this host do not match those at the secondary site", "err", err)
 	}
 	return m.decide(in)
 }
@@ -130,7 +130,7 @@ func (m writer) protectUnknown() error {
 // decide makes in durable and ends the mode. The caller holds step.
 func (m writer) decide(in newHistory) error {
 	if r := m.authority.Role(); !r.Whole(m.journal.Head().LSN) {
-		return &redoubt.Error{Op: "protect again", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the disks here hold an unfinished copy: a mixture is not protected"}
+		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the disks on this host hold an unfinished copy, and such inconsistent disks cannot be protected"}
 	}
 	if err := m.putState(historyKey, in); err != nil {
 		return err
@@ -189,6 +189,6 @@ func (m writer) beginHistory(in newHistory) error {
 	}
 	m.authority.publish(r)
 	m.exports.reopen()
-	m.log.Info("the writer of a new history", "epoch", in.Epoch, "after", in.At, "hold", in.Hold.State)
+	m.log.Info("restarted the group's protection in a new epoch, with this host as the writer", "epoch", in.Epoch, "after", in.At, "hold", in.Hold.State)
 	return nil
 }

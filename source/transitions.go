@@ -11,14 +11,14 @@ type event string
 
 const (
 	// evFenced: the catalog has a later epoch, and another host writes it.
-	evFenced event = "a later epoch has another writer"
+	evFenced event = "a newer epoch has another writer"
 	// evRepeated: the lineage went on after the fence, because another recovery point was
 	// failed over to.
 	evRepeated event = "the failover was repeated"
 	// evCopied: reverse replication begins with a copy of what differs.
 	evCopied event = "reverse replication begins with a copy"
 	// evFollows: reverse replication goes on from the last write of this side.
-	evFollows event = "reverse replication goes on from here"
+	evFollows event = "reverse replication continues from this host's last write"
 	// evTakesOver: the catalog names this host, whose journal has all that the new epoch
 	// begins with: after a failback, or a failover that was cancelled. See Role.takeover.
 	evTakesOver event = "this host takes over"
@@ -52,7 +52,7 @@ type cause struct {
 func (r Role) after(e event, c cause) (Role, error) {
 	mode, ok := transitions[e][r.Mode]
 	if !ok {
-		return r, &redoubt.Error{Op: "change role", Err: fmt.Errorf("%s, and this host is the %s of epoch %d: %w", e, r.Mode, r.Epoch, redoubt.ErrState), Hint: "try again"}
+		return r, &redoubt.Error{Op: "change the group's mode", Err: fmt.Errorf("the event \"%s\" is not allowed while this host is in mode %s in epoch %d: %w", e, r.Mode, r.Epoch, redoubt.ErrState), Hint: "try again"}
 	}
 	next := Role{Mode: mode, Epoch: c.epoch, Lineage: c.lineage, Branch: r.Branch}
 	switch e {
@@ -85,28 +85,28 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 	newest, _ := l.Find(l.Current())
 	switch {
 	case l.Current() <= r.Epoch:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("epoch %d is not later than %d", l.Current(), r.Epoch)}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("the secondary site's epoch %d is not later than this host's epoch %d", l.Current(), r.Epoch)}
 	case r.Unrelated:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrState,
-			Hint: "the journal here is a new one or belongs to another history, and what the disks hold is not known. If they are right: redoubt resync; else fail over again, commit, and come back by redoubt reverse"}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrState,
+			Hint: "this host's journal is new or belongs to another history, so the content of the disks is unknown. If the disks hold the right data, run redoubt resync; otherwise fail over again, commit, and run redoubt reverse"}
 	case !ok:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced,
-			Hint: fmt.Sprintf("epoch %d of this side is on no path to epoch %d; reverse replicate first", r.Epoch, l.Current())}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrFenced,
+			Hint: fmt.Sprintf("this host's epoch %d is not an ancestor of epoch %d; run reverse replication first", r.Epoch, l.Current())}
 	case newest.At != at:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrFenced, Hint: "another writer was active meanwhile; fail over again and reverse replicate"}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrFenced, Hint: "another writer was active in the meantime; fail over again and run reverse replication"}
 	case at == head && r.Whole(head):
 		return nil
 	case r.Replaced && r.Mode != ModeWriter:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrState,
-			Hint: "an image here is another file than before, and what it holds is not known: fail over again, commit, and come back by redoubt reverse, which compares it"}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrState,
+			Hint: "an image on this host was replaced, so its content is unknown: fail over again, commit, and run redoubt reverse, which compares the image"}
 	case !r.Whole(head):
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrState, Hint: "the copy from the secondary is not complete; reverse replicate again"}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrState, Hint: "the copy from the secondary site is not complete; run reverse replication again"}
 	case at > head:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrGap,
-			Hint: fmt.Sprintf("this side ends at LSN %d and the new epoch begins after %d; reverse replicate again", head, at)}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrGap,
+			Hint: fmt.Sprintf("this host's writes end at LSN %d, but the new epoch begins after LSN %d; run reverse replication again", head, at)}
 	case r.Mode == ModeReplica || tail > at+1:
-		return &redoubt.Error{Op: "take over", Err: redoubt.ErrGap,
-			Hint: fmt.Sprintf("the writes %d to %d of this side are not part of the new epoch; reverse replicate first", at+1, head)}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrGap,
+			Hint: fmt.Sprintf("this host's writes %d to %d are not part of the new epoch; run reverse replication first", at+1, head)}
 	}
 	return nil
 }

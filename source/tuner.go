@@ -136,7 +136,7 @@ func (t *tuner) tune() {
 	c := t.plan(t.wanted)
 	c.setHooks()
 	if err := c.setPort(t.exports.moveTCP); err != nil {
-		t.complain("the disks are not served where nbd.listen says", "err", err, "hint", redoubt.Hint(err))
+		t.complain("cannot serve the disks at the address in nbd.listen", "err", err, "hint", redoubt.Hint(err))
 	}
 	t.journal.SetMaxBytes(c.next.JournalMax)
 	t.disks.SetLimits(c.next.MemoryLimit, c.next.fullWait())
@@ -152,7 +152,7 @@ func (t *tuner) tune() {
 		return
 	}
 	if err := t.putState(keptKey, c.kept); err != nil {
-		t.complain("the next start will not know which settings were put off", "err", err)
+		t.complain("cannot record which settings are postponed, so the next start may apply them", "err", err)
 		return
 	}
 	t.kept = c.kept
@@ -177,7 +177,7 @@ func obstacle(format string, args ...any) error {
 }
 
 func (c *change) checkLayout() {
-	fixed := obstacle("it was fixed when the journal was made")
+	fixed := obstacle("this setting cannot be changed after the journal is created")
 	if c.next.JournalDir != c.now.JournalDir {
 		c.next.JournalDir = c.now.JournalDir
 		c.putOff("journal.dir", c.journalDir(), fixed)
@@ -199,9 +199,9 @@ func (c *change) checkRoom() {
 			err = roomFor(c.journalDir(), want)
 		}
 	case want < 4*st.SegmentSize:
-		err = obstacle("the journal needs four of its segments of %d MiB", st.SegmentSize>>20)
+		err = obstacle("the journal must be large enough for four segments of %d MiB", st.SegmentSize>>20)
 	case st.UsedBytes+wantedRoom(st, want) > want:
-		err = obstacle("the journal holds %d MiB at present, and would be full", st.UsedBytes>>20)
+		err = obstacle("the journal currently holds %d MiB, and would be full", st.UsedBytes>>20)
 	}
 	if err != nil {
 		c.next.JournalMax, c.kept.JournalMax = st.MaxBytes, st.MaxBytes
@@ -215,7 +215,7 @@ func (c *change) checkRoom() {
 	}
 	if _, gap := c.journal.Gap(); gap && c.now.Track && !c.next.Track && !c.safeAtRelay() {
 		c.next.Track, c.kept.Track = true, true
-		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed: writes would fail until the secondary has caught up"))
+		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed, so writes would fail until the secondary site has caught up"))
 	}
 }
 
@@ -238,7 +238,7 @@ func roomFor(dir string, size int64) error {
 		dir = filepath.Dir(dir)
 	}
 	if free := int64(on.Bavail) * int64(on.Bsize); size > free-free/10 {
-		return obstacle("%d MiB more would be reserved, and the file system of %s has %d MiB free", size>>20, dir, free>>20)
+		return obstacle("preallocation needs %d MiB more, and the file system of %s has only %d MiB free", size>>20, dir, free>>20)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (c *change) checkRedundancy() {
 	if c.shipped() == 0 && c.contact.heard().welcome == nil || c.next.K == c.now.K && c.next.M == c.now.M {
 		return
 	}
-	fixed := obstacle("it was fixed when the group first met the secondary")
+	fixed := obstacle("redundancy cannot be changed after the group has first connected to the secondary site")
 	if c.next.K != c.now.K {
 		c.putOff("redundancy.data", c.now.K, fixed)
 	}
@@ -263,7 +263,7 @@ func (c *change) checkLease() {
 		return
 	}
 	c.next.Lease, c.kept.Lease, c.kept.OldLease = c.now.Lease, c.now.Lease, true
-	c.putOff("lease", c.now.Lease, obstacle("the secondary does not answer, so the disks would turn read-only"))
+	c.putOff("lease", c.now.Lease, obstacle("the secondary site is not responding, so the disks would become read-only"))
 }
 
 // inContact reports whether the secondary answers at present.
@@ -279,7 +279,7 @@ func (c *change) checkScripts() {
 	// After a crash the scripts that have frozen are looked for in the configured folder.
 	if _, frozen := c.bookmarks.freezer.Frozen(); frozen && next.Scripts != now.Scripts {
 		next.Scripts = now.Scripts
-		c.putOff("hooks.scripts", now.Scripts, obstacle("a freeze is under way"))
+		c.putOff("hooks.scripts", now.Scripts, obstacle("the group's file systems or applications are frozen right now"))
 	}
 }
 
@@ -297,7 +297,7 @@ func (c *GroupConfig) lacksClients() bool { return c.Listen != "" && len(c.Clien
 func (c *change) checkClients(kept string) {
 	if had := cmp.Or(strings.Join(c.now.Clients, ","), kept); had != "" && c.next.lacksClients() {
 		c.next.Clients, c.kept.Clients = strings.Split(had, ","), had
-		c.putOff("nbd.clients", had, obstacle("the port would be without TLS; set nbd.listen to nothing to close it, or nbd.clients to open it"))
+		c.putOff("nbd.clients", had, obstacle("the NBD port would be left without TLS; set nbd.listen to an empty value to close the port, or set nbd.clients to an empty value to serve it without TLS"))
 	}
 }
 

@@ -186,7 +186,7 @@ func (v *verifier) close() {
 		return
 	}
 	if err := v.digests.Save(v.stamp()); err != nil {
-		v.log.Warn("cannot save the chunk digests; the next proof will read all data", "err", err)
+		v.log.Warn("cannot save the disks' checksums; the next verification will read all data", "err", err)
 	}
 }
 
@@ -208,7 +208,7 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 // suspect records that the disks may have been changed behind the daemon's back. Health shows the
 // cause at both sites until a pass has read all data again.
 func (v *verifier) suspect(cause string) error {
-	v.log.Warn("the disks may differ from the secondary and will be verified", "cause", cause)
+	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
 	return v.distrust(true, cause)
 }
 
@@ -277,13 +277,13 @@ func (v *verifier) cannotCompare() error {
 	_, _, copied := v.copy.Progress()
 	switch r := v.authority.Role(); {
 	case v.host.DialCompare == nil:
-		hint = "this host cannot reach the secondary for it"
+		hint = "this host has no connection to the secondary site for verification"
 	case r.Mode == ModeFenced:
-		hint = "another host is the writer; reverse replicate first"
+		hint = "this host is not the group's writer; start reverse replication first"
 	case !r.Whole(v.journal.Head().LSN):
-		hint = "the copy from the secondary is not complete"
+		hint = "the copy from the secondary site is not complete"
 	case r.Mode == ModeWriter && !copied:
-		hint = "the copy to the secondary is not complete"
+		hint = "the copy to the secondary site is not complete"
 	default:
 		return nil
 	}
@@ -304,7 +304,7 @@ func (v *verifier) request(kind passKind) error {
 	if p := v.state.Pass; p != nil && p.Kind == kind {
 		return nil
 	} else if p != nil && p.Kind == passRepair {
-		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("a repair is running: %w", redoubt.ErrState), Hint: "it ends with a verification"}
+		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("a repair of the group is running: %w", redoubt.ErrState), Hint: "wait for the repair, which ends with a verification"}
 	}
 	if err := v.beginLocked(kind, epoch); err != nil {
 		return err
@@ -335,7 +335,7 @@ func (v *verifier) stop() {
 func (v *verifier) abandonLocked(cause error) {
 	if v.state.Pass.Kind.requested() {
 		v.st.Err = cause
-		v.log.Error("the comparison with the secondary failed", "err", cause, "hint", redoubt.Hint(cause))
+		v.log.Error("the comparison with the secondary site failed", "err", cause, "hint", redoubt.Hint(cause))
 	}
 	if err := v.changeLocked((*verifyState).dropPass); err != nil {
 		v.state.dropPass() // the next start runs it again, which does no harm

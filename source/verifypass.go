@@ -44,7 +44,7 @@ const (
 )
 
 // errDisksChanged marks an attempt during which a disk joined, left or grew.
-var errDisksChanged = errors.New("the group's disks changed meanwhile")
+var errDisksChanged = errors.New("a disk was added, removed or resized during the verification")
 
 // pass is one comparison of all disks. Only Next and Found change, under verifier.mu.
 type pass struct {
@@ -172,8 +172,8 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 		return 0, err
 	case part.Differing == 0 && v.leavesDoubt(part):
 		return 0, &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name),
-			Err:  fmt.Errorf("%d blocks that may differ were written to and cannot be compared yet: %w", part.Unsettled, redoubt.ErrState),
-			Hint: "the secondary must receive these writes first: resume replication or wait until it has caught up, and try again"}
+			Err:  fmt.Errorf("%d blocks that may differ were written to during the verification, and cannot be compared yet: %w", part.Unsettled, redoubt.ErrState),
+			Hint: "the secondary site must receive these writes first: resume replication or wait until it has caught up, and try again"}
 	case part.Done:
 		return 0, v.finish(a, c, addPart(p, part.Record), part.Behind && p.Kind.requested())
 	case part.Differing > 0: // the rest should not take days
@@ -265,15 +265,15 @@ func addPart(p *pass, r compare.Record) compare.Record {
 func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again bool) error {
 	p := a.pass
 	if role := v.authority.Role(); role.Epoch != p.Epoch || role.Mode == ModeFenced {
-		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("another writer took over meanwhile: %w", redoubt.ErrState)}
+		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("another writer took over during the verification: %w", redoubt.ErrState)}
 	}
 	if err := c.Report(r); err != nil {
 		return err
 	}
 	if r.Differing > 0 {
-		v.log.Error("the disks differ from what the secondary has", "position", r.At.String(), "blocks", r.Differing, "of", r.Blocks)
+		v.log.Error("the disks differ from the secondary site's copy", "position", r.At.String(), "blocks", r.Differing, "of", r.Blocks)
 	} else {
-		v.log.Info("the disks are what the secondary has", "position", r.At.String(), "blocks", r.Blocks, "unsettled", r.Unsettled, "root", r.Root.String())
+		v.log.Info("verification passed: the disks are what the secondary site has stored", "position", r.At.String(), "blocks", r.Blocks, "unsettled", r.Unsettled, "root", r.Root.String())
 	}
 	v.digests.Complete(v.authority.identity().members())
 	if r.Differing == 0 && r.Unsettled == 0 {

@@ -106,7 +106,7 @@ func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
 		return nil, verifyIdle
 	}
 	if p := v.state.Pass; p != nil && p.Epoch != role.Epoch {
-		v.abandonLocked(&redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("epoch %d began meanwhile: %w", role.Epoch, redoubt.ErrState), Hint: "verify again"})
+		v.abandonLocked(&redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("a new epoch (%d) began during the operation: %w", role.Epoch, redoubt.ErrState), Hint: "run redoubt verify again"})
 	}
 	if p := v.state.Pass; p != nil && p.Kind.requested() {
 		if obstacle == nil {
@@ -173,11 +173,11 @@ func (v *verifier) noteFailure(p *pass, err error, failures int) time.Duration {
 		v.abandonLocked(err)
 		return 0
 	case p.Kind.requested():
-		v.log.Warn("the comparison with the secondary begins again", "err", err, "hint", redoubt.Hint(err))
+		v.log.Warn("restarting the comparison with the secondary site after an error", "err", err, "hint", redoubt.Hint(err))
 		return retryAfter
 	}
 	if v.st.Obstacle = err; failures >= requestTries {
-		v.complain("verification cannot continue and will be tried again", "err", err, "hint", redoubt.Hint(err))
+		v.complain("verification cannot continue; will retry", "err", err, "hint", redoubt.Hint(err))
 	}
 	return min(maxVerifyRetry, 250*time.Millisecond<<min(failures, 10))
 }

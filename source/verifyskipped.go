@@ -56,7 +56,7 @@ func (v *verifier) compareSkipped(ctx context.Context, c *compare.Client, o comp
 	v.mu.Unlock()
 	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
 	if err == nil && part.Differing > 0 {
-		err = v.suspect(fmt.Sprintf("%d blocks of 4 KiB that verification had skipped differ", part.Differing))
+		err = v.suspect(fmt.Sprintf("%d blocks of 4 KiB that verification had skipped earlier differ between the sites", part.Differing))
 	}
 	if err != nil {
 		return err

@@ -78,7 +78,7 @@ func (m writer) ship(ctx context.Context) {
 		case again:
 			continue
 		default:
-			m.complain("shipping stopped", "err", err, "hint", redoubt.Hint(err))
+			m.complain("replication stopped; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 		_ = uptime.Sleep(ctx, retryAfter)
 	}
@@ -99,7 +99,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 				return
 			}
 			if ctx.Err() == nil {
-				m.complain("the copy of the disks stopped; it is tried again", "err", err, "hint", redoubt.Hint(err))
+				m.complain("copying the disks to the secondary site stopped; will retry", "err", err, "hint", redoubt.Hint(err))
 			}
 		}
 	})
@@ -131,7 +131,7 @@ func (m writer) onWelcome(w ship.Welcome) {
 		}
 		m.roster.learn(w)
 		if err := m.growth.declare(w); err != nil {
-			m.log.Warn("the size of a disk is told later", "err", err)
+			m.log.Warn("cannot send a disk's new size to the secondary site; will retry at the next connection", "err", err)
 		}
 	}
 	if w.Job != nil || w.Second != nil { // only asking shows that a second host has gone

@@ -29,7 +29,7 @@ type entry struct {
 }
 
 // errAbsent means that no entry was ever stored for the chunk.
-var errAbsent = errors.New("no stored sum")
+var errAbsent = errors.New("no checksum is stored for the chunk")
 
 // table is the path of the file with the entries of one disk. It is opened for each access, so
 // that a thousand idle groups hold no descriptors.

@@ -74,11 +74,11 @@ func (f *File) Expect(kind fs.FileMode) error {
 	case err != nil || f.Mode.Type() == kind:
 		return err
 	case target != "":
-		return fmt.Errorf("a link to %q is not followed: %w", target, redoubt.ErrInvalid)
+		return fmt.Errorf("the path is a symbolic link to %q, which is not followed: %w", target, redoubt.ErrInvalid)
 	case kind.IsDir():
-		return fmt.Errorf("not a directory: %w", redoubt.ErrInvalid)
+		return fmt.Errorf("the path is not a directory: %w", redoubt.ErrInvalid)
 	}
-	return fmt.Errorf("not a regular file: %w", redoubt.ErrInvalid)
+	return fmt.Errorf("the path is not a regular file: %w", redoubt.ErrInvalid)
 }
 
 // eachEntry reads all blocks: those of a hash index look like unused entries.
@@ -97,11 +97,11 @@ func (f *File) eachEntry(fn func(Entry)) error {
 				length = f.fs.blockSize
 			}
 			if length < end || length > int64(len(b)) {
-				return damaged("an entry does not fit its directory")
+				return damaged("a directory entry has an invalid length")
 			}
 			if e := (Entry{string(b[head:end]), f.fs, le32(b, 0)}); e.inode != 0 && e.Name != "." && e.Name != ".." {
 				if e.Name == "" || strings.ContainsAny(e.Name, "/\x00") {
-					return damaged("a file has an impossible name")
+					return damaged("a file has an invalid name")
 				}
 				fn(e)
 			}

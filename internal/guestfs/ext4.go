@@ -75,7 +75,7 @@ func (f *FS) readSuperblock() error {
 	case f.features&^knownFeatures != 0:
 		return unsupported(fmt.Sprintf("ext4 with the features %#x", f.features&^knownFeatures))
 	case f.blockSize < 1024 || f.blockSize > 64<<10, f.inodeSize < 128, f.descriptorSize < 32 || f.descriptorSize > 512, f.groupInodes == 0:
-		return damaged("its superblock has impossible sizes")
+		return damaged("the superblock has invalid sizes")
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (f *FS) inodeTable(group int64) (int64, error) {
 
 func (f *FS) inode(n int64) (*File, error) {
 	if n < 1 || n > f.inodes {
-		return nil, damaged(fmt.Sprintf("there is no inode %d", n))
+		return nil, damaged(fmt.Sprintf("inode %d does not exist", n))
 	}
 	table, err := f.inodeTable((n - 1) / f.groupInodes)
 	if err != nil {

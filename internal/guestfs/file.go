@@ -45,7 +45,7 @@ func newFile(in *FS, b []byte) (*File, error) {
 	}
 	f.Modified = time.Unix(int64(int32(le32(b, 0x10)))+(extra&3)<<32, extra>>2)
 	if f.Size < 0 || f.Size > maxFileBlocks*in.blockSize || f.Mode&fs.ModeSymlink != 0 && f.Size > maxTarget {
-		return nil, damaged("a file has an impossible size")
+		return nil, damaged("a file has an invalid size")
 	}
 	return f, nil
 }
@@ -60,7 +60,7 @@ func (f *File) root() []byte { return f.inode[0x28:0x64] }
 func (f *File) EachData(fn func(off uint64, data []byte) error) error {
 	switch {
 	case f.has(flagEncrypted):
-		return unsupported("what is encrypted")
+		return unsupported("an encrypted file or directory")
 	case f.has(flagInline), f.Mode&fs.ModeSymlink != 0 && f.Size < int64(len(f.root())):
 		b := slices.Concat(f.root(), f.inlineRest())
 		return fn(0, b[:min(f.Size, int64(len(b)))])
@@ -77,7 +77,7 @@ func (f *File) EachData(fn func(off uint64, data []byte) error) error {
 		}
 		b := buf[:min(n*unit, f.Size-off, chunk)]
 		if stored += int64(len(b)); stored > f.fs.volume.Size() {
-			return damaged("a file has more blocks than there are")
+			return damaged("a file has more blocks than the volume")
 		}
 		if err := f.fs.read(b, block*unit); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (f *File) locate(logical int64) (block, n int64, err error) {
 		}
 		logical -= covers
 	}
-	return 0, 0, damaged("a file is longer than its map")
+	return 0, 0, damaged("a file is longer than its block map")
 }
 
 // inPointers is locate in a list of pointers, each of which covers so many blocks.
@@ -179,5 +179,5 @@ func (f *File) inExtents(logical int64) (block, n int64, err error) {
 			return 0, 0, err
 		}
 	}
-	return 0, 0, damaged("the extents of a file are no tree")
+	return 0, 0, damaged("a file has an invalid extent tree")
 }

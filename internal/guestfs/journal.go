@@ -47,9 +47,9 @@ type journal struct {
 // replay finds what a mount would copy out of the journal. Most points are of a mounted
 // file system: without it, files that were synced in its last half minute would be missing.
 func (f *FS) replay() error {
-	const stale = ": the newest changes may be missing; a test failover shows them"
+	const stale = ", so the newest changes may be missing; use a test failover to see them"
 	if f.journalInode == 0 {
-		f.Warning = "the journal is on another device" + stale
+		f.Warning = "the file system's journal is on another device" + stale
 		return nil
 	}
 	file, err := f.inode(f.journalInode)
@@ -64,15 +64,15 @@ func (f *FS) replay() error {
 	j.end, j.first, j.sequence, j.at, j.features = be32(b, 0x10), be32(b, 0x14), uint32(be32(b, 0x18)), be32(b, 0x1c), be32(b, 0x28)
 	j.left = j.end
 	if j.features&journalFast != 0 { // they lie behind the ring
-		f.Warning = "fast commits are not replayed" + stale
+		f.Warning = "the file system's fast commits are not replayed" + stale
 		j.end -= cmp.Or(be32(b, 0x54), 256)
 	}
 	switch {
 	case be32(b, 0) != journalMagic || be32(b, 0xc) != f.blockSize:
-		return damaged("its journal has no superblock")
+		return damaged("the file system's journal has no superblock")
 	case j.at == 0: // it is empty
 	case j.features&^(journalRevoke|journal64Bit|journalSumV2|journalSumV3|journalFast) != 0:
-		f.Warning = "a journal with asynchronous commits or unknown features is not replayed" + stale
+		f.Warning = "the file system's journal has asynchronous commits or unknown features and is not replayed" + stale
 	default:
 		f.replayed, err = j.committed()
 	}
@@ -108,7 +108,7 @@ func (j *journal) committed() (map[int64]journaled, error) {
 			return out, nil
 		}
 	}
-	return nil, unsupported("so long a journal")
+	return nil, unsupported("a file system with such a long journal")
 }
 
 // describe reads the tags that say where the next blocks belong.
@@ -158,7 +158,7 @@ func (j *journal) revoke(b []byte) {
 // next returns the block of the volume that comes next in the ring.
 func (j *journal) next() (int64, error) {
 	if j.left--; j.left < 0 {
-		return 0, damaged("its journal has no end")
+		return 0, damaged("the file system's journal has no end")
 	}
 	block, _, err := j.file.locate(j.at)
 	if j.at++; j.at >= j.end {

@@ -61,7 +61,7 @@ func (v Volume) Format() (string, error) {
 
 func (v Volume) read(p []byte, off int64) error {
 	if off < 0 || off > v.Size()-int64(len(p)) {
-		return damaged("it points beyond its end")
+		return damaged("its metadata points beyond the end of the volume")
 	}
 	_, err := v.ReadAt(p, off)
 	return err
@@ -146,7 +146,7 @@ func (v Volume) logical(start, unit int64) (out []Volume, _ error) {
 		}
 		at = start + slots[1].off
 	}
-	return nil, damaged("its logical partitions have no end")
+	return nil, damaged("the chain of logical partitions has no end")
 }
 
 // gpt reads the table at the start of the disk, or else its copy at the end.
@@ -175,7 +175,7 @@ func (v Volume) gpt() (out []Volume, _ error) {
 		}
 		return out, nil
 	}
-	return nil, damaged("both copies of its partition table are unreadable")
+	return nil, damaged("both copies of the partition table are unreadable")
 }
 
 func damaged(why string) error {
@@ -183,7 +183,7 @@ func damaged(why string) error {
 }
 
 func unsupported(what string) error {
-	return fmt.Errorf("%s cannot be read without a mount: %w", what, redoubt.ErrInvalid)
+	return fmt.Errorf("%s cannot be read without mounting it: %w", what, redoubt.ErrInvalid)
 }
 
 func le16(b []byte, at int64) int64 { return int64(binary.LittleEndian.Uint16(b[at:])) }

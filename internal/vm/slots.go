@@ -23,7 +23,7 @@ const (
 )
 
 // ErrNoDefinition says that a point is not of a whole machine. It wraps redoubt.ErrNotFound.
-var ErrNoDefinition = fmt.Errorf("the point has no definition of the machine, whose disks were being moved at that time: %w", redoubt.ErrNotFound)
+var ErrNoDefinition = fmt.Errorf("the recovery point has no definition of the VM, whose disks were being moved at that time: %w", redoubt.ErrNotFound)
 
 // Device is a definition disk whose writes take effect whole and in order, as those of a
 // journal do. All of them are aligned to 4 KiB.
@@ -52,7 +52,7 @@ type index struct {
 func Read(disk io.ReaderAt) (*Definition, error) {
 	d, err := read(disk)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "read disk", Object: DefinitionDisk, Err: err, Hint: "choose another point, or take the disks alone with --no-machine"}
+		return nil, &redoubt.Error{Op: "read the VM's definition from disk", Object: DefinitionDisk, Err: err, Hint: "choose another recovery point, or add --no-machine to open only the disks"}
 	}
 	return d, nil
 }
@@ -83,7 +83,7 @@ func read(disk io.ReaderAt) (*Definition, error) {
 // already. A corrupt definition is replaced. The caller flushes.
 func Write(disk Device, d *Definition) error {
 	if err := write(disk, d); err != nil {
-		return &redoubt.Error{Op: "write disk", Object: DefinitionDisk, Err: err}
+		return &redoubt.Error{Op: "write the VM's definition to disk", Object: DefinitionDisk, Err: err}
 	}
 	return nil
 }
@@ -145,11 +145,11 @@ func readHeader(disk io.ReaderAt, slot int64) (h header, err error) {
 	switch {
 	case err != nil, h == header{}:
 	case string(h.Magic[:]) != magic, binary.BigEndian.Uint32(b[headerSize:]) != redoubt.Checksum(b[:headerSize]):
-		err = fmt.Errorf("header at %d: %w", slot, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the definition's header at offset %d is damaged: %w", slot, redoubt.ErrCorrupt)
 	case h.Version > version:
-		err = fmt.Errorf("version %d: %w", h.Version, redoubt.ErrVersion)
+		err = fmt.Errorf("the definition has format version %d: %w", h.Version, redoubt.ErrVersion)
 	case !fits(int64(h.Files), int64(h.Index)), h.Serial+1 == 0:
-		err = fmt.Errorf("numbers in the header at %d: %w", slot, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the definition's header at offset %d has impossible values: %w", slot, redoubt.ErrCorrupt)
 	}
 	return h, err
 }
@@ -164,7 +164,7 @@ func readBody(disk io.ReaderAt, slot int64, h header) ([]byte, error) {
 		}
 	}
 	if body = body[:h.Files+h.Index]; redoubt.Checksum(body) != h.Sum {
-		return nil, fmt.Errorf("definition %d: %w", h.Serial, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("definition number %d does not match its checksum: %w", h.Serial, redoubt.ErrCorrupt)
 	}
 	return body, nil
 }
@@ -203,7 +203,7 @@ func encode(d *Definition) (h header, body []byte, err error) {
 	files := d.files()
 	for _, f := range files {
 		if !new(Definition).setFile(f.Name, nil) {
-			return h, nil, fmt.Errorf("%q is not the state of a TPM: %w", f.Name, redoubt.ErrInvalid)
+			return h, nil, fmt.Errorf("%q is not a TPM state file: %w", f.Name, redoubt.ErrInvalid)
 		}
 		body = pad(append(body, f.data...))
 	}
@@ -219,8 +219,8 @@ func encode(d *Definition) (h header, body []byte, err error) {
 		return h, nil, err
 	}
 	if !fits(int64(len(body)), int64(len(text))) {
-		return h, nil, &redoubt.Error{Op: "store the definition of", Object: d.Name, Hint: "let the machine boot from one of its disks",
-			Err: fmt.Errorf("with kernel, initrd and firmware variables it has %d MiB, and there is room for less than %d: %w", (len(body)+len(text))>>20, slotSize>>20, redoubt.ErrInvalid)}
+		return h, nil, &redoubt.Error{Op: "store the definition of VM", Object: d.Name, Hint: "boot the VM from one of its disks instead of from a kernel and initrd on the host",
+			Err: fmt.Errorf("the definition with its kernel, initrd and firmware variables takes %d MiB, and must be smaller than %d MiB: %w", (len(body)+len(text))>>20, slotSize>>20, redoubt.ErrInvalid)}
 	}
 	h.Files, h.Index = uint32(len(body)), uint32(len(text))
 	body = append(body, text...)
@@ -235,13 +235,13 @@ func decode(files, text []byte) (*Definition, error) {
 	}
 	for _, f := range x.Files {
 		if f.Size <= 0 || f.Size > len(files)/block*block || !x.setFile(f.Name, files[:f.Size:f.Size]) {
-			return nil, fmt.Errorf("file %.64q of %d bytes: %w", f.Name, f.Size, redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("the definition lists file %.64q of %d bytes, whose name or size is impossible: %w", f.Name, f.Size, redoubt.ErrCorrupt)
 		}
 		files = files[aligned(f.Size):]
 	}
 	for i, m := range x.Media {
 		if m.Size < 0 || m.Size > len(files)/block*block {
-			return nil, fmt.Errorf("medium in %.64q of %d bytes: %w", m.Target, m.Size, redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("the definition lists a medium in drive %.64q with an impossible size of %d bytes: %w", m.Target, m.Size, redoubt.ErrCorrupt)
 		}
 		if m.Size > 0 {
 			x.Media[i].Data, files = files[:m.Size:m.Size], files[aligned(m.Size):]

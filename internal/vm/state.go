@@ -61,7 +61,7 @@ func readOwn(path string) ([]byte, error) {
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, slotSize))
 	if len(data) == slotSize {
-		return nil, fmt.Errorf("%s has %d MiB or more: %w", path, slotSize>>20, redoubt.ErrInvalid)
+		return nil, fmt.Errorf("the VM's state file %s is too large (%d MiB or more): %w", path, slotSize>>20, redoubt.ErrInvalid)
 	}
 	return data, err
 }
@@ -79,7 +79,7 @@ func (p StatePaths) Store(s State) error {
 				return err
 			}
 		} else if s.NamesOtherFiles() {
-			return fmt.Errorf("the firmware variables are a qcow2 image that names other files: %w", redoubt.ErrInvalid)
+			return fmt.Errorf("the firmware variables are a qcow2 image that refers to other files: %w", redoubt.ErrInvalid)
 		}
 		if err := replace(path, f.data); err != nil {
 			return err

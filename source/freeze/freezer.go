@@ -41,17 +41,17 @@ func Open(o Options) (*Freezer, error) {
 	if err != nil || n == nil {
 		return f, err
 	}
-	o.Logger.Warn("an earlier run of the daemon ended while this was frozen; it is thawed now", "bookmark", n.Name, "mounts", n.Mounts, "scripts", n.Scripts)
+	o.Logger.Warn("redoubtd stopped while file systems or applications were frozen; thawing them now", "bookmark", n.Name, "mounts", n.Mounts, "scripts", n.Scripts)
 	z := &Frozen{f: f, o: &o, name: n.Name, began: time.Now(), mounts: n.Mounts}
 	for _, name := range n.Scripts {
 		if s, err := o.Scripts.Find(name); err == nil {
 			z.scripts = append(z.scripts, s)
 		} else {
-			z.missed = errors.Join(z.missed, &redoubt.Error{Op: "thaw with script", Object: name, Err: err,
-				Hint: "put it back and restart redoubtd; or let its application go on by hand, and remove " + o.Note})
+			z.missed = errors.Join(z.missed, &redoubt.Error{Op: "run the thaw script", Object: name, Err: err,
+				Hint: "restore the script and restart redoubtd; or resume its application by hand, and remove " + o.Note})
 		}
 	}
-	return f, z.thaw("the daemon has started again").Err
+	return f, z.thaw("redoubtd was restarted").Err
 }
 
 // SetOptions is for the freezes to come; one that is under way ends as it began.
@@ -89,9 +89,9 @@ func (f *Freezer) FreezeUsed(ctx context.Context, name string, idle bool) (*Froz
 	for _, m := range o.Mounts {
 		switch on, err := mounted(m); {
 		case err != nil && !(idle && errors.Is(err, fs.ErrNotExist)):
-			return nil, Report{}, mountError("freeze", m, err, "is it spelt as in source.groups[].hooks.mounts?")
+			return nil, Report{}, mountError("freeze", m, err, "check the spelling of the path in source.groups[].hooks.mounts")
 		case err != nil || !on:
-			o.Logger.Info("a file system is not mounted: it needs no freeze", "mount", m, "for", name)
+			o.Logger.Info("not freezing a file system, because it is not mounted", "mount", m, "for", name)
 		default:
 			mounts = append(mounts, m)
 		}
@@ -103,7 +103,7 @@ func (f *Freezer) freeze(ctx context.Context, o *Options, name string, mounts []
 	select {
 	case f.busy <- struct{}{}:
 	case <-ctx.Done():
-		return nil, Report{}, &redoubt.Error{Op: "freeze for bookmark", Object: name, Err: fmt.Errorf("something else is frozen: %w", redoubt.ErrUnavailable), Hint: "try again in a moment"}
+		return nil, Report{}, &redoubt.Error{Op: "freeze for bookmark", Object: name, Err: fmt.Errorf("another freeze of this group is in progress: %w", redoubt.ErrUnavailable), Hint: "try again in a moment"}
 	}
 	z, err := f.begin(o, name, mounts)
 	if err != nil {
@@ -122,7 +122,7 @@ func (f *Freezer) begin(o *Options, name string, mounts []string) (*Frozen, erro
 	fail := func(err error) (*Frozen, error) { return nil, err }
 	guest := o.guestAnswers()
 	if o.Empty() && !guest {
-		return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: fmt.Errorf("it has no freeze hooks: %w", redoubt.ErrState), Hint: "source.groups[].hooks in the configuration of its host; a virtual machine needs qemu-guest-agent running"})
+		return fail(&redoubt.Error{Op: "freeze group", Object: o.Group, Err: fmt.Errorf("the group has no freeze hooks: %w", redoubt.ErrState), Hint: "set source.groups[].hooks in the configuration of the group's host; for a virtual machine, run qemu-guest-agent in the guest"})
 	}
 	var scripts []hook.Script
 	if o.Scripts != "" {
@@ -154,7 +154,7 @@ func (f *Freezer) begin(o *Options, name string, mounts []string) (*Frozen, erro
 	}
 	z.began = time.Now()
 	f.now = z
-	z.watchdog = time.AfterFunc(o.Hold, func() { z.thaw("it took longer than " + o.Hold.String()) })
+	z.watchdog = time.AfterFunc(o.Hold, func() { z.thaw("the freeze took longer than " + o.Hold.String()) })
 	return z, nil
 }
 
@@ -177,7 +177,7 @@ func (f *Freezer) Close() error {
 	if z == nil {
 		return nil
 	}
-	return z.thaw("the daemon ends").Err
+	return z.thaw("redoubtd is stopping").Err
 }
 
 // ended is called once everything that can be thawed is. The note stays if
@@ -197,4 +197,4 @@ func (f *Freezer) ended(z *Frozen, err error) error {
 	return err
 }
 
-var errNoteStays = errors.New("the next start of redoubtd tries again")
+var errNoteStays = errors.New("redoubtd tries to thaw again at its next start")

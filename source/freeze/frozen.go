@@ -69,7 +69,7 @@ func (z *Frozen) freeze(ctx context.Context) error {
 			return err
 		}
 		err := z.script(ctx, s, "freeze", "")
-		z.over("script "+s.Name, func() error { return z.script(context.Background(), s, "thaw", "it ended when everything was thawed") })
+		z.over("script "+s.Name, func() error { return z.script(context.Background(), s, "thaw", "the freeze script finished too late") })
 		if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func (z *Frozen) over(what string, again func() error) {
 	z.mu.Unlock()
 	err := again()
 	if err != nil {
-		z.o.Logger.Error("NOT THAWED", "step", what, "err", err, "hint", redoubt.Hint(err))
+		z.o.Logger.Error("NOT THAWED: a file system or application may still be frozen", "step", what, "err", err, "hint", redoubt.Hint(err))
 	}
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -133,7 +133,7 @@ func (z *Frozen) Check() error {
 }
 
 func (z *Frozen) tooLate() error {
-	return &redoubt.Error{Op: "freeze for bookmark", Object: z.name, Err: fmt.Errorf("thawed before its time: %s: %w", z.stopped, redoubt.ErrScript),
+	return &redoubt.Error{Op: "freeze for bookmark", Object: z.name, Err: fmt.Errorf("everything was thawed too early: %s: %w", z.stopped, redoubt.ErrScript),
 		Hint: "raise hooks.hold, or make the hooks faster"}
 }
 
@@ -148,7 +148,7 @@ func (z *Frozen) script(ctx context.Context, s hook.Script, verb, why string) er
 
 func (z *Frozen) add(s Step) {
 	if s.Err != nil {
-		z.o.Logger.Warn("a hook failed", "step", s.What, "err", s.Err, "hint", redoubt.Hint(s.Err))
+		z.o.Logger.Warn("a freeze or thaw hook failed", "step", s.What, "err", s.Err, "hint", redoubt.Hint(s.Err))
 	}
 	z.mu.Lock()
 	z.steps = append(z.steps, s)
@@ -176,9 +176,9 @@ func (z *Frozen) mount(ctx context.Context, path string) error {
 	select {
 	case err = <-answer:
 	case <-t.C:
-		err = mountError("freeze", path, fmt.Errorf("not done after %s: %w", z.o.Step, redoubt.ErrScript), "the disk behind it is slow or stuck; it is thawed as soon as it is frozen")
+		err = mountError("freeze", path, fmt.Errorf("the file system did not respond within %s: %w", z.o.Step, redoubt.ErrScript), "the file system's disk is slow or stuck; if the freeze completes later, the file system is thawed at once")
 	case <-ctx.Done():
-		err = mountError("freeze", path, fmt.Errorf("given up: %w", context.Cause(ctx)), "")
+		err = mountError("freeze", path, fmt.Errorf("the freeze was cancelled: %w", context.Cause(ctx)), "")
 	}
 	if errors.Is(err, unix.EBUSY) {
 		z.mu.Lock() // not ours to thaw
@@ -203,7 +203,7 @@ func (z *Frozen) thaw(why string) Report {
 		z.mu.Lock()
 		z.stopped = why
 		if why == "" {
-			z.stopped = "it was done"
+			z.stopped = "the freeze had already ended"
 		}
 		scripts, mounts := z.scripts, z.mounts
 		if z.giveUp != nil {
@@ -214,7 +214,7 @@ func (z *Frozen) thaw(why string) Report {
 			z.watchdog.Stop()
 		}
 		if why != "" {
-			z.o.Logger.Warn("thawing", "bookmark", z.name, "why", why)
+			z.o.Logger.Warn("thawing frozen file systems and applications early", "bookmark", z.name, "why", why)
 		}
 		err := z.thawAll(scripts, mounts, why)
 		if late := z.stillOpen(); late == nil || within(late, lateWait) {
@@ -224,7 +224,7 @@ func (z *Frozen) thaw(why string) Report {
 				<-late
 				_ = z.f.ended(z, errors.Join(err, z.behind()))
 			}()
-			err = errors.Join(err, &redoubt.Error{Op: "thaw after bookmark", Object: z.name, Err: fmt.Errorf("a step of freezing has not ended: %w", redoubt.ErrUnavailable), Hint: "what it freezes is thawed as soon as it ends"})
+			err = errors.Join(err, &redoubt.Error{Op: "thaw after bookmark", Object: z.name, Err: fmt.Errorf("a freeze step is still running: %w", redoubt.ErrUnavailable), Hint: "whatever that step freezes is thawed as soon as the step ends"})
 		}
 		z.mu.Lock()
 		z.final = Report{Steps: z.steps, Frozen: time.Since(z.began), Err: err}
@@ -280,7 +280,7 @@ func (z *Frozen) thawAll(scripts []hook.Script, mounts []string, why string) (fa
 				return
 			}
 		}
-		z.o.Logger.Error("NOT THAWED", "step", what, "err", err, "hint", redoubt.Hint(err))
+		z.o.Logger.Error("NOT THAWED: a file system or application may still be frozen", "step", what, "err", err, "hint", redoubt.Hint(err))
 		failed = errors.Join(failed, err)
 	}
 	for i := len(mounts) - 1; i >= 0; i-- {
@@ -306,7 +306,7 @@ func (z *Frozen) thawMount(path string) error {
 	select {
 	case err = <-answer:
 	case <-t.C:
-		err = mountError("thaw", path, fmt.Errorf("not done after %s: %w", z.o.Step, redoubt.ErrScript), "")
+		err = mountError("thaw", path, fmt.Errorf("the file system did not respond within %s: %w", z.o.Step, redoubt.ErrScript), "")
 	}
 	z.add(Step{What: "thaw mount " + path, Took: time.Since(begin), Err: err})
 	return err

@@ -24,7 +24,7 @@ func freezeMount(path string) error {
 	err := request(path, fiFreeze)
 	switch {
 	case errors.Is(err, unix.EBUSY):
-		return mountError("freeze", path, err, "another program has frozen it; fsfreeze --unfreeze if that one has ended")
+		return mountError("freeze", path, err, "another program has frozen the file system; if that program has ended, run fsfreeze --unfreeze")
 	case errors.Is(err, unix.EOPNOTSUPP):
 		return mountError("freeze", path, err, "this file system cannot be frozen")
 	case err != nil:
@@ -40,7 +40,7 @@ func thawMount(path string) error {
 	if err == nil || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOTTY) {
 		return nil
 	}
-	return mountError("thaw", path, err, "fsfreeze --unfreeze "+path+" by hand, now")
+	return mountError("thaw", path, err, "run fsfreeze --unfreeze "+path+" immediately")
 }
 
 func request(path string, req uint) error {
@@ -58,11 +58,11 @@ func checkMount(path string, own []string) error {
 	on, err := mounted(path)
 	switch {
 	case err != nil:
-		return mountError("freeze", path, err, "is it spelt as in source.groups[].hooks.mounts, and mounted?")
+		return mountError("freeze", path, err, "check the spelling of the path in source.groups[].hooks.mounts, and that it is mounted")
 	case path == "/":
 		return holdsSystem(path)
 	case !on:
-		return mountError("freeze", path, fmt.Errorf("nothing is mounted there: %w", redoubt.ErrInvalid), "mount it, or correct source.groups[].hooks.mounts")
+		return mountError("freeze", path, fmt.Errorf("the path is not a mount point: %w", redoubt.ErrInvalid), "mount the file system, or correct source.groups[].hooks.mounts")
 	}
 	here, err := placeOf(path, unix.O_NOFOLLOW)
 	if err != nil {
@@ -75,7 +75,7 @@ func checkMount(path string, own []string) error {
 		for p = filepath.Clean(p); ; p = filepath.Dir(p) {
 			if there, err := placeOf(p, 0); err == nil {
 				if there.device == here.device {
-					return mountError("freeze", path, fmt.Errorf("%s lies on it: %w", p, redoubt.ErrInvalid), "the daemon writes there while it is frozen: put one of them elsewhere")
+					return mountError("freeze", path, fmt.Errorf("%s, which redoubtd writes to, is on this file system: %w", p, redoubt.ErrInvalid), "redoubtd must be able to write during a freeze: move that path to another file system, or remove the mount point from hooks.mounts")
 				}
 				break
 			}
@@ -88,7 +88,7 @@ func checkMount(path string, own []string) error {
 }
 
 func holdsSystem(path string) error {
-	return mountError("freeze", path, fmt.Errorf("it holds the system: %w", redoubt.ErrInvalid), "the file system that holds / is never frozen: the daemon could not go on")
+	return mountError("freeze", path, fmt.Errorf("the mount point is on the root file system: %w", redoubt.ErrInvalid), "the root file system is never frozen, because redoubtd itself would hang")
 }
 
 // mounted reports whether path is a mount point.

@@ -40,14 +40,14 @@ func loadNote(path string) (*note, error) {
 		return nil, nil
 	}
 	fail := func(err error) (*note, error) {
-		return nil, &redoubt.Error{Op: "read note of frozen file systems", Object: path, Err: err,
-			Hint: "thaw what is frozen by hand (fsfreeze --unfreeze), then remove the file"}
+		return nil, &redoubt.Error{Op: "read the record of frozen file systems", Object: path, Err: err,
+			Hint: "thaw any frozen file systems by hand (fsfreeze --unfreeze), then remove the file"}
 	}
 	if err != nil {
 		return fail(err)
 	}
 	if st.Size() > maxNote {
-		return fail(fmt.Errorf("%d bytes: %w", st.Size(), redoubt.ErrCorrupt))
+		return fail(fmt.Errorf("the file is too large (%d bytes): %w", st.Size(), redoubt.ErrCorrupt))
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -58,7 +58,7 @@ func loadNote(path string) (*note, error) {
 		return fail(fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err))
 	}
 	if n.Version != 1 {
-		return fail(fmt.Errorf("format %d: %w", n.Version, redoubt.ErrVersion))
+		return fail(fmt.Errorf("the file has format version %d: %w", n.Version, redoubt.ErrVersion))
 	}
 	return &n, nil
 }
@@ -67,7 +67,7 @@ func loadNote(path string) (*note, error) {
 // is not frozen, which changes nothing.
 func removeNote(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return &redoubt.Error{Op: "remove note of frozen file systems", Object: filepath.Base(path), Err: err}
+		return &redoubt.Error{Op: "remove the record of frozen file systems", Object: filepath.Base(path), Err: err}
 	}
 	return nil
 }

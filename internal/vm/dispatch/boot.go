@@ -62,7 +62,7 @@ func (d *Dispatcher) Screenshot(ctx context.Context, id redoubt.GroupID, export 
 	}
 	p := d.Placement(id, export)
 	if p == nil || p.Runner == "" {
-		return nil, refuse("take a screenshot of", id, redoubt.ErrState, "for a test failover add its ID: redoubt export list", "no such machine runs at this site")
+		return nil, refuse("take a screenshot of", id, redoubt.ErrState, "for a test failover, add its export ID, which redoubt export list shows", "no such VM is running at the secondary site")
 	}
 	return call[[]byte](ctx, d, p.Runner, runner.MethodScreenshot, p.ID)
 }
@@ -75,8 +75,8 @@ func (d *Dispatcher) KeptScreenshot(ctx context.Context, id redoubt.GroupID, che
 	}
 	png, err := screenshots.Get(d.catalog, g.UUID+"/"+check)
 	if png == nil {
-		return nil, cmp.Or[error](err, &redoubt.Error{Op: "find the screenshot of check", Object: check, Err: redoubt.ErrNotFound,
-			Hint: fmt.Sprintf("the newest %d of a machine are kept; one without a video device has none", keptScreenshots)})
+		return nil, cmp.Or[error](err, &redoubt.Error{Op: "find the screenshot of recovery check", Object: check, Err: redoubt.ErrNotFound,
+			Hint: fmt.Sprintf("only the newest %d screenshots of each VM are kept, and a VM without a video device has none", keptScreenshots)})
 	}
 	return *png, nil
 }

@@ -126,7 +126,7 @@ func (d *Dispatcher) sweep(ctx context.Context) error {
 
 func (d *Dispatcher) complain(ctx context.Context, id redoubt.GroupID, err error) {
 	if err != nil && ctx.Err() == nil {
-		d.complaints.Warn(d.o.Logger, d.o.Now(), string(id)+err.Error(), "a machine could not be looked after", "group", string(id), "err", err, "hint", redoubt.Hint(err))
+		d.complaints.Warn(d.o.Logger, d.o.Now(), string(id)+err.Error(), "cannot manage a VM on its runner", "group", string(id), "err", err, "hint", redoubt.Hint(err))
 	}
 }
 
@@ -142,9 +142,9 @@ func (d *Dispatcher) machine(ctx context.Context, id redoubt.GroupID) (catalog.G
 	switch {
 	case err != nil:
 	case !ok:
-		err = &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+		err = &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see the groups"}
 	case !IsMachine(d.catalog.DisksEver(id)):
-		err = refuse("find the machine of", id, redoubt.ErrState, "redoubt vm protect, at its host, protects a machine", "the group has disks only")
+		err = refuse("find the VM of group", id, redoubt.ErrState, "to protect a VM, run redoubt vm protect on its host", "the group contains only disks, not a VM")
 	}
 	return g, err
 }

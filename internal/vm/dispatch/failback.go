@@ -58,8 +58,8 @@ func (d *Dispatcher) ShutDown(ctx context.Context, in *export.Instance) error {
 		return err
 	}
 	if err := d.shutDown(ctx, p, in); err != nil {
-		return &redoubt.Error{Op: "shut down " + p.Domain + " at", Object: p.Runner, Err: err,
-			Hint: "shut it down yourself, or allow more time (libvirt.shutdown_timeout), or cut it off: redoubt failback --no-machine " + string(p.Group)}
+		return &redoubt.Error{Op: "shut down VM " + p.Domain + " on runner", Object: p.Runner, Err: err,
+			Hint: "shut the VM down yourself, or raise libvirt.shutdown_timeout, or fail back without a shutdown: redoubt failback --no-machine " + string(p.Group)}
 	}
 	if !p.Abandoned {
 		// Its disks may have changed meanwhile, and it may be off only because it was saved.
@@ -85,7 +85,7 @@ func (d *Dispatcher) shutDown(ctx context.Context, p *Placement, in *export.Inst
 		case err != nil && now.Sub(heard) > silence:
 			return err
 		case now.Sub(began) > d.o.Shutdown:
-			return redoubt.NewRemoteError("it still runs after "+d.o.Shutdown.String(), redoubt.ErrUnavailable)
+			return redoubt.NewRemoteError("the VM is still running after "+d.o.Shutdown.String(), redoubt.ErrUnavailable)
 		case uptime.Sleep(ctx, fastPoll) != nil:
 			return ctx.Err()
 		}

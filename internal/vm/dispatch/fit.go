@@ -43,7 +43,7 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 		names = []string{only}
 	}
 	if len(names) == 0 {
-		return lacking(id, "the site has no runner: install libvirt on a master target, or have a host join by redoubt token create --role runner")
+		return lacking(id, "the secondary site has no runner: install libvirt on a node, or add a hypervisor with a token from redoubt token create --role runner")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -25,11 +25,11 @@ func (d *Dispatcher) mayLeave(ctx context.Context, op string, p *Placement, shut
 		seen.UnprotectedDisk = p.UnprotectedDisk
 	}
 	if a := seen.UnprotectedDisk; a.Problem != "" {
-		return false, refuse(op, p.Group, redoubt.ErrState, "at "+p.Runner+": "+a.Hint, "%s", a.Problem)
+		return false, refuse(op, p.Group, redoubt.ErrState, "on runner "+p.Runner+": "+a.Hint, "%s", a.Problem)
 	}
 	if s := seen.Suspended; shutDown && s.Problem != "" {
-		return false, refuse(op, p.Group, redoubt.ErrState, s.Hint+"; or give its memory up: redoubt failback --no-machine "+string(p.Group),
-			"machine %s at %s: %s", p.Domain, p.Runner, s.Problem)
+		return false, refuse(op, p.Group, redoubt.ErrState, s.Hint+"; or discard the VM's memory with redoubt failback --no-machine "+string(p.Group),
+			"VM %s on runner %s cannot be shut down: %s", p.Domain, p.Runner, s.Problem)
 	}
 	return seen.OffAfter == p.Start || err != nil && p.State == runner.Off, nil
 }

@@ -48,13 +48,13 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 	in := d.instance(fresh)
 	switch {
 	case in == nil:
-		return nil, refuse(opStart, id, redoubt.ErrState, "redoubt failover test, planned or unplanned opens them, and starts it", "those disks are not open")
+		return nil, refuse(opStart, id, redoubt.ErrState, "run redoubt failover test, planned or unplanned, which opens the disks and starts the VM", "the VM's disks are not open on this node")
 	case at != "" && !slices.Contains(d.Runners(), at):
 		return nil, noRunner(at)
 	case in.Kind == export.KindTest:
 		fresh.Epoch, fresh.Network = 0, testNetwork(cmp.Or(in.Label, nameOf(in)))
 	case d.failsBack(id):
-		return nil, refuse(opStart, id, redoubt.ErrState, "redoubt job cancel "+string(id)+" calls it off", "a failback is under way")
+		return nil, refuse(opStart, id, redoubt.ErrState, "run redoubt job cancel "+string(id)+" to cancel the failback", "a failback of the group is in progress")
 	}
 	if old := d.Placement(id, in.ID); old != nil && old.Runner != "" && at != "" && at != old.Runner {
 		if err := d.mayMove(ctx, old, in, at); err != nil {
@@ -82,7 +82,7 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 
 // mayMove refuses to give a machine up for a runner that could not start it.
 func (d *Dispatcher) mayMove(ctx context.Context, p *Placement, in *export.Instance, to string) error {
-	if _, err := d.mayLeave(ctx, "move the machine of", p, false); err != nil {
+	if _, err := d.mayLeave(ctx, "move the VM of group", p, false); err != nil {
 		return err
 	}
 	def, err := definitionOf(in)
@@ -95,7 +95,7 @@ func (d *Dispatcher) mayMove(ctx context.Context, p *Placement, in *export.Insta
 	}
 	m["runner"] = to
 	if why := unfit(d.try(ctx, p.Group, def, m, p.Epoch == 0)); why != "" {
-		return refuse("move the machine of", p.Group, redoubt.ErrState, "it stays at "+p.Runner+"; mend that and ask again", "%s", why)
+		return refuse("move the VM of group", p.Group, redoubt.ErrState, "the VM stays on runner "+p.Runner+"; fix the problem and try again", "%s", why)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (d *Dispatcher) Await(ctx context.Context, id redoubt.GroupID, export strin
 		case p == nil || p.State == runner.Ready:
 			return p, nil
 		case p.State != runner.Starting && p.State != runner.Booting && d.o.Now().Sub(began) > 2*slowPoll:
-			return p, refuse("wait for the machine of", id, redoubt.ErrState, p.Hint, "%s", strings.TrimSuffix(string(p.State)+": "+p.Problem, ": "))
+			return p, refuse("wait for the VM of group", id, redoubt.ErrState, p.Hint, "%s", strings.TrimSuffix(string(p.State)+": "+p.Problem, ": "))
 		case uptime.Sleep(ctx, fastPoll) != nil:
 			return p, context.Cause(ctx)
 		}

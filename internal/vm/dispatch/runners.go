@@ -30,8 +30,8 @@ func (d *Dispatcher) mayRun(peer pki.Identity) error {
 	if (!revoked || key != "") && (peer.Role == pki.RoleRunner && !member || peer.Role == pki.RoleTarget && member) {
 		return nil
 	}
-	return &redoubt.Error{Op: "run machines as", Object: peer.String(), Err: redoubt.ErrDenied,
-		Hint: "a runner is a master target, or has joined under a name of its own: redoubt token create --role runner"}
+	return &redoubt.Error{Op: "run VMs as", Object: peer.String(), Err: redoubt.ErrDenied,
+		Hint: "a runner must be a node of the secondary site, or have joined under its own name with a token from redoubt token create --role runner"}
 }
 
 // hello registers a runner, and tells it which of its machines are over.
@@ -40,7 +40,7 @@ func (d *Dispatcher) hello(ctx context.Context, peer pki.Identity, h runner.Hell
 		return nil, err
 	}
 	if _, _, err := net.SplitHostPort(h.Addr); err != nil || len(h.Addr) > 300 {
-		return nil, &redoubt.Error{Op: "register runner", Object: peer.Name, Err: redoubt.ErrInvalid, Hint: "advertise is HOST:PORT"}
+		return nil, &redoubt.Error{Op: "register runner", Object: peer.Name, Err: redoubt.ErrInvalid, Hint: "set advertise in the runner's configuration to HOST:PORT"}
 	}
 	if err := put(ctx, d, hosts, peer.Name, &host{peer.Role, peer.Name, h.Addr}); err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (d *Dispatcher) Runners() (names []string) {
 }
 
 func noRunner(name string) error {
-	return &redoubt.Error{Op: "find runner", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt vm check names the runners"}
+	return &redoubt.Error{Op: "find runner", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm check to see the runners"}
 }
 
 // call asks a runner.

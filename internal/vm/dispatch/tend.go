@@ -100,7 +100,7 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 		return t.record(ctx, p, func(p *Placement) { p.see(report, now, m.ReadyLimit()) })
 	case now.Sub(t.heard) > silence:
 		return t.record(ctx, p, func(p *Placement) {
-			p.fail(runner.Unreachable, &redoubt.Error{Op: "ask runner", Object: p.Runner, Err: err, Hint: "if it is lost: " + p.startIt() + " --runner OTHER"})
+			p.fail(runner.Unreachable, &redoubt.Error{Op: "contact runner", Object: p.Runner, Err: err, Hint: "if the runner has failed, start the VM on another one: " + p.startIt() + " --runner OTHER"})
 		})
 	}
 	return nil
@@ -120,7 +120,7 @@ func (t *tender) record(ctx context.Context, p *Placement, change func(*Placemen
 		return nil
 	}
 	if next.State != p.State {
-		t.o.Logger.Info("machine", "group", string(p.Group), "export", p.Export, "runner", p.Runner, "state", string(next.State), "problem", next.Problem)
+		t.o.Logger.Info("VM state changed", "group", string(p.Group), "export", p.Export, "runner", p.Runner, "state", string(next.State), "problem", next.Problem)
 	}
 	return t.update(ctx, p, change)
 }
@@ -137,18 +137,18 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 		if before.State == runner.Failed && redoubt.Clip(before.Problem, 60) == redoubt.Clip(p.Problem, 60) {
 			p.Problem = before.Problem // QEMU's words differ by their time
 		}
-		p.Hint = "it is tried again; elsewhere: " + p.startIt() + " --runner OTHER"
+		p.Hint = "the start is retried automatically; to use another runner, run " + p.startIt() + " --runner OTHER"
 	case r.State == runner.Ready:
 		p.ReadyAfter = cmp.Or(p.ReadyAfter, max(1, now.Sub(p.Asked)))
 	case r.State == runner.Booting && now.Sub(p.Started) < limit:
 		p.Problem = ""
 	case r.State == runner.Booting:
-		p.State, p.Problem = runner.Unproven, fmt.Sprintf("no proof of boot (%s) within %s: %s", r.Proof, limit, p.Problem)
-		p.Hint = "another proof, or more time: redoubt vm map --group " + string(p.Group) + " ready=PROOF ready.limit=TIME"
+		p.State, p.Problem = runner.Unproven, fmt.Sprintf("the VM did not pass its boot check (%s) within %s: %s", r.Proof, limit, p.Problem)
+		p.Hint = "to choose another boot check or allow more time, run redoubt vm map --group " + string(p.Group) + " ready=PROOF ready.limit=TIME"
 	case r.State == runner.Crashed && p.Epoch != 0 && !p.Halted && (p.ReadyAfter != 0 || now.Sub(p.Asked) >= limit):
 		p.restart(now)
 	case r.State == runner.Crashed, r.State == runner.Off:
-		p.Hint = p.startIt() + " starts it"
+		p.Hint = p.startIt() + " starts the VM again"
 	}
 }
 
@@ -170,7 +170,7 @@ func (p *Placement) startIt() string {
 	return "redoubt vm start " + string(p.Group) + " " + p.Export
 }
 
-const opStart = "start the machine of"
+const opStart = "start the VM of group"
 
 // place chooses the runner.
 func (t *tender) place(ctx context.Context, p *Placement, m runner.Mapping) error {
@@ -181,7 +181,7 @@ func (t *tender) place(ctx context.Context, p *Placement, m runner.Mapping) erro
 	m["runner"] = cmp.Or(p.Pinned, m["runner"])
 	fits := t.try(ctx, p.Group, def, m, p.Epoch == 0)
 	if why := unfit(fits); why != "" {
-		return refuse(opStart, p.Group, redoubt.ErrState, "it starts when that is mended; its disks are open", "%s", why)
+		return refuse(opStart, p.Group, redoubt.ErrState, "the VM's disks are open, and it starts automatically once the problem is fixed", "%s", why)
 	}
 	if err := t.makeWay(ctx, p); err != nil {
 		return err
@@ -217,7 +217,7 @@ func (t *tender) makeWay(ctx context.Context, p *Placement) error {
 	t.cutOff()
 	for began := t.o.Now(); slices.ContainsFunc(t.in.Disks, func(d redoubt.Disk) bool { return t.in.Clients(d.Name) > 0 }); {
 		if t.o.Now().Sub(began) > 3*slowPoll || uptime.Sleep(ctx, fastPoll) != nil {
-			return refuse(opStart, p.Group, redoubt.ErrState, "it starts when they are free: redoubt export list, at "+string(t.o.Node.ID()), "another program uses its disks")
+			return refuse(opStart, p.Group, redoubt.ErrState, "the VM starts once its disks are free; to see their clients, run redoubt export list on node "+string(t.o.Node.ID()), "another program is using the VM's disks")
 		}
 	}
 	return nil
@@ -234,7 +234,7 @@ func choose(p *Placement, fits []Fit, others []*Placement, node string) (string,
 		case neighbour && i >= 0:
 			return o.Runner, nil
 		case neighbour:
-			return "", refuse(opStart, p.Group, redoubt.ErrState, "give them one that can run all: redoubt vm check, redoubt vm map runner=NAME", "the other machines of the test run at %s, and it cannot", o.Runner)
+			return "", refuse(opStart, p.Group, redoubt.ErrState, "find a runner that can run all VMs of the test with redoubt vm check, and select it with redoubt vm map runner=NAME", "the other VMs of this test failover run on runner %s, which cannot run this VM", o.Runner)
 		case i >= 0 && o.State == runner.Starting:
 			fits[i].Free -= fits[i].Needs // a guess at what that one is about to take
 		}

@@ -30,7 +30,7 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 		err = errors.Join(err, k.libvirt.DropSave(ctx, d.Name))
 	}
 	if d.State != libvirt.Off && k.uses(d.Live) {
-		k.log.Warn("the machine is turned off: another site has taken over", "machine", d.Name)
+		k.log.Warn("powering off the VM, because its group has failed over to the secondary site", "machine", d.Name)
 		if failed := k.libvirt.Destroy(ctx, d.Name); failed != nil {
 			return errors.Join(err, failed)
 		}
@@ -62,7 +62,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 	}
 	if !cancelled && ours && d.State == libvirt.Off {
 		if start, err = k.takeBack(d); err != nil {
-			return &redoubt.Error{Op: "take back the firmware variables of machine", Object: d.Name, Err: err, Hint: "virsh start runs it with those that it had here"}
+			return &redoubt.Error{Op: "restore the firmware variables of VM", Object: d.Name, Err: err, Hint: "virsh start starts the VM with the firmware variables that it had on this host before the failover"}
 		}
 	}
 	crashpoint.Here("home.welcome.state")
@@ -86,7 +86,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
 	def, err := k.read()
 	if errors.Is(err, vm.ErrNoDefinition) {
-		k.log.Warn("the machine is not started: its disks go on from a point at which they were being moved", "machine", d.Name)
+		k.log.Warn("not starting the VM: the failover used a recovery point from a time when its disks were being moved", "machine", d.Name)
 		return false, nil
 	}
 	if err != nil {

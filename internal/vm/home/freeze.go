@@ -47,8 +47,8 @@ func (k *Reconciler) Freeze(ctx context.Context) error {
 	_, err := k.libvirt.Freeze(ctx, k.records.now().Name)
 	crashpoint.Here("home.guest.frozen")
 	if err != nil && strings.Contains(err.Error(), "has been disabled") { // not ours to thaw
-		return &redoubt.Error{Op: "ask the guest agent", Err: errors.Join(err, k.setFrozen(false)),
-			Hint: "another program has frozen the guest (virsh domfsthaw ends that), or the agent's configuration forbids it"}
+		return &redoubt.Error{Op: "freeze the guest through its agent", Err: errors.Join(err, k.setFrozen(false)),
+			Hint: "another program has frozen the guest (virsh domfsthaw thaws it), or the guest agent's configuration forbids freezing"}
 	}
 	return err
 }
@@ -82,7 +82,7 @@ func (k *Reconciler) thaw(ctx context.Context) error {
 	}
 	if _, err := k.libvirt.Thaw(ctx, r.Name); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 		if state, _ := k.libvirt.State(ctx, r.Name); state != libvirt.Off {
-			return &redoubt.Error{Op: "the guest may still be frozen", Err: err, Hint: "it is thawed as soon as libvirt and its agent answer"}
+			return &redoubt.Error{Op: "thaw the guest", Err: err, Hint: "the guest may still be frozen; it is thawed as soon as libvirt and the guest agent respond"}
 		}
 	}
 	return k.setFrozen(false)

@@ -25,7 +25,7 @@ func unsavedHardware(d *libvirt.Domain) (lines []string) {
 		return nil
 	}
 	differs := func(what, live, defined string) {
-		lines = append(lines, fmt.Sprintf("%s: %s in the running machine, but %s in its persistent definition, which a failover uses", what, live, defined))
+		lines = append(lines, fmt.Sprintf("%s: %s in the running VM, but %s in its persistent definition, which a failover uses", what, live, defined))
 	}
 	if live, defined := d.Live.Memory, d.Config.Memory; live != nil && defined != nil && (live.Value < defined.Value || live.Value > defined.Value+memorySlack) {
 		differs("memory", fmt.Sprintf("%d MiB", live.Value>>10), fmt.Sprintf("%d MiB", defined.Value>>10))

@@ -14,7 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-var errHeld = errors.New("it is not started")
+var errHeld = errors.New("the VM is not started")
 
 // hold returns errHeld unless the domain has exactly the disks of the definition that came back.
 // unchanged says that the group's disks are as this host left them.
@@ -27,20 +27,20 @@ func (k *Reconciler) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool)
 	for _, disk := range def.Disks {
 		want[disk.Target] = "export " + disk.Name
 	}
-	hint := fmt.Sprintf("with the machine off, virsh define what `redoubt vm definition %s` prints: that changes no image. ", k.id)
+	hint := fmt.Sprintf("correct the VM's definition first: with the VM off, pass the output of `redoubt vm definition %s` to virsh define, which changes no image. ", k.id)
 	if unchanged {
-		hint += "The disks that it has now may have newer writes: keep them. To go on from an overlay, virsh start it and merge that"
+		hint += "Keep the disks that the VM has now, because they may hold newer writes. To continue from an overlay, start the VM with virsh start and merge the overlay"
 	} else {
 		hint += vm.StaleOverlay
 	}
 	held := errHeld
 	if d.State != libvirt.Off {
-		held = redoubt.NewRemoteError("it was started by hand, on the wrong disks", errHeld)
+		held = redoubt.NewRemoteError("the VM was started by hand, on the wrong disks", errHeld)
 	}
 	for _, has := range []map[string]string{defined, k.storage(d.Live)} {
 		for _, target := range slices.Concat(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(has))) {
 			if has[target] != want[target] {
-				return trouble(d.Name, hint, "%w: its disk %q is %q here, and %q in the definition that came back",
+				return trouble(d.Name, hint, "%w: its disk %q is %q on this host, but %q in the definition stored with the group's disks",
 					held, target, cmp.Or(has[target], "absent"), cmp.Or(want[target], "absent"))
 			}
 		}

@@ -30,9 +30,9 @@ func (k *Reconciler) findMedia(ctx context.Context, d *libvirt.Domain) (media []
 		case path == "" && (disk.Source.File != nil || disk.Source.Block != nil):
 			continue // the drive is empty
 		case path == "":
-			m.Problem = "it is not a local file"
+			m.Problem = "the medium is not a local file"
 		case disk.Driver != nil && disk.Driver.Type != "" && disk.Driver.Type != "raw":
-			m.Problem = "it is a " + disk.Driver.Type + " image, and only raw images are copied"
+			m.Problem = "the medium is a " + disk.Driver.Type + " image, and only raw images are copied"
 		}
 		media = append(media, m)
 	}
@@ -52,7 +52,7 @@ func loadMedia(def *vm.Definition, last func() (*vm.Definition, error)) {
 			if kept := lastCopy(*m, last); len(kept) > 0 && len(kept) <= def.MediaRoom() {
 				data, err = kept, nil
 				def.Observed.Differences = append(def.Observed.Differences,
-					fmt.Sprintf("devices/disk/source (%s): %s no longer exists at home, and its last copy is used", m.Target, m.Path))
+					fmt.Sprintf("devices/disk/source (%s): %s no longer exists on the protected host, so its last copy is used", m.Target, m.Path))
 			}
 		}
 		if err != nil {
@@ -84,11 +84,11 @@ func readMedium(path string, limit int) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case size == 0:
-		return nil, errors.New("it is empty")
+		return nil, errors.New("the medium is empty")
 	case size > vm.MaxMediumSize:
-		return nil, fmt.Errorf("it is larger than %d MiB", vm.MaxMediumSize>>20)
+		return nil, fmt.Errorf("the medium is larger than %d MiB", vm.MaxMediumSize>>20)
 	case size > int64(limit):
-		return nil, fmt.Errorf("other media and boot files leave only %d KiB for it", limit>>10)
+		return nil, fmt.Errorf("the VM's other media and boot files leave only %d KiB for this medium", limit>>10)
 	default:
 		data := make([]byte, size)
 		_, err := f.ReadAt(data, 0)

@@ -16,7 +16,7 @@ func (k *Reconciler) obstacle(d *libvirt.Domain) error {
 	}
 	askedToStop := d.State != libvirt.Off && k.records.now().Stopping == d.Run
 	if problem, hint := d.Suspension(); problem != "" && !askedToStop {
-		return &redoubt.Error{Op: "shut down machine", Object: d.Name, Err: errors.New(problem), Hint: "at " + k.host.Config.Name + ", " + hint}
+		return &redoubt.Error{Op: "shut down VM", Object: d.Name, Err: errors.New(problem), Hint: "on " + k.host.Config.Name + ", " + hint}
 	}
 	return nil
 }
@@ -36,5 +36,5 @@ func ReportedObstacle(c *catalog.Catalog, g catalog.Group) error {
 	if r == nil || r.UUID != g.UUID || r.Machine.GetObstacle() == "" {
 		return nil
 	}
-	return &redoubt.Error{Op: "planned failover", Object: string(g.ID), Err: redoubt.NewRemoteError(plain(r.Machine.Obstacle), redoubt.ErrUnavailable), Hint: plain(r.Machine.ObstacleHint)}
+	return &redoubt.Error{Op: "start a planned failover of", Object: string(g.ID), Err: redoubt.NewRemoteError(plain(r.Machine.Obstacle), redoubt.ErrUnavailable), Hint: plain(r.Machine.ObstacleHint)}
 }

@@ -66,7 +66,7 @@ func decodeOverlayState(b []byte) (s overlayState, err error) {
 		s.Version = overlayStateVersion
 		return s, nil
 	}
-	return overlayState{}, fmt.Errorf("the journal's record of external snapshots: %w", err)
+	return overlayState{}, fmt.Errorf("cannot read the journal's record of the VM's external snapshots: %w", err)
 }
 
 func (s *overlayState) mark() timeline.OverlayMark {

@@ -54,7 +54,7 @@ func (k *Reconciler) watchOverlays(ctx context.Context) {
 		w.tracker.overlayState, err = decodeOverlayState(b)
 	}
 	if err != nil {
-		k.log.Error("external snapshots of the machine are not marked in its history", "err", err)
+		k.log.Error("cannot mark the recovery points that the VM's external snapshots make inconsistent", "err", err)
 		return
 	}
 	k.unmerged.Store(new(w.tracker.Unmerged))
@@ -133,7 +133,7 @@ func (w *overlayWatcher) record(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.k.log.Info("marked the points of an external snapshot as possibly inconsistent", "after", t.After, "until", t.Until)
+		w.k.log.Info("marked the recovery points taken during an external snapshot as possibly inconsistent", "after", t.After, "until", t.Until)
 		t.Marked, w.dirty = at.LSN, true
 	}
 	w.pending.Store(&redoubt.Position{Epoch: t.Epoch, LSN: t.Marked})
@@ -163,7 +163,7 @@ func (w *overlayWatcher) complain(ctx context.Context, err error) {
 		w.problem = ""
 	} else if err.Error() != w.problem {
 		w.problem = err.Error()
-		w.k.log.Warn("cannot record external snapshots in the history, and will try again", "err", err, "hint", redoubt.Hint(err))
+		w.k.log.Warn("cannot mark the recovery points taken during an external snapshot; will retry", "err", err, "hint", redoubt.Hint(err))
 	}
 }
 
@@ -197,14 +197,14 @@ type markAnswer struct {
 	Found    bool             `json:"found"`
 }
 
-var errNotCommitted = errors.New("the position is not committed yet")
+var errNotCommitted = errors.New("the secondary site has not stored that position yet")
 
 // ServeMarks has a master target tell hosts whether their marks have arrived.
 func ServeMarks(hosts *rpc.Server, node *cluster.Node) {
 	rpc.HandleJSON(hosts, markMethod, func(_ context.Context, peer pki.Identity, q markQuestion) (markAnswer, error) {
 		c := node.Catalog()
 		if g, ok := c.Group(q.Group); !ok || g.UUID != q.UUID || g.Source != peer.Name {
-			return markAnswer{}, fmt.Errorf("%s is not the source of that group: %w", peer, redoubt.ErrDenied)
+			return markAnswer{}, fmt.Errorf("%s is not the host of the requested group: %w", peer, redoubt.ErrDenied)
 		}
 		// Bookmarks are committed before their segments, so one that is missing now never comes.
 		if head, _ := c.Head(q.Group, q.Position.Epoch); head < q.Position.LSN {

@@ -43,8 +43,8 @@ func (k *Reconciler) Leave(job uint64) (gone bool, err error) {
 	}
 	p.heard = now
 	if limit := k.host.Config.Libvirt.ShutdownTimeout(); !p.gone && p.refusal == nil && now.Sub(p.began) > limit {
-		p.refusal = &redoubt.Error{Op: "shut down machine", Object: k.records.now().Name, Err: fmt.Errorf("it still runs after %s", limit),
-			Hint: "install qemu-guest-agent or acpid in the guest, or turn it off before the failover; libvirt.shutdown_timeout at its host gives it more time"}
+		p.refusal = &redoubt.Error{Op: "shut down VM", Object: k.records.now().Name, Err: fmt.Errorf("the VM is still running after %s", limit),
+			Hint: "install qemu-guest-agent or acpid in the guest, or turn the VM off before the failover, or raise libvirt.shutdown_timeout on its host"}
 	}
 	return p.gone, p.refusal
 }
@@ -91,7 +91,7 @@ func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, u
 	}
 	k.asked = k.host.Now()
 	if err := k.libvirt.AskShutdown(ctx, d.Name); err != nil { // also if the agent was gone before its answer
-		k.log.Debug("the guest may not have heard that it shall shut down", "err", err)
+		k.log.Debug("the guest may not have received the shutdown request", "err", err)
 	}
 	crashpoint.Here("home.shutdown.asked")
 	return nil
@@ -122,7 +122,7 @@ func (k *Reconciler) restart(ctx context.Context, d *libvirt.Domain) error {
 		if err := k.libvirt.Start(ctx, d.Name); err != nil {
 			return err
 		}
-		k.log.Info("the machine was started: production is here", "machine", d.Name)
+		k.log.Info("started the VM, because this host has the group's writable disks again", "machine", d.Name)
 		k.due.Ring()
 	}
 	return k.records.change(func(r *record) { r.Start, r.Stopping = false, 0 })

@@ -61,8 +61,8 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		}
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "copy the definition of machine", Object: d.Name, Err: err,
-			Hint: "points keep the last definition until the daemon can read the file; its unit hides /tmp and /var/tmp from it"}
+		return &redoubt.Error{Op: "copy the definition of VM", Object: d.Name, Err: err,
+			Hint: "recovery points keep the VM's previous definition until redoubtd can read the file; its systemd unit hides /tmp and /var/tmp from it"}
 	}
 	if len(missing) > 0 {
 		k.keepLastState(def, state)

@@ -59,19 +59,19 @@ func readiness(d *libvirt.Domain, socket string, networkProblem func(name string
 		case s.Bridge != nil:
 			// This is only a risk: the daemon may be in another network namespace, and libvirt's hooks may create it.
 			if _, err := net.InterfaceByName(s.Bridge.Bridge); err != nil {
-				addLine(&r.Risks, "the bridge %s is not found", s.Bridge.Bridge)
+				addLine(&r.Risks, "the network bridge %s was not found", s.Bridge.Bridge)
 			}
 		}
 	}
 	for _, disk := range d.Config.Devices.Disks {
 		switch s := disk.Source; {
 		case libvirt.IsOverlay(disk, socket):
-			addLine(&r.Risks, "its disk %s is the overlay of a snapshot, so it stays held until you virsh define what redoubt vm definition prints", disk.Target.Dev)
+			addLine(&r.Risks, "disk %s is a snapshot overlay, so the VM will not be started until you pass the output of redoubt vm definition to virsh define", disk.Target.Dev)
 		case s == nil, s.StartupPolicy == "optional", s.File == nil && s.Block == nil, libvirt.Address(s) == "":
 		default:
 			// This is only a risk, because the daemon's unit hides some folders from it.
 			if _, err := os.Stat(libvirt.Address(s)); errors.Is(err, fs.ErrNotExist) {
-				addLine(&r.Risks, "%s of its drive %s is not found", libvirt.Address(s), disk.Target.Dev)
+				addLine(&r.Risks, "the file %s of the VM's drive %s was not found", libvirt.Address(s), disk.Target.Dev)
 			}
 		}
 	}

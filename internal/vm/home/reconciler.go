@@ -258,14 +258,14 @@ func (k *Reconciler) Set(ctx context.Context, name string, excluded []string) (_
 
 func (k *Reconciler) adopt(ctx context.Context, name string, excluded []string) error {
 	if err := k.group.MayWrite(); err != nil {
-		return &redoubt.Error{Op: "protect machine", Object: name, Err: err, Hint: "`redoubt status` says why its group takes no writes here"}
+		return &redoubt.Error{Op: "protect VM", Object: name, Err: err, Hint: "run `redoubt status` to see why the VM's group is read-only on this host"}
 	}
 	d, err := k.libvirt.Inspect(ctx, name)
 	if err != nil {
 		return err
 	}
 	if !k.isMachine() || !k.uses(d.Config) {
-		return &redoubt.Error{Op: "protect machine", Object: name, Err: fmt.Errorf("group %s does not have its disks: %w", k.id, redoubt.ErrState), Hint: "`redoubt vm protect` moves them"}
+		return &redoubt.Error{Op: "protect VM", Object: name, Err: fmt.Errorf("the VM's disks are not in group %s: %w", k.id, redoubt.ErrState), Hint: "run `redoubt vm protect` to move the disks into the group"}
 	}
 	id, err := uuid.Parse(d.Config.UUID)
 	if err != nil {

@@ -62,7 +62,7 @@ func decodeRecord(b []byte) (r record, err error) {
 	default:
 		return r, nil
 	}
-	return record{}, fmt.Errorf("the journal's record of the machine: %w", err)
+	return record{}, fmt.Errorf("cannot read the journal's record of the VM: %w", err)
 }
 
 // now is load for those who leave it to the round to report an error.

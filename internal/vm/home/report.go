@@ -61,11 +61,11 @@ func ServeReports(hosts *rpc.Server, node *cluster.Node) {
 // file returns the documents that a report changes. Those of forgotten groups go with it.
 func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document, error) {
 	if g, ok := c.Group(r.Group); !ok || g.UUID != r.UUID || g.Source != from.Name || from.Role != pki.RoleSource && from.Role != pki.RoleTarget {
-		return nil, fmt.Errorf("%s is not the source of that group: %w", from, redoubt.ErrDenied)
+		return nil, fmt.Errorf("%s is not the host of the requested group: %w", from, redoubt.ErrDenied)
 	}
 	body, err := reports.Encode(&r)
 	if err != nil || len(body) > maxReport {
-		return nil, fmt.Errorf("a report of more than %d bytes: %w", maxReport, redoubt.ErrInvalid)
+		return nil, fmt.Errorf("the VM status report is larger than %d bytes: %w", maxReport, redoubt.ErrInvalid)
 	}
 	docs, err := reports.Put(c, string(r.Group), &r)
 	if len(docs) == 0 {

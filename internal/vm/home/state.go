@@ -75,11 +75,11 @@ func locateNVRAM(d *libvirt.Domain, last *lastRun) (path, problem string) {
 	case path != "":
 		return path, ""
 	case boot.NVRam != nil && boot.NVRam.Source != nil:
-		return "", "its UEFI variables are on a block device or on the network, and only a file can be copied"
+		return "", "the VM's UEFI variables are on a block device or on the network, and only a file can be copied"
 	case boot.VarStore != nil:
-		return "", "its UEFI variables are in a <varstore>, and only an <nvram> file can be copied"
+		return "", "the VM's UEFI variables are in a <varstore>, and only an <nvram> file can be copied"
 	case loader.Type == "pflash" && loader.Readonly == "no":
-		return "", "its UEFI variables are inside its writable firmware image, and only an <nvram> file can be copied"
+		return "", "the VM's UEFI variables are inside its writable firmware image, and only an <nvram> file can be copied"
 	case loader.Stateless == "yes", loader.Type == "rom", boot.Firmware != "efi" && loader.Type != "pflash":
 		return "", ""
 	case last == nil || last.NVRAM == "":
@@ -96,11 +96,11 @@ func locateTPM(d *libvirt.Domain, tpmDir string) (dir, problem string) {
 	for _, tpm := range d.Config.Devices.TPMs {
 		switch e := cmp.Or(tpm.Backend, &libvirtxml.DomainTPMBackend{}).Emulator; {
 		case e == nil:
-			problem = "its TPM is a device or an external program, whose state cannot be copied"
+			problem = "the VM's TPM is a device or an external program, whose state cannot be copied"
 		case e.Source != nil:
-			problem = "its TPM has a <source> path, and only state in libvirt's own folder can be copied"
+			problem = "the VM's TPM has a <source> path, and only state in libvirt's own directory can be copied"
 		case e.Encryption != nil:
-			dir, problem = filepath.Join(tpmDir, d.Config.UUID), "its TPM state is encrypted with a libvirt secret that the runners do not have"
+			dir, problem = filepath.Join(tpmDir, d.Config.UUID), "the VM's TPM state is encrypted with a libvirt secret that the runners do not have"
 		default:
 			dir = filepath.Join(tpmDir, d.Config.UUID)
 		}
@@ -119,10 +119,10 @@ func locateState(d *libvirt.Domain, last *lastRun, tpmDir string) (p vm.StatePat
 		last = &lastRun{NVRAM: p.NVRAM, TPM: true}
 	}
 	if last != nil && p.NVRAM != "" && p.NVRAM == last.NVRAM && !anyExists(vm.StatePaths{NVRAM: p.NVRAM}) {
-		nvramProblem = fmt.Sprintf("its UEFI variables are not found at %s", p.NVRAM)
+		nvramProblem = fmt.Sprintf("the VM's UEFI variables were not found at %s", p.NVRAM)
 	}
 	if last != nil && p.TPM != "" && last.TPM && !anyExists(vm.StatePaths{TPM: p.TPM}) {
-		tpmProblem = fmt.Sprintf("its TPM state is not found in %s", p.TPM)
+		tpmProblem = fmt.Sprintf("the VM's TPM state was not found in %s", p.TPM)
 	}
 	return p, slices.DeleteFunc([]string{nvramProblem, tpmProblem}, func(s string) bool { return s == "" })
 }
@@ -153,6 +153,6 @@ func (k *Reconciler) missingState(d *libvirt.Domain) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return trouble(d.Name, "restore what is missing, or use virsh edit to give it an <nvram> file and a plain emulated TPM; libvirt.tpm_dir must name libvirt's folder for TPM state",
-		"it may not boot after a failover: %s", strings.Join(missing, "; "))
+	return trouble(d.Name, "restore the missing files, or use virsh edit to give the VM an <nvram> file and a plain emulated TPM; libvirt.tpm_dir must name libvirt's directory for TPM state",
+		"the guest may not boot after a failover: %s", strings.Join(missing, "; "))
 }

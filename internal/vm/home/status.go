@@ -18,7 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/source"
 )
 
-var errMoving = errors.New("its disks are being moved, and a failover would start no machine")
+var errMoving = errors.New("the VM's disks are being moved, so a failover would not start the VM")
 
 // Status returns the machine as the last round saw it; nil if the group is none.
 func (k *Reconciler) Status() *adminv1.Machine {
@@ -36,7 +36,7 @@ func (k *Reconciler) show(m *adminv1.Machine) {
 	}
 	k.news.Ring()
 	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != states.VMMoving {
-		k.log.Warn("the machine has a problem", "problem", p, "hint", m.GetHint())
+		k.log.Warn("the protected VM has a problem", "problem", p, "hint", m.GetHint())
 	}
 }
 
@@ -60,14 +60,14 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 		} else if err := k.missingState(d); err != nil {
 			problem, m.Critical = errors.Join(err, problem), true
 		} else if d.State == libvirt.Stalled && problem == nil {
-			problem = trouble(d.Name, "it goes on by itself when its disks take writes", "it is paused by an I/O error")
+			problem = trouble(d.Name, "the VM resumes automatically when its disks accept writes again", "the guest is paused because of an I/O error")
 		}
 	case errors.Is(problem, errMoving):
 		m.State = states.VMMoving
 	case errors.Is(problem, redoubt.ErrNotFound):
 		m.State, m.Critical = states.VMMissing, k.group.Role().Mode == source.ModeWriter
-		problem = trouble(r.Name, "`redoubt vm definition` prints it for virsh define; if it has left for good: redoubt group delete "+string(k.id),
-			"libvirt at %s does not have it any more", m.Host)
+		problem = trouble(r.Name, "to restore the VM, pass the output of `redoubt vm definition` to virsh define; if it was removed on purpose, run redoubt group delete "+string(k.id),
+			"libvirt on %s no longer has this VM", m.Host)
 	}
 	if problem != nil {
 		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)
@@ -76,7 +76,7 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 }
 
 func trouble(machine, hint, format string, v ...any) error {
-	return &redoubt.Error{Op: "machine", Object: machine, Err: fmt.Errorf(format, v...), Hint: hint}
+	return &redoubt.Error{Op: "VM", Object: machine, Err: fmt.Errorf(format, v...), Hint: hint}
 }
 
 // unnamed says why no domain is in the reconciler's care.
@@ -84,28 +84,28 @@ func (k *Reconciler) unnamed() error {
 	if v, ok := k.group.Volume(vm.DefinitionDisk); ok && vm.Blank(device{v}) && k.group.Role().Mode == source.ModeWriter {
 		return trouble("of group "+string(k.id), "if `redoubt vm protect` or `redoubt vm release` was interrupted, run it again", "%w", errMoving)
 	}
-	return trouble("of group "+string(k.id), "run `redoubt vm protect` there, when it has production",
-		"%s has no record of it, and neither stops nor starts it nor copies its definition", k.host.Config.Name)
+	return trouble("of group "+string(k.id), "run `redoubt vm protect` on that host once the group's disks are writable there",
+		"host %s has no record of this VM, so it does not stop or start the VM, or copy its definition", k.host.Config.Name)
 }
 
 // checkDisks returns an error if the VM writes, now or after its next start, to a disk that is
 // not replicated, or if another domain writes to its disks.
 func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
-	const back = "`redoubt vm definition` prints the definition that has them"
+	const back = "run `redoubt vm definition` to print the VM's definition with its protected disks"
 	switch {
 	case k.clone != "":
-		return trouble(d.Name, "turn "+k.clone+" off, and give it disks of its own (virsh edit) or undefine it", "domain %s has its disks too, and two writers ruin them", k.clone)
+		return trouble(d.Name, "turn off "+k.clone+", and give it its own disks (virsh edit) or undefine it", "VM %s uses the same disks, and two writers would corrupt them", k.clone)
 	case !k.uses(d.Live) && d.State != libvirt.Off:
-		return trouble(d.Name, back, "it runs from other disks than those of group %s", k.id)
+		return trouble(d.Name, back, "the VM is running on disks other than those of group %s", k.id)
 	case !k.uses(d.Config):
-		return trouble(d.Name, back, "it would start from other disks than those of group %s", k.id)
+		return trouble(d.Name, back, "the VM would next start on disks other than those of group %s", k.id)
 	}
 	for _, disk := range slices.Concat(k.disks(d.Live), k.disks(d.Config)) {
 		if disk.Missed {
-			return trouble(d.Name, k.protectHint(d, disk.Target), "its disk %s is not protected", disk.Target)
+			return trouble(d.Name, k.protectHint(d, disk.Target), "disk %s is not protected", disk.Target)
 		}
 		if disk.Disk != "" && !slices.Contains(k.exports(d.Config), disk.Disk) {
-			return trouble(d.Name, "make them agree: virsh edit, or virsh detach-disk --live", "it runs with a disk %s that its definition lacks, and would fail over without it", disk.Target)
+			return trouble(d.Name, "add the disk to the definition with virsh edit, or remove it with virsh detach-disk --live", "disk %s is attached to the running VM but missing from its definition, so a failover would start the VM without it", disk.Target)
 		}
 	}
 	return nil
@@ -113,17 +113,17 @@ func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
 
 // protectHint says how the unprotected disk at a target becomes protected.
 func (k *Reconciler) protectHint(d *libvirt.Domain, target string) string {
-	at := "at " + k.host.Config.Name
+	at := "on " + k.host.Config.Name
 	overlay := slices.ContainsFunc(slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks), func(disk libvirtxml.DomainDisk) bool {
 		return disk.Target.Dev == target && libvirt.IsOverlay(disk, k.socket)
 	})
 	switch {
 	case !overlay:
-		return at + ": redoubt vm protect " + d.Name
+		return at + ", run redoubt vm protect " + d.Name
 	case k.group.Role().Mode != source.ModeWriter:
-		return "it is the overlay of a snapshot; do not merge it while the other site has production"
+		return "the disk is a snapshot overlay; do not merge it while the group is failed over"
 	}
-	return fmt.Sprintf("it is the overlay of a snapshot; %s, while the machine runs: virsh blockcommit %s %s --active --pivot", at, d.Name, target)
+	return fmt.Sprintf("the disk is a snapshot overlay; merge it %s while the VM is running: virsh blockcommit %s %s --active --pivot", at, d.Name, target)
 }
 
 // disks returns those that a domain can write to.

@@ -13,8 +13,8 @@ func (k *Reconciler) halfMerged(d *libvirt.Domain) error {
 	if targets == nil || len(*targets) == 0 || k.accepted.Load() || k.group.MayWrite() != nil {
 		return nil
 	}
-	return trouble(d.Name, "finish the merge, or recover a point from before the snapshot; when the disk is sound, at "+k.host.Config.Name+": redoubt vm protect "+d.Name+" --accept-disks",
-		"%s: %s left the overlay of an external snapshot, and no pivot was seen", vm.HalfMerged, strings.Join(*targets, ", "))
+	return trouble(d.Name, "finish the merge, or restore a recovery point from before the snapshot; once the disk is consistent, run on "+k.host.Config.Name+": redoubt vm protect "+d.Name+" --accept-disks",
+		"%s: %s no longer uses the overlay of an external snapshot, but no completed merge (pivot) was seen", vm.HalfMerged, strings.Join(*targets, ", "))
 }
 
 // acceptDisks has the overlay watcher end a span that only unmerged disks keep open.

@@ -59,7 +59,7 @@ func (k *Reconciler) stopClones(ctx context.Context, fresh bool) error {
 			err = errors.Join(err, k.libvirt.SetAutostart(ctx, d.Name, false))
 		}
 		if d.State != libvirt.Off && k.uses(d.Live) {
-			k.log.Warn("a domain on the machine's disks is turned off: another site has taken over", "domain", d.Name)
+			k.log.Warn("powering off another VM that uses the group's disks, because the group has failed over to the secondary site", "domain", d.Name)
 			err = errors.Join(err, k.libvirt.Destroy(ctx, d.Name))
 		}
 	}
@@ -72,21 +72,21 @@ func (k *Reconciler) VetRemoval(ctx context.Context, disk string) error {
 	if !k.isMachine() || !named && disk == vm.DefinitionDisk {
 		return nil
 	}
-	out := &redoubt.Error{Op: "remove disk", Object: disk, Hint: "`redoubt vm release` gives the machine plain images and ends its protection"}
+	out := &redoubt.Error{Op: "remove disk", Object: disk, Hint: "run `redoubt vm release` to move the VM to plain images and end its protection"}
 	if disk == "" {
 		out.Op, out.Object = "delete group", string(k.id)
-		out.Hint += "; if it is not to start here again: virsh undefine, or --force"
+		out.Hint += "; if the VM will not start on this host again, run virsh undefine or add --force"
 	} else if disk != vm.DefinitionDisk {
-		out.Hint += "; or take the disk from it first: virsh detach-disk --persistent"
+		out.Hint += "; or first detach the disk with virsh detach-disk --persistent"
 	}
 	all, err := k.libvirt.InspectAll(ctx)
 	if err != nil && named {
-		return &redoubt.Error{Op: out.Op, Object: out.Object, Err: fmt.Errorf("a machine may use it: %w", err)}
+		return &redoubt.Error{Op: out.Op, Object: out.Object, Err: fmt.Errorf("cannot check whether a VM still uses the disks: %w", err)}
 	}
 	for _, d := range all {
 		has := slices.Concat(k.exports(d.Live), k.exports(d.Config))
 		if slices.Contains(has, disk) || len(has) > 0 && (disk == "" || disk == vm.DefinitionDisk) {
-			out.Err = fmt.Errorf("machine %s uses it: %w", d.Name, redoubt.ErrState)
+			out.Err = fmt.Errorf("the storage is still used by VM %s: %w", d.Name, redoubt.ErrState)
 			return out
 		}
 	}

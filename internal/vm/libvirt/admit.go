@@ -29,7 +29,7 @@ func Admit(group, runDir, socket string) error {
 		err = allow(dir, gid, unix.X_OK)
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "let QEMU use", Object: socket, Err: err, Hint: "the key libvirt.group names a group that QEMU runs in, as group does in /etc/libvirt/qemu.conf"}
+		return &redoubt.Error{Op: "give QEMU access to", Object: socket, Err: err, Hint: "set libvirt.group to the group that QEMU runs in (see group in /etc/libvirt/qemu.conf)"}
 	}
 	return nil
 }

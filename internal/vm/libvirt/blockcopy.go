@@ -18,7 +18,7 @@ func (c *Conn) BeginCopy(ctx context.Context, name, target string, to libvirtxml
 		return err
 	}
 	crawl := []golibvirt.TypedParam{{Field: golibvirt.DomainBlockCopyBandwidth, Value: *golibvirt.NewTypedParamValueUllong(1)}}
-	return c.onDomain(ctx, "copy "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "copy disk "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return l.DomainBlockCopy(d, target, text, crawl,
 			golibvirt.DomainBlockCopyReuseExt|golibvirt.DomainBlockCopyTransientJob|golibvirt.DomainBlockCopySynchronousWrites)
 	})
@@ -26,14 +26,14 @@ func (c *Conn) BeginCopy(ctx context.Context, name, target string, to libvirtxml
 
 // PaceCopy limits a copy to so many bytes a second; 0 is no limit.
 func (c *Conn) PaceCopy(ctx context.Context, name, target string, limit uint64) error {
-	return c.onDomain(ctx, "copy "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "copy disk "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return l.DomainBlockJobSetSpeed(d, target, limit, golibvirt.DomainBlockJobSpeedBandwidthBytes)
 	})
 }
 
 // Copied returns how far a disk's copy is, from 0 to 1.
 func (c *Conn) Copied(ctx context.Context, name, target string) (part float64, err error) {
-	err = c.onDomain(ctx, "copy "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	err = c.onDomain(ctx, "copy disk "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		_, _, _, done, total, err := l.DomainGetBlockJobInfo(d, target, 0)
 		part = float64(done) / float64(max(total, 1))
 		return err
@@ -43,27 +43,27 @@ func (c *Conn) Copied(ctx context.Context, name, target string) (part float64, e
 
 // Pivot has a domain go on with a copy that is ready. Only its XML tells whether it did.
 func (c *Conn) Pivot(ctx context.Context, name, target string) error {
-	return c.onDomain(ctx, "switch "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "switch to the copy of disk "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return l.DomainBlockJobAbort(d, target, golibvirt.DomainBlockJobAbortPivot)
 	})
 }
 
 // AbortCopy ends a copy; the domain goes on with the disk that it has.
 func (c *Conn) AbortCopy(ctx context.Context, name, target string) error {
-	return c.onDomain(ctx, "end the copy of "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "cancel the copy of "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return l.DomainBlockJobAbort(d, target, 0)
 	})
 }
 
 // Suspend pauses a domain. QEMU first completes and flushes the writes to its disks.
 func (c *Conn) Suspend(ctx context.Context, name string) error {
-	return c.onDomain(ctx, "pause machine", name, (*golibvirt.Libvirt).DomainSuspend)
+	return c.onDomain(ctx, "pause VM", name, (*golibvirt.Libvirt).DomainSuspend)
 }
 
 // BlockJob reports whether a disk of a running domain has a job, and whether that is a backup.
 // Unlike copies, pulls and backups do not show in the domain's XML.
 func (c *Conn) BlockJob(ctx context.Context, name, target string) (busy, backup bool, err error) {
-	err = c.onDomain(ctx, "look for jobs on "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	err = c.onDomain(ctx, "check for block jobs on "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		found, kind, _, _, _, err := l.DomainGetBlockJobInfo(d, target, 0)
 		busy, backup = found != 0, kind == int32(golibvirt.DomainBlockJobTypeBackup)
 		return err

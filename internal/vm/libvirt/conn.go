@@ -59,8 +59,8 @@ func (c *Conn) call(ctx context.Context, op, object string, f func(*golibvirt.Li
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
-		return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("libvirt does not answer: %w: %w", err, redoubt.ErrUnavailable),
-			Hint: "start libvirtd or virtqemud; the key libvirt.socket names its socket, which root may use"}
+		return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("libvirt is not responding: %w: %w", err, redoubt.ErrUnavailable),
+			Hint: "start libvirtd or virtqemud, and check that libvirt.socket names its socket and that root can use it"}
 	}
 	conn, err := c.dial(ctx)
 	if err != nil {

@@ -43,7 +43,7 @@ type Domain struct {
 
 // Inspect returns a domain.
 func (c *Conn) Inspect(ctx context.Context, name string) (out *Domain, err error) {
-	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
 		out, err = inspect(l, d)
 		return err
 	})
@@ -52,7 +52,7 @@ func (c *Conn) Inspect(ctx context.Context, name string) (out *Domain, err error
 
 // Find is Inspect by UUID, which a domain keeps when it is renamed.
 func (c *Conn) Find(ctx context.Context, id uuid.UUID) (out *Domain, err error) {
-	err = c.call(ctx, "look at machine", id.String(), func(l *golibvirt.Libvirt) error {
+	err = c.call(ctx, "inspect VM", id.String(), func(l *golibvirt.Libvirt) error {
 		d, err := l.DomainLookupByUUID(golibvirt.UUID(id))
 		if err == nil {
 			out, err = inspect(l, d)
@@ -108,7 +108,7 @@ func describe(l *golibvirt.Libvirt, d golibvirt.Domain, flags golibvirt.DomainXM
 
 // State returns what a domain does.
 func (c *Conn) State(ctx context.Context, name string) (s State, err error) {
-	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
 		s, err = stateOf(l, d)
 		return err
 	})
@@ -137,7 +137,7 @@ func nameState(state, reason int32) State {
 
 // Define makes a persistent domain, or replaces its definition.
 func (c *Conn) Define(ctx context.Context, xml string) error {
-	return c.call(ctx, "define machine", "", func(l *golibvirt.Libvirt) error {
+	return c.call(ctx, "define the VM", "", func(l *golibvirt.Libvirt) error {
 		_, err := l.DomainDefineXML(xml)
 		return err
 	})
@@ -145,7 +145,7 @@ func (c *Conn) Define(ctx context.Context, xml string) error {
 
 // Start starts a domain unless it has been started.
 func (c *Conn) Start(ctx context.Context, name string) error {
-	return c.onDomain(ctx, "start machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "start VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		if s, err := stateOf(l, d); s != Off {
 			return err
 		}
@@ -155,12 +155,12 @@ func (c *Conn) Start(ctx context.Context, name string) error {
 
 // Resume lets a paused or stalled domain go on.
 func (c *Conn) Resume(ctx context.Context, name string) error {
-	return c.onDomain(ctx, "resume machine", name, (*golibvirt.Libvirt).DomainResume)
+	return c.onDomain(ctx, "resume VM", name, (*golibvirt.Libvirt).DomainResume)
 }
 
 // Destroy pulls a domain's plug. One that is off or gone is no error.
 func (c *Conn) Destroy(ctx context.Context, name string) error {
-	err := c.onDomain(ctx, "stop machine", name, (*golibvirt.Libvirt).DomainDestroy)
+	err := c.onDomain(ctx, "power off VM", name, (*golibvirt.Libvirt).DomainDestroy)
 	if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrState) {
 		return nil
 	}
@@ -169,12 +169,12 @@ func (c *Conn) Destroy(ctx context.Context, name string) error {
 
 // AskShutdown asks the guest to shut down, through its agent or else by the power button.
 func (c *Conn) AskShutdown(ctx context.Context, name string) error {
-	return c.onDomain(ctx, "shut down machine", name, (*golibvirt.Libvirt).DomainShutdown)
+	return c.onDomain(ctx, "shut down VM", name, (*golibvirt.Libvirt).DomainShutdown)
 }
 
 // SetAutostart says whether libvirt starts a domain when the host boots.
 func (c *Conn) SetAutostart(ctx context.Context, name string, on bool) error {
-	return c.onDomain(ctx, "set autostart of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "set autostart of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		if on {
 			return l.DomainSetAutostart(d, 1)
 		}
@@ -184,7 +184,7 @@ func (c *Conn) SetAutostart(ctx context.Context, name string, on bool) error {
 
 // DropSave deletes a domain's managed save, so that its next start is a boot.
 func (c *Conn) DropSave(ctx context.Context, name string) error {
-	return c.onDomain(ctx, "delete the saved memory of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "delete the saved memory of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return l.DomainManagedSaveRemove(d, 0)
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 // Addresses returns a guest's IP addresses, from each of DHCP, ARP and its agent that knows any.
 func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err error) {
-	err = c.onDomain(ctx, "ask for the addresses of", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	err = c.onDomain(ctx, "get the IP addresses of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		for _, source := range []golibvirt.DomainInterfaceAddressesSource{
 			golibvirt.DomainInterfaceAddressesSrcLease, golibvirt.DomainInterfaceAddressesSrcArp, golibvirt.DomainInterfaceAddressesSrcAgent,
 		} {
@@ -26,7 +26,7 @@ func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err er
 
 // Written returns how many bytes a guest has written to its disks since its start.
 func (c *Conn) Written(ctx context.Context, name string) (n int64, err error) {
-	err = c.onDomain(ctx, "count the writes of", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	err = c.onDomain(ctx, "get the disk statistics of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		_, live, err := describe(l, d, 0)
 		if err != nil {
 			return err
@@ -42,7 +42,7 @@ func (c *Conn) Written(ctx context.Context, name string) (n int64, err error) {
 
 // Crashed reports whether a domain is off because its QEMU has died.
 func (c *Conn) Crashed(ctx context.Context, name string) (crashed bool, err error) {
-	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		state, reason, err := l.DomainGetState(d, 0)
 		crashed = state == int32(golibvirt.DomainShutoff) && reason == int32(golibvirt.DomainShutoffCrashed)
 		return err
@@ -52,7 +52,7 @@ func (c *Conn) Crashed(ctx context.Context, name string) (crashed bool, err erro
 
 // Undefine deletes a domain that is off, with its firmware variables, TPM and saved memory.
 func (c *Conn) Undefine(ctx context.Context, name string) error {
-	return c.onDomain(ctx, "delete machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "undefine VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return l.DomainUndefineFlags(d, golibvirt.DomainUndefineNvram|golibvirt.DomainUndefineManagedSave|golibvirt.DomainUndefineSnapshotsMetadata)
 	})
 }

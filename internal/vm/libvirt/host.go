@@ -20,7 +20,7 @@ type Offer struct {
 
 // Offer returns what the host has.
 func (c *Conn) Offer(ctx context.Context) (o Offer, err error) {
-	err = c.call(ctx, "ask for the capabilities of", "libvirt", func(l *golibvirt.Libvirt) error {
+	err = c.call(ctx, "get the capabilities of", "libvirt", func(l *golibvirt.Libvirt) error {
 		var caps libvirtxml.Caps
 		text, err := l.ConnectGetCapabilities()
 		if err != nil {
@@ -52,7 +52,7 @@ func (c *Conn) Offer(ctx context.Context) (o Offer, err error) {
 func (c *Conn) Capabilities(ctx context.Context, emulator, arch, machine, typ string) (*libvirtxml.DomainCaps, error) {
 	caps := &libvirtxml.DomainCaps{VCPU: &libvirtxml.DomainCapsVCPU{}, CPU: &libvirtxml.DomainCapsCPU{}, Devices: &libvirtxml.DomainCapsDevices{},
 		OS: &libvirtxml.DomainCapsOS{}}
-	return caps, c.call(ctx, "ask", emulator, func(l *golibvirt.Libvirt) error {
+	return caps, c.call(ctx, "get the capabilities of", emulator, func(l *golibvirt.Libvirt) error {
 		text, err := l.ConnectGetDomainCapabilities([]string{emulator}, []string{arch}, []string{machine}, []string{typ}, 0)
 		if err != nil {
 			return err
@@ -77,7 +77,7 @@ func (c *Conn) StartNetwork(ctx context.Context, n *libvirtxml.Network) error {
 
 // EndNetwork ends a transient network. One that is gone is no error.
 func (c *Conn) EndNetwork(ctx context.Context, name string) error {
-	err := c.call(ctx, "end network", name, func(l *golibvirt.Libvirt) error {
+	err := c.call(ctx, "stop network", name, func(l *golibvirt.Libvirt) error {
 		n, err := l.NetworkLookupByName(name)
 		if err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 
 // InspectAll returns the host's domains, by name.
 func (c *Conn) InspectAll(ctx context.Context) (out []*Domain, err error) {
-	err = c.call(ctx, "list", "machines", func(l *golibvirt.Libvirt) error {
+	err = c.call(ctx, "list", "VMs", func(l *golibvirt.Libvirt) error {
 		all, _, err := l.ConnectListAllDomains(1, 0)
 		for _, d := range all {
 			if one, err := inspect(l, d); err == nil {
@@ -29,7 +29,7 @@ func (c *Conn) InspectAll(ctx context.Context) (out []*Domain, err error) {
 
 // WholeXML is Domain.XML with passwords: what can be edited and defined again.
 func (c *Conn) WholeXML(ctx context.Context, name string) (text string, err error) {
-	err = c.onDomain(ctx, "look at machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
 		text, err = l.DomainGetXMLDesc(d, golibvirt.DomainXMLInactive|golibvirt.DomainXMLSecure)
 		return err
 	})
@@ -38,7 +38,7 @@ func (c *Conn) WholeXML(ctx context.Context, name string) (text string, err erro
 
 // History names a domain's snapshots, and the checkpoints of its incremental backups.
 func (c *Conn) History(ctx context.Context, name string) (snapshots, checkpoints []string, err error) {
-	err = c.onDomain(ctx, "list snapshots of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	err = c.onDomain(ctx, "list the snapshots of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		ss, _, err := l.DomainListAllSnapshots(d, 1, 0)
 		if err != nil {
 			return err
@@ -57,7 +57,7 @@ func (c *Conn) History(ctx context.Context, name string) (snapshots, checkpoints
 
 // Capacity returns the bytes that the guest sees of a disk.
 func (c *Conn) Capacity(ctx context.Context, name, target string) (size uint64, err error) {
-	err = c.onDomain(ctx, "measure "+target+" of machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+	err = c.onDomain(ctx, "get the size of "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
 		_, size, _, err = l.DomainGetBlockInfo(d, target, 0)
 		return err
 	})

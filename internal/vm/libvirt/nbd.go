@@ -161,7 +161,7 @@ func formatNode(s *libvirtxml.DomainDiskSource) string {
 func (c *Conn) reconnecting(ctx context.Context, name string, s *libvirtxml.DomainDiskSource, driver *libvirtxml.DomainDiskDriver, nodes map[string]blockNode) error {
 	format, ok := nodes[formatNode(s)]
 	if !ok {
-		return fmt.Errorf("QEMU of machine %s has no block node %d for disk %s", name, s.Index, s.Network.Name)
+		return fmt.Errorf("the QEMU process of VM %s has no block node %d for disk %s", name, s.Index, s.Network.Name)
 	}
 	own, delay := ownNode+format.Name, delayFor(driver)
 	if delay == foreverSeconds {

@@ -10,7 +10,7 @@ import (
 
 // NetworkProblem returns why no domain can start on a network, or "" if nothing is known against it.
 func (c *Conn) NetworkProblem(ctx context.Context, name string) (problem string, err error) {
-	err = c.call(ctx, "look at network", name, func(l *golibvirt.Libvirt) error {
+	err = c.call(ctx, "inspect network", name, func(l *golibvirt.Libvirt) error {
 		n, err := l.NetworkLookupByName(name)
 		var active int32
 		if err == nil {

@@ -14,7 +14,7 @@ const agentSeconds = 10
 
 // QMP runs a command in a domain's QEMU. arguments and result are as for JSON, and may be nil.
 func (c *Conn) QMP(ctx context.Context, name, command string, arguments, result any) error {
-	return c.onDomain(ctx, command+" in machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "run "+command+" in VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return execute(command, arguments, result, func(request string) (string, error) {
 			return l.QEMUDomainMonitorCommand(d, request, 0)
 		})
@@ -23,7 +23,7 @@ func (c *Conn) QMP(ctx context.Context, name, command string, arguments, result 
 
 // Agent is QMP for the guest agent, such as guest-ping.
 func (c *Conn) Agent(ctx context.Context, name, command string, arguments, result any) error {
-	return c.onDomain(ctx, command+" in machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
+	return c.onDomain(ctx, "run "+command+" in VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
 		return execute(command, arguments, result, func(request string) (string, error) {
 			reply, err := l.QEMUDomainAgentCommand(d, request, agentSeconds, 0)
 			return strings.Join(reply, ""), err
@@ -65,7 +65,7 @@ func (d *Domain) HasAgent() bool {
 
 // Freeze has the guest agent run its hooks and freeze the file systems, and returns how many.
 func (c *Conn) Freeze(ctx context.Context, name string) (n int32, err error) {
-	err = c.onDomain(ctx, "freeze machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+	err = c.onDomain(ctx, "freeze VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
 		n, err = l.DomainFsfreeze(d, nil, 0)
 		return err
 	})
@@ -74,7 +74,7 @@ func (c *Conn) Freeze(ctx context.Context, name string) (n int32, err error) {
 
 // Thaw ends a Freeze, and returns how many file systems were still frozen.
 func (c *Conn) Thaw(ctx context.Context, name string) (n int32, err error) {
-	err = c.onDomain(ctx, "thaw machine", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+	err = c.onDomain(ctx, "thaw VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
 		n, err = l.DomainFsthaw(d, nil, 0)
 		return err
 	})

@@ -16,7 +16,7 @@ type Verdict struct {
 // Validate has libvirt parse a domain and build its QEMU command line, without defining or
 // starting it. The domain should have no interfaces: libvirt would create tap devices for them.
 func (c *Conn) Validate(ctx context.Context, xml string) (v Verdict, err error) {
-	err = c.call(ctx, "validate", "a domain", func(l *golibvirt.Libvirt) (err error) {
+	err = c.call(ctx, "validate", "the VM's definition", func(l *golibvirt.Libvirt) (err error) {
 		v.Command, err = l.ConnectDomainXMLToNative("qemu-argv", xml, 0)
 		if refusal, ok := errors.AsType[golibvirt.Error](err); ok {
 			v.Refusal, err = refusal.Error(), nil

@@ -24,7 +24,7 @@ type Versions struct{ Libvirt, QEMU Version }
 
 // Versions returns the releases that the host has installed.
 func (c *Conn) Versions(ctx context.Context) (v Versions, err error) {
-	err = c.call(ctx, "ask for the version of", "libvirt", func(l *golibvirt.Libvirt) (err error) {
+	err = c.call(ctx, "get the version of", "libvirt", func(l *golibvirt.Libvirt) (err error) {
 		v, err = versions(l)
 		return err
 	})

@@ -28,7 +28,7 @@ type Watch struct {
 func (c *Conn) Watch(ctx context.Context, id uuid.UUID, f func(*Watch) error) error {
 	ctx, cancel := context.WithTimeout(ctx, watchLimit)
 	defer cancel()
-	return c.call(ctx, "watch machine", id.String(), func(l *golibvirt.Libvirt) error {
+	return c.call(ctx, "watch the block jobs of VM", id.String(), func(l *golibvirt.Libvirt) error {
 		subscription, unsubscribe := context.WithCancel(ctx)
 		defer unsubscribe()
 		// The client library cannot decode DomainEventIDBlockJob2. The older event is sent only

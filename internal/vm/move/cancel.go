@@ -16,7 +16,7 @@ import (
 func (h *Host) Cancel(ctx context.Context, name string) error {
 	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
 		if m.Plan == nil {
-			m.report.Say("no move of %s is unfinished", name)
+			m.report.Say("VM %s has no unfinished disk move", name)
 			return nil
 		}
 		return m.cancel(ctx)
@@ -61,7 +61,7 @@ func (m *mover) reversible(ctx context.Context) error {
 	if err != nil || !m.switched(d) {
 		return err
 	}
-	return refusal("finish the move: "+m.command()+"; then it can be moved back", "%s uses its new disks already, and the old ones are out of date", m.name)
+	return refusal("finish the move with "+m.command()+"; after that, the disks can be moved back", "VM %s already uses its new disks, and the old ones are out of date", m.name)
 }
 
 // switched reports whether the machine uses one of the new disks.
@@ -115,7 +115,7 @@ func (m *mover) withdraw(ctx context.Context) error {
 	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: m.Plan.Group, Force: true})
 	m.report.Warn(r.GetWarnings()...)
 	if r.GetAgreed() {
-		m.report.Say("to free the group's name, at the secondary: redoubt group forget %s", m.Plan.Group)
+		m.report.Say("to free the group's name, run at the secondary site: redoubt group forget %s", m.Plan.Group)
 	}
 	return err
 }

@@ -11,8 +11,8 @@ func (m *mover) vetCopyOnRead(d *libvirt.Domain, p *plan) error {
 	}
 	for _, k := range p.Disks {
 		if driver := attached(d.Live, k.Target).Driver; driver != nil && driver.CopyOnRead == "on" {
-			return refusal("shut the machine down (virsh shutdown "+Word(m.name)+") and run this command again",
-				"%s has copy_on_read, and libvirt cannot switch such a disk to other storage while %s runs", k.Target, m.name)
+			return refusal("shut the VM down (virsh shutdown "+Word(m.name)+") and run this command again",
+				"disk %s has copy_on_read, and libvirt cannot switch such a disk to other storage while %s is running", k.Target, m.name)
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ func parse(text string) (definition, error) {
 	doc := etree.NewDocument()
 	doc.WriteSettings.CanonicalText, doc.WriteSettings.CanonicalAttrVal = true, true // line ends stay
 	if err := doc.ReadFromString(text); err != nil || doc.Root() == nil {
-		return definition{}, fmt.Errorf("read XML (%v): %w", err, redoubt.ErrInvalid)
+		return definition{}, fmt.Errorf("cannot parse the VM's XML (%v): %w", err, redoubt.ErrInvalid)
 	}
 	return definition{doc}, nil
 }

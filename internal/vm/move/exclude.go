@@ -19,12 +19,12 @@ func (m *mover) exclude(d *libvirt.Domain) error {
 		current := m.Current(d)
 		for _, target := range m.Targets {
 			if !slices.Contains(current, target) {
-				m.report.Say("%s is not the disk that was excluded earlier, so it will be protected", target)
+				m.report.Say("%s is no longer the disk that was excluded earlier, so it will be protected", target)
 			}
 		}
 		m.Exclusions = libvirt.Exclude(d, current)
 		for _, target := range m.Targets {
-			m.report.Warn(fmt.Sprintf("%s stays unprotected, as it was excluded earlier; --exclude none protects it", target))
+			m.report.Warn(fmt.Sprintf("disk %s stays unprotected, because it was excluded earlier; --exclude none protects it", target))
 		}
 		return nil
 	}
@@ -32,9 +32,9 @@ func (m *mover) exclude(d *libvirt.Domain) error {
 	for _, target := range targets {
 		switch s := cmp.Or(attached(d.Live, target).Source, attached(d.Config, target).Source); {
 		case s == nil:
-			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "virsh domblklist " + Word(m.name) + " names the targets"}
+			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "run virsh domblklist " + Word(m.name) + " to see the VM's disks"}
 		case m.servedBy(s) != "":
-			return refusal("release the machine, and protect it without that disk", "%s is protected already", target)
+			return refusal("release the VM with redoubt vm release, then protect it again without that disk", "disk %s is already protected", target)
 		}
 	}
 	m.Exclusions = libvirt.Exclude(d, targets)

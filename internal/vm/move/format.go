@@ -29,14 +29,14 @@ func (m *mover) releaseFormat(k *disk) string {
 		format = m.options.Format
 	case m.options.VolumeGroup != "":
 		if known && format != "raw" {
-			m.report.Warn(fmt.Sprintf("%s was %s before it was protected, and becomes raw on a logical volume", k.Target, format))
+			m.report.Warn(fmt.Sprintf("disk %s had the format %s before it was protected, and becomes raw on a logical volume", k.Target, format))
 		}
 		format = "raw"
 	case !known:
 		m.report.Warn(fmt.Sprintf("the original format of %s was not recorded, so it becomes raw; --format qcow2 gives an image that can hold snapshots", k.Target))
 		format = "raw"
 	case !slices.Contains(Formats, format):
-		m.report.Warn(fmt.Sprintf("%s was %s before it was protected; Redoubt cannot write that format, so it becomes qcow2", k.Target, format))
+		m.report.Warn(fmt.Sprintf("disk %s had the format %s before it was protected; Redoubt cannot write that format, so the disk becomes qcow2", k.Target, format))
 		format = "qcow2"
 	}
 	if format == "raw" {

@@ -88,8 +88,8 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	}
 	for _, k := range d.Devices.Disks {
 		if p := own.Protection; p != nil && libvirt.IsOverlay(k, p.Socket) && g.overlaysAreStale(ctx, p) {
-			return fmt.Sprintf("disk %s is an overlay from before the failback, and the other site has written to the disk below it since. "+
-				"redoubt vm definition %s prints the definition with its current disks", k.Target.Dev, p.Group), nil
+			return fmt.Sprintf("disk %s is an overlay from before the failback, and the secondary site has written to the disk below it since then. "+
+				"Run redoubt vm definition %s to print the VM's definition with its current disks", k.Target.Dev, p.Group), nil
 		}
 	}
 	return "", nil
@@ -149,15 +149,15 @@ func (r record) conflict(k libvirtxml.DomainDisk, own bool) string {
 	switch {
 	case !writable(k):
 	case onExport && !own:
-		return fmt.Sprintf("belongs to the protected machine %s, and two machines would corrupt it. Give this machine its own disk; "+
-			"if it replaces a machine that was undefined, run redoubt vm protect for it first", name)
+		return fmt.Sprintf("belongs to the protected VM %s, and two VMs would corrupt it. Give this VM its own disk; "+
+			"if it replaces a VM that was undefined, run redoubt vm protect for it first", name)
 	case slices.ContainsFunc(p.Images, is):
-		return fmt.Sprintf("is %s, the protected image of machine %s, which only redoubtd may write to. To get a plain image: redoubt vm release %[2]s", path, name)
+		return fmt.Sprintf("is %s, the protected image of VM %s, which only redoubtd may write to. To get a plain image, run redoubt vm release %[2]s", path, name)
 	case stale && own && !r.Covers(k):
-		return fmt.Sprintf("is %s, which has been out of date since the machine was protected. redoubt vm definition %s prints the definition with its current disks",
+		return fmt.Sprintf("is %s, which has been out of date since the VM was protected. Run redoubt vm definition %s to print the VM's definition with its current disks",
 			cmp.Or(path, libvirt.Address(k.Source)), p.Group)
 	case stale && !own:
-		return fmt.Sprintf("is %s, which has been out of date since machine %s was protected. To use it anyway: redoubt vm protect %[2]s --forget-originals",
+		return fmt.Sprintf("is %s, which has been out of date since VM %s was protected. To use it anyway, run redoubt vm protect %[2]s --forget-originals",
 			cmp.Or(path, libvirt.Address(k.Source)), name)
 	}
 	return ""

@@ -46,7 +46,7 @@ esac
 // Protection works without the hook, so a failure is only a warning.
 func (h *Host) updateHook(ctx context.Context) {
 	if err := h.writeHook(ctx); err != nil {
-		h.report.Warn(fmt.Sprintf("cannot update the libvirt hook %s, which keeps other domains off the disks of protected machines: %v", hookPath, err))
+		h.report.Warn(fmt.Sprintf("cannot update the libvirt hook %s, which stops other VMs from starting on protected disks: %v", hookPath, err))
 	}
 }
 
@@ -89,7 +89,7 @@ func (h *Host) writeHook(ctx context.Context) error {
 	}
 	// libvirt looks for hooks only when it starts or reloads.
 	if err := h.virt.Reload(ctx); err != nil {
-		return fmt.Errorf("%w; reload it with systemctl", err)
+		return fmt.Errorf("%w; reload libvirt with systemctl", err)
 	}
 	time.Sleep(poll) // the reload reads all definitions again; let it begin before one is changed
 	h.report.Say("installed the libvirt hook %s, and reloaded libvirt", hookPath)

@@ -74,11 +74,11 @@ func (h *Host) production(ctx context.Context, name string) (*adminv1.Group, err
 	case err != nil:
 		return nil, err
 	case g == nil:
-		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt group list names the groups of this host; the images of a deleted one are raw, and virsh edit can lead the machine to them"}
+		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt group list to see this host's groups; if the group was deleted, use virsh edit to point the VM at its images, which are raw"}
 	case g.Error != "":
-		return nil, refusal(g.Hint, "group %s is not served: %s", name, g.Error)
+		return nil, refusal(g.Hint, "the disks of group %s are not being served: %s", name, g.Error)
 	case g.ReadOnly:
-		return nil, refusal("bring production back first: redoubt failback "+name+", or redoubt failover cancel "+name, "the disks of group %s are not production (%s)", name, g.State)
+		return nil, refusal("first return the group to this host with redoubt failback "+name+", or redoubt failover cancel "+name, "the disks of group %s are read-only on this host (state %s)", name, g.State)
 	}
 	return g, nil
 }
@@ -118,7 +118,7 @@ func (o obstacle) Error() string { return string(o) }
 func (obstacle) Unwrap() error   { return redoubt.ErrState }
 
 func refusal(hint, format string, v ...any) error {
-	return &redoubt.Error{Op: "move disks", Err: obstacle(fmt.Sprintf(format, v...)), Hint: hint}
+	return &redoubt.Error{Op: "move the VM's disks", Err: obstacle(fmt.Sprintf(format, v...)), Hint: hint}
 }
 
 // Word returns s as one word of a shell command, quoted only if it has special characters.

@@ -31,7 +31,7 @@ func readVolumeGroup(ctx context.Context, name string) (*volumeGroup, error) {
 		return nil, err
 	}
 	if len(answer.Report) != 1 || len(answer.Report[0].VG) != 1 {
-		return nil, &redoubt.Error{Op: "find volume group", Object: name, Err: redoubt.ErrNotFound, Hint: "vgs names them"}
+		return nil, &redoubt.Error{Op: "find volume group", Object: name, Err: redoubt.ErrNotFound, Hint: "run vgs to see the volume groups"}
 	}
 	g := &answer.Report[0].VG[0]
 	for _, v := range answer.Report[0].LV {
@@ -49,7 +49,7 @@ func (m *mover) placeInVolumeGroup(ctx context.Context, p *plan) error {
 		return err
 	}
 	if need := sizeOf(p.Disks); need > g.Free {
-		return refusal("extend it, or name a folder: --to DIR", "%s are needed in volume group %s, and %s are free", admin.FormatSize(need), g.Name, admin.FormatSize(g.Free))
+		return refusal("extend the volume group, or choose a directory with --to DIR", "the new disks need %s in volume group %s, which has only %s free", admin.FormatSize(need), g.Name, admin.FormatSize(g.Free))
 	}
 	for i := range p.Disks {
 		k := &p.Disks[i]
@@ -58,7 +58,7 @@ func (m *mover) placeInVolumeGroup(ctx context.Context, p *plan) error {
 			if p.Direction == release {
 				grow = "redoubt disk grow"
 			}
-			return refusal("name a folder: --to DIR; or grow the disk: "+grow, "the size of %s is no multiple of the extents of %s (%s)", k.Target, g.Name, admin.FormatSize(g.Extent))
+			return refusal("choose a directory with --to DIR, or grow the disk with "+grow, "the size of disk %s is not a multiple of the extent size of volume group %s (%s)", k.Target, g.Name, admin.FormatSize(g.Extent))
 		}
 		k.Image.Path, k.Image.Volume = filepath.Join("/dev", g.Name, unused(m.stem(p, k.Target), g.has)), true
 		m.announce(k, k.Image.Size, g.Free)

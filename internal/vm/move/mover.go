@@ -46,7 +46,7 @@ func (h *Host) with(ctx context.Context, name string, o Options, do func(*mover,
 	}
 	lock, err := vfs.OS.(vfs.Locker).Lock(m.path + ".lock")
 	if errors.Is(err, redoubt.ErrState) {
-		return refusal("wait for it, or cancel it with Ctrl-C; redoubt vm status "+Word(name)+" says how far it is", "another command is moving %s", name)
+		return refusal("wait for that command, or cancel it with Ctrl-C; redoubt vm status "+Word(name)+" shows its progress", "another command is moving the disks of VM %s", name)
 	} else if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (h *Host) with(ctx context.Context, name string, o Options, do func(*mover,
 func (h *Host) find(ctx context.Context, name string) (*libvirt.Domain, error) {
 	d, err := h.virt.Inspect(ctx, name)
 	if errors.Is(err, redoubt.ErrNotFound) {
-		err = &redoubt.Error{Op: "find machine", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt vm list names the machines of this host"}
+		err = &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list to see this host's VMs"}
 	}
 	return d, err
 }
@@ -112,11 +112,11 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 			return m.forgetDeletedGroup(ctx)
 		}
 	case m.Plan.Cancelled:
-		return refusal("finish that: "+m.command()+" --cancel", "an earlier move of %s is half cancelled", m.name)
+		return refusal("finish cancelling it with "+m.command()+" --cancel", "an earlier disk move of VM %s was only partly cancelled", m.name)
 	case m.Plan.Direction != way:
-		return refusal("finish it: "+m.command()+"; or add --cancel to that", "an earlier move of %s is unfinished", m.name)
+		return refusal("finish the move with "+m.command()+", or add --cancel to that command to cancel it", "an earlier disk move of VM %s is unfinished", m.name)
 	default:
-		m.report.Say("going on with the unfinished move of %s, as it was planned", m.name)
+		m.report.Say("continuing the unfinished disk move of VM %s, with its original options", m.name)
 	}
 	if m.options.DryRun {
 		return nil
@@ -155,7 +155,7 @@ func (m *mover) finish(ctx context.Context) error {
 func (m *mover) failed(ctx context.Context, cause error) error {
 	interrupted := ctx.Err() != nil
 	ctx = context.WithoutCancel(ctx)
-	out := &redoubt.Error{Op: string(m.Plan.Direction), Object: m.name, Err: cause}
+	out := &redoubt.Error{Op: string(m.Plan.Direction) + " VM", Object: m.name, Err: cause}
 	if interrupted {
 		out.Err = context.Canceled
 	} else if hint := redoubt.Hint(cause); hint != "" {
@@ -172,11 +172,11 @@ func (m *mover) failed(ctx context.Context, cause error) error {
 		m.report.Warn(err.Error())
 	}
 	if m.Plan == nil {
-		out.Hint += "the machine is as it was"
+		out.Hint += "the VM is unchanged"
 	} else {
-		out.Hint += m.command() + " goes on, and with --cancel gives up"
+		out.Hint += m.command() + " continues the move; add --cancel to cancel it"
 		if m.Plan.Paused != 0 {
-			out.Hint += "; both resume the machine if it is still paused for the switch"
+			out.Hint += "; both commands resume the VM if it is still paused for the switch to the new disks"
 		}
 	}
 	return out

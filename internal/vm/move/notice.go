@@ -16,7 +16,7 @@ func (m *mover) warnOfBackups(disks []libvirtxml.DomainDisk) {
 		return
 	}
 	lost := []string{
-		"virtnbdbackup, in every mode",
+		"virtnbdbackup, in all of its modes",
 		"scripts that copy the image files: the old images stay behind and go out of date",
 		"external snapshots and backup-begin, unless they name a target file for each disk",
 		"virt-clone, live migration and blockresize",
@@ -28,7 +28,7 @@ func (m *mover) warnOfBackups(disks []libvirtxml.DomainDisk) {
 	for _, item := range lost {
 		m.report.Warn("  - " + item)
 	}
-	m.report.Warn("bookmarks and redoubt export replace them (see docs/guides/virtual-machines.md), and redoubt vm release brings them back")
+	m.report.Warn("use bookmarks and redoubt export instead (see docs/guides/virtual-machines.md); these tools work again after redoubt vm release")
 }
 
 // warnOfSharers names the other machines that write to an image that the plan leaves behind.
@@ -44,7 +44,7 @@ func (m *mover) warnOfSharers(ctx context.Context, paths []string, consequence s
 		for _, k := range d.Config.Devices.Disks {
 			path, _ := m.virt.PathOf(ctx, k.Source) // a volume that cannot be found is none of these
 			if writable(k) && slices.ContainsFunc(paths, func(old string) bool { return sameFile(old, path) }) {
-				m.report.Warn(fmt.Sprintf("machine %s also uses %s, which %s leaves behind: %s", d.Name, path, m.name, consequence))
+				m.report.Warn(fmt.Sprintf("VM %s also uses %s, which %s no longer uses after this move: %s", d.Name, path, m.name, consequence))
 			}
 		}
 	}
@@ -58,7 +58,7 @@ func (m *mover) vetVersions(ctx context.Context, d *libvirt.Domain, p *plan) err
 		return err
 	}
 	if err := v.Check(); err != nil && p.Direction == protect {
-		return refusal("upgrade this host; docs/guides/hypervisors.md lists the versions", "%v", err)
+		return refusal("upgrade this host; docs/guides/hypervisors.md lists the supported versions", "%v", err)
 	}
 	if len(p.Disks) > 0 && d.State == libvirt.Running && !v.CopiesUnderLoad() {
 		m.report.Warn(fmt.Sprintf("QEMU %s copies nothing while the guest is writing; if the copy stalls, %s", v.QEMU, m.stallHint()))
@@ -67,5 +67,5 @@ func (m *mover) vetVersions(ctx context.Context, d *libvirt.Domain, p *plan) err
 }
 
 func (m *mover) stallHint() string {
-	return fmt.Sprintf("pause the machine until the copy is done (virsh suspend %s), or move it while it is shut down", Word(m.name))
+	return fmt.Sprintf("pause the VM until the copy is done (virsh suspend %s), or move its disks while it is shut down", Word(m.name))
 }

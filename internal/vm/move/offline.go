@@ -99,7 +99,7 @@ func (h *Host) qemuNode(ctx context.Context, format string, s *libvirtxml.Domain
 		return nil, err
 	}
 	if path == "" {
-		return nil, refusal("start the machine", "only a running QEMU can read %s", libvirt.Address(s))
+		return nil, refusal("start the VM and run this command again", "disk %s cannot be copied while the VM is off, because only a running QEMU can read it", libvirt.Address(s))
 	}
 	if _, err := os.Stat(path); err != nil {
 		return nil, err

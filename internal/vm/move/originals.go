@@ -49,7 +49,7 @@ func (m *mover) keepOriginals() {
 func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
 	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
 		for _, o := range m.Originals {
-			m.report.Say("%s is kept, and any machine may start on it", o.Path)
+			m.report.Say("%s is kept, and any VM may now start on it", o.Path)
 		}
 		if m.Originals = nil; m.Protection != nil {
 			m.Protection.Left = nil
@@ -77,7 +77,7 @@ func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
 				err = image{Path: o.Path}.remove(ctx)
 			}
 			if err != nil {
-				m.report.Warn(fmt.Sprintf("%s is not deleted: %v", o.Path, err))
+				m.report.Warn(fmt.Sprintf("%s was not deleted: %v", o.Path, err))
 				return false
 			}
 			m.report.Say("deleted %s", o.Path)
@@ -100,17 +100,17 @@ func (o original) vet(needed map[string]string) error {
 	}
 	for path, machine := range needed {
 		if other, err := os.Stat(path); err == nil && os.SameFile(st, other) {
-			return fmt.Errorf("machine %s uses it", machine)
+			return fmt.Errorf("VM %s uses the image", machine)
 		}
 	}
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	switch {
 	case !st.Mode().IsRegular():
-		return errors.New("it is a device; lvremove deletes a logical volume")
+		return errors.New("the image is a block device; use lvremove to delete a logical volume")
 	case st.ModTime().UnixNano() != o.Modified:
-		return errors.New("it was changed after the machine had left it")
+		return errors.New("the image was modified after the VM stopped using it")
 	case unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK:
-		return errors.New("a program has locked it")
+		return errors.New("another program has locked the image")
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (h *Host) neededFiles(ctx context.Context) (map[string]string, error) {
 		for _, k := range everyDisk(d) {
 			files, err := h.filesOf(ctx, k)
 			if err != nil {
-				return nil, &redoubt.Error{Op: "delete old images", Err: fmt.Errorf("cannot tell whether disk %s of machine %s builds on them: %w", k.Target.Dev, d.Name, err),
+				return nil, &redoubt.Error{Op: "delete old images", Err: fmt.Errorf("cannot tell whether disk %s of VM %s uses an old image as its backing file: %w", k.Target.Dev, d.Name, err),
 					Hint: "nothing was deleted. Repair or detach that disk and try again, or delete the old images yourself: redoubt vm status lists them"}
 			}
 			for _, path := range files {

@@ -74,7 +74,7 @@ func (m *mover) awaitLibvirt(ctx context.Context) {
 		_, err := m.virt.State(ctx, m.name)
 		away := errors.Is(err, redoubt.ErrUnavailable)
 		if away && !told {
-			m.report.Warn("the machine may be paused for the switch, and libvirt does not answer; waiting up to two minutes to resume it")
+			m.report.Warn("the VM may be paused for the switch to its new disks, and libvirt is not responding; waiting up to two minutes to resume the VM")
 			told = true
 		}
 		return !away, nil

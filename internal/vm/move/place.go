@@ -51,7 +51,7 @@ func (m *mover) place(ctx context.Context, d *libvirt.Domain, p *plan) (err erro
 	if len(p.Disks) > 0 {
 		beside = p.Disks[0].Image.Path
 	}
-	dir, _, err := taken.find(m.folders(beside), "the definition", 0)
+	dir, _, err := taken.find(m.folders(beside), "the VM's definition", 0)
 	if err == nil {
 		p.Definition.Path, err = m.newFile(ctx, p, dir, "definition", "")
 	}
@@ -155,9 +155,9 @@ func (r room) find(dirs []string, what string, need uint64) (string, uint64, err
 			r[device] += need
 			return dir, free, nil
 		}
-		lacks = append(lacks, fmt.Sprintf("%s has %s left", dir, admin.FormatSize(free)))
+		lacks = append(lacks, fmt.Sprintf("%s has only %s free", dir, admin.FormatSize(free)))
 	}
-	return "", 0, refusal("name a place with room: --to DIR, or --volume-group NAME", "%s needs %s; %s", what, admin.FormatSize(need), strings.Join(lacks, "; "))
+	return "", 0, refusal("choose a location with enough free space, with --to DIR or --volume-group NAME", "%s needs %s; %s", what, admin.FormatSize(need), strings.Join(lacks, "; "))
 }
 
 // plainName makes a group's name of a machine's.

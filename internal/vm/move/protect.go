@@ -42,7 +42,7 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 		return nil, err
 	}
 	if p.NewGroup && len(p.Disks) == 0 {
-		return nil, refusal("virsh domblklist "+Word(m.name)+" names its disks; those that are read-only or excluded stay where they are", "%s has no disk to protect", m.name)
+		return nil, refusal("run virsh domblklist "+Word(m.name)+" to see the VM's disks; read-only and excluded disks are not protected", "VM %s has no disk to protect", m.name)
 	}
 	if err := m.vetVersions(ctx, d, p); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 		}
 		left = append(left, k.Original)
 	}
-	if err := m.warnOfSharers(ctx, left, "that image goes out of date, and libvirt will refuse to start a machine on it"); err != nil {
+	if err := m.warnOfSharers(ctx, left, "that image will go out of date, and libvirt will refuse to start a VM on it"); err != nil {
 		return nil, err
 	}
 	if diskOf(g, vm.DefinitionDisk) == nil {
@@ -72,11 +72,11 @@ func (m *mover) ownGroup(ctx context.Context, d *libvirt.Domain) (*adminv1.Group
 		return nil, err
 	}
 	if cmp.Or(m.options.Group, name) != name {
-		return nil, refusal("leave --group out, or release the machine first", "%s is in group %s", m.name, name)
+		return nil, refusal("omit --group, or release the VM first", "VM %s is already in group %s", m.name, name)
 	}
 	g, err := m.production(ctx, name)
 	if other := g.GetMachine(); cmp.Or(other.GetName(), m.name) != m.name && other.State != states.VMMissing { // missing: it was renamed
-		return nil, refusal("take them from it: virsh edit "+Word(m.name), "%s has disks of group %s, which is machine %s", m.name, name, other.Name)
+		return nil, refusal("remove those disks from the VM with virsh edit "+Word(m.name), "VM %s uses disks of group %s, which belongs to VM %s", m.name, name, other.Name)
 	}
 	return g, err
 }
@@ -164,13 +164,13 @@ func (m *mover) serve(ctx context.Context) error {
 		}
 	}
 	if errors.Is(err, redoubt.ErrExists) && !p.AnyName {
-		return &redoubt.Error{Op: "use --group", Err: err, Hint: fmt.Sprintf("choose another name, or leave it out; that of a released machine is freed at the secondary: "+
+		return &redoubt.Error{Op: "use the name given with --group", Err: err, Hint: fmt.Sprintf("choose another name, or omit --group; to free the name of a released VM's group, run at the secondary site: "+
 			"redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s", p.Group)}
 	} else if err != nil {
 		return err
 	}
 	if taken != nil {
-		m.report.Warn(fmt.Sprintf("the group is called %s (%v)", p.Group, taken))
+		m.report.Warn(fmt.Sprintf("the group is named %s, because the VM's own name is not available (%v)", p.Group, taken))
 	}
 	m.passed("served")
 	g, err := m.production(ctx, p.Group)

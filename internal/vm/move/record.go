@@ -111,7 +111,7 @@ func readRecord(path string) (r record, _ error) {
 	}
 	if err != nil {
 		return r, &redoubt.Error{Op: "read", Object: path, Err: err,
-			Hint: "it is text, and names the machine's old images and an unfinished move; the machine runs, and can be released, without it: move it away"}
+			Hint: "this text file lists the VM's old images and any unfinished disk move. Move it elsewhere: the VM can run and be released without it"}
 	}
 	return r, nil
 }

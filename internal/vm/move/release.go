@@ -36,7 +36,7 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 		old := attached(d.Live, k.Target)
 		served := diskOf(g, old.Source.Network.Name)
 		if served == nil {
-			return nil, refusal(fmt.Sprintf("virsh detach-disk %s %s --persistent", Word(m.name), k.Target), "%s is no disk of group %s any more", k.Target, g.Id)
+			return nil, refusal(fmt.Sprintf("detach the disk with virsh detach-disk %s %s --persistent", Word(m.name), k.Target), "disk %s is no longer in group %s", k.Target, g.Id)
 		}
 		k.Export, k.Original, k.Image.Size, p.Socket = served.Name, served.Path, served.Size, served.Socket
 		k.Image.Format = m.releaseFormat(k)
@@ -57,7 +57,7 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 	for _, o := range m.Originals {
 		stale = append(stale, o.Path)
 	}
-	if err := m.warnOfSharers(ctx, stale, "that image is out of date, and after the release nothing keeps a machine from starting on it"); err != nil {
+	if err := m.warnOfSharers(ctx, stale, "that image is out of date, and after the release nothing stops a VM from starting on it"); err != nil {
 		return nil, err
 	}
 	if def := diskOf(g, vm.DefinitionDisk); def != nil {
@@ -71,8 +71,8 @@ func (m *mover) vetBranches(ctx context.Context, group string) error {
 	r, err := ask(ctx, m.daemon.ListBranches, &adminv1.ListBranchesRequest{Group: group})
 	for _, b := range r.GetBranches() {
 		if strings.HasPrefix(b.KeptBy, "source/") {
-			return refusal(fmt.Sprintf("redoubt failover test %[1]s --branch %[2]s opens them; to give them up, at the secondary: redoubt branch drop %[1]s %[2]s", group, b.Id),
-				"this host has the only copy of writes of %s that a failover lost", m.name)
+			return refusal(fmt.Sprintf("to inspect the writes, run redoubt failover test %[1]s --branch %[2]s; to discard them, run at the secondary site: redoubt branch drop %[1]s %[2]s", group, b.Id),
+				"this host has the only copy of writes of VM %s that a failover lost", m.name)
 		}
 	}
 	return err
@@ -137,7 +137,7 @@ func (m *mover) dissolve(ctx context.Context) error {
 		}
 	}
 	if len(others) > 0 {
-		m.report.Warn(fmt.Sprintf("group %[1]s stays, with disks that the machine does not have (%[2]s); redoubt group delete %[1]s ends it", g.Id, strings.Join(others, ", ")))
+		m.report.Warn(fmt.Sprintf("group %[1]s is kept, because it has disks that the VM does not use (%[2]s); to remove it, run redoubt group delete %[1]s", g.Id, strings.Join(others, ", ")))
 		return m.removeDisks(ctx, ours)
 	}
 	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: g.Id})
@@ -146,7 +146,7 @@ func (m *mover) dissolve(ctx context.Context) error {
 	}
 	if err == nil {
 		m.report.Warn(r.Warnings...)
-		m.report.Say("group %s is deleted here; its recovery points stay at the secondary", g.Id)
+		m.report.Say("group %s was deleted on this host; its recovery points remain at the secondary site", g.Id)
 	}
 	return err
 }

@@ -114,7 +114,7 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 		if why := holdUp(g); why == "" {
 			underWay = time.Now()
 		} else if time.Since(underWay) > absence {
-			h.report.Warn("no recovery point has the machine as it is now: " + why + "; redoubt status " + group + " tells more")
+			h.report.Warn("no recovery point contains the VM's current state yet: " + why + "; run redoubt status " + group + " for details")
 			return true, nil
 		}
 		return false, nil
@@ -140,9 +140,9 @@ func holdUp(g *adminv1.Group) string {
 	}
 	switch {
 	case !slices.Contains([]string{states.InitialSync, states.Resyncing, states.Protected}, g.State):
-		return "the group is " + g.State
+		return "the group is in state " + g.State
 	case !g.Link.GetConnected():
-		return "the secondary does not answer"
+		return "the secondary site is not responding"
 	}
 	return ""
 }

@@ -25,9 +25,9 @@ func runTool(ctx context.Context, stdout io.Writer, name string, args ...string)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	switch err := cmd.Run(); {
 	case errors.Is(err, exec.ErrNotFound):
-		return &redoubt.Error{Op: "run", Object: name, Err: redoubt.ErrNotFound, Hint: "install it: qemu-img comes with qemu-utils, lvm with lvm2"}
+		return &redoubt.Error{Op: "run", Object: name, Err: redoubt.ErrNotFound, Hint: "install the program: qemu-img is in the package qemu-utils, and lvm is in lvm2"}
 	case err != nil:
-		return &redoubt.Error{Op: name, Object: args[0], Err: fmt.Errorf("%s (%w)", bytes.TrimSpace(stderr.Bytes()), err)}
+		return &redoubt.Error{Op: "run " + name, Object: args[0], Err: fmt.Errorf("%s (%w)", bytes.TrimSpace(stderr.Bytes()), err)}
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func (m *mover) pivot(ctx context.Context, disks []disk) (refused error) {
 // checkSwitched returns an error unless d has all its new disks. refused is the result of pivot.
 func (m *mover) checkSwitched(d *libvirt.Domain, refused error) error {
 	if left := m.remaining(d); len(left) > 0 { // if QEMU has died, the definition counts
-		return errors.Join(refusal("", "%s has stayed on its old disk", left[0].Target), refused)
+		return errors.Join(refusal("", "disk %s was not switched to its new storage", left[0].Target), refused)
 	}
 	m.passed("switched")
 	return nil
@@ -174,7 +174,7 @@ func (m *mover) unchanged(ctx context.Context, was *libvirt.Domain, todo []disk)
 }
 
 func (m *mover) changed(k disk) error {
-	return refusal("put it back, or cancel and begin again", "%s is not %s any more", k.Target, k.From)
+	return refusal("restore the disk's previous source, or cancel the move with --cancel and start again", "the source of disk %s is no longer %s", k.Target, k.From)
 }
 
 // watch returns the machine, unless it was stopped or started, or a disk has lost its mirror.
@@ -184,11 +184,11 @@ func (m *mover) watch(ctx context.Context, was *libvirt.Domain, mirrored []disk)
 		return nil, err
 	}
 	if d.Run != was.Run {
-		return nil, refusal("", "the machine was stopped or started during the copy")
+		return nil, refusal("", "the VM was stopped or started during the copy")
 	}
 	for _, k := range mirrored {
 		if m.mirror(d, k) == nil {
-			return nil, refusal("was redoubtd stopped, or is there no room for "+k.Image.Path+"? Its log and libvirt's tell", "the copy of %s has failed", k.Target)
+			return nil, refusal("check whether redoubtd was stopped, and whether there is free space for "+k.Image.Path+"; see the logs of redoubtd and libvirt", "the copy of disk %s has failed", k.Target)
 		}
 	}
 	return d, nil

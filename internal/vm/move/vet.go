@@ -21,9 +21,9 @@ func (m *mover) groupOf(d *libvirt.Domain) (group string, _ error) {
 			switch g := m.servedBy(s); {
 			case g == "":
 			case depth > 0:
-				return "", refusal(fmt.Sprintf("merge it: virsh blockcommit %s %s --active --pivot", Word(m.name), k.Target.Dev), "%s is an overlay on a disk of group %s", k.Target.Dev, g)
+				return "", refusal(fmt.Sprintf("merge the overlay: virsh blockcommit %s %s --active --pivot", Word(m.name), k.Target.Dev), "disk %s is an overlay on a disk of group %s", k.Target.Dev, g)
 			case group != "" && g != group:
-				return "", refusal("a machine is one group: redoubt disk remove takes a disk out of one, redoubt disk add puts it into the other", "%s has disks of the groups %s and %s", m.name, group, g)
+				return "", refusal("all disks of a VM must be in one group: take a disk out of one group with redoubt disk remove, and add it to the other with redoubt disk add", "VM %s has disks in two groups, %s and %s", m.name, group, g)
 			default:
 				group = g
 			}
@@ -43,8 +43,8 @@ func (m *mover) vetStray(ctx context.Context, d *libvirt.Domain, way direction) 
 		case way == protect && !m.options.AcceptDisks && strings.Contains(kept.Problem, vm.HalfMerged):
 			return refusal(kept.Hint, "%s", kept.Problem)
 		case way == protect && m.hasLeft(ctx, d, g.Id):
-			return refusal(fmt.Sprintf("shut it down, and virsh define what `redoubt vm definition %[1]s` prints; to give up the group's disks instead: redoubt group delete %[1]s", g.Id),
-				"%s has images that may be out of date: its disks are those of group %s", m.name, g.Id)
+			return refusal(fmt.Sprintf("shut the VM down, and pass the output of `redoubt vm definition %[1]s` to virsh define; to stop using the group's disks instead, run redoubt group delete %[1]s", g.Id),
+				"VM %s uses images that may be out of date: its current disks are those of group %s", m.name, g.Id)
 		case g.ReadOnly: // before any advice to merge an overlay
 			_, err = m.production(ctx, g.Id)
 		}
@@ -76,20 +76,20 @@ func (m *mover) vetMachine(ctx context.Context, d *libvirt.Domain) error {
 		for _, item := range items {
 			lines = append(lines, fmt.Sprintf("virsh %s %s %s --metadata", command, name, Word(item)))
 		}
-		return "have libvirt forget them, which changes no image: " + strings.Join(lines, " && ")
+		return "remove them from libvirt, which changes no image: " + strings.Join(lines, " && ")
 	}
 	snapshots, checkpoints, err := m.virt.History(ctx, m.name)
 	switch {
 	case err != nil:
 		return err
 	case !d.Persistent:
-		return refusal("define it: virsh dumpxml --inactive --security-info "+name+" | virsh define /dev/stdin", "%s is transient: what has started it would start it from its old disks", m.name)
+		return refusal("make the VM persistent: virsh dumpxml --inactive --security-info "+name+" | virsh define /dev/stdin", "VM %s is transient, so the program that started it would start it from its old disks next time", m.name)
 	case d.Saved:
-		return refusal("wake it first: virsh start "+name, "%s has saved memory, which names its old disks", m.name)
+		return refusal("start the VM first: virsh start "+name, "VM %s has saved memory (a managed save), which refers to its old disks", m.name)
 	case len(snapshots) > 0:
-		return refusal(each("snapshot-delete", snapshots), "%s has snapshots, which lead back to its old disks", m.name)
+		return refusal(each("snapshot-delete", snapshots), "VM %s has snapshots, which refer to its old disks", m.name)
 	case len(checkpoints) > 0:
-		return refusal(each("checkpoint-delete", checkpoints), "%s has checkpoints of incremental backups, which raw disks cannot hold", m.name)
+		return refusal(each("checkpoint-delete", checkpoints), "VM %s has checkpoints of incremental backups, which raw disks cannot hold", m.name)
 	}
 	return nil
 }
@@ -121,19 +121,19 @@ func (m *mover) choose(ctx context.Context, d *libvirt.Domain, wanted func(libvi
 
 func (m *mover) vetDisk(d *libvirt.Domain, k libvirtxml.DomainDisk) error {
 	target := k.Target.Dev
-	without := "protect the machine without it: --exclude " + target
+	without := "protect the VM without this disk by adding --exclude " + target
 	encrypted := func(s *libvirtxml.DomainDiskSource) bool { return s != nil && s.Encryption != nil }
 	switch {
 	case libvirt.Address(attached(d.Live, target).Source) != libvirt.Address(attached(d.Config, target).Source):
-		return refusal("make them agree: virsh edit "+Word(m.name)+"; or shut it down and start it", "%s of the running machine is not the one in its definition", target)
+		return refusal("correct the definition with virsh edit "+Word(m.name)+", or shut the VM down and start it again", "disk %s of the running VM differs from the one in its definition", target)
 	case k.Shareable != nil:
-		return refusal(without, "%s is shared with other machines", target)
+		return refusal(without, "disk %s is shared with other VMs", target)
 	case k.Transient != nil:
-		return refusal(without, "%s is transient", target)
+		return refusal(without, "disk %s is transient", target)
 	case k.Device == "lun", libvirt.Address(k.Source) == "":
-		return refusal(without, "%s is passed through to the guest", target)
+		return refusal(without, "disk %s is passed through to the guest", target)
 	case k.Encryption != nil, slices.ContainsFunc(libvirt.Layers(k), encrypted):
-		return refusal("encrypt within the guest, or "+without, "QEMU encrypts %s, and its copy would be plain", target)
+		return refusal("use encryption inside the guest instead, or "+without, "QEMU encrypts disk %s, and its copy would be unencrypted", target)
 	}
 	return nil
 }
@@ -147,15 +147,15 @@ func (m *mover) vetJobs(ctx context.Context, d *libvirt.Domain, target string) e
 	case err != nil || !busy:
 		return err
 	case backup:
-		return refusal("wait for it, or end it: virsh domjobabort "+Word(m.name), "a backup of %s is running", target)
+		return refusal("wait for the backup to finish, or cancel it: virsh domjobabort "+Word(m.name), "a backup of %s is running", target)
 	}
-	return refusal(fmt.Sprintf("wait for it, or end it: virsh blockjob %s %s --abort", Word(m.name), target), "%s has a block job", target)
+	return refusal(fmt.Sprintf("wait for the job to finish, or cancel it: virsh blockjob %s %s --abort", Word(m.name), target), "disk %s has a block job in progress", target)
 }
 
 // vetOffline refuses a disk that qemu-img cannot read as libvirt has QEMU read it.
 func (m *mover) vetOffline(k *libvirtxml.DomainDisk, path string) error {
 	if path == "" || k.Source.Slices != nil {
-		return refusal("start the machine, paused if you like: virsh start --paused "+Word(m.name), "only a running QEMU can read %s", k.Target.Dev)
+		return refusal("start the VM, paused if you prefer: virsh start --paused "+Word(m.name), "disk %s cannot be copied while the VM is off, because only a running QEMU can read it", k.Target.Dev)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (b *builder) boot(home *etree.Element) {
 		}
 	}
 	for _, problem := range b.observed().Missing {
-		b.risk("at home %s: see redoubt vm status", problem)
+		b.risk("on the protected host, %s: see redoubt vm status", problem)
 	}
 	loader := func(name string) string { return attr(home, "os/loader", name) }
 	template, chosen := attr(home, "os/nvram", "template"), b.observed().Firmware
@@ -84,17 +84,17 @@ func (b *builder) boot(home *etree.Element) {
 			}
 		}
 		if chosen.Loader != "" {
-			b.leaveOut("os/loader: the runner's libvirt chooses the firmware, because %s is not here", chosen.Loader)
+			b.leaveOut("os/loader: the runner's libvirt chooses the firmware, because the runner does not have %s", chosen.Loader)
 		}
 	}
 	if loader("stateless") != "yes" {
 		add(os, "nvram", "template", b.firmware(template), "format", attr(home, "os/nvram", "format")).SetText(filepath.Join(b.dir, nvramFile))
 		if b.def.Observed == nil && home.FindElement("os/nvram") == nil {
-			b.leaveOut("os/nvram: the UEFI variables of home are left out, because an older version of Redoubt wrote this definition")
+			b.leaveOut("os/nvram: the UEFI variables from the protected host are left out, because an older version of Redoubt wrote this definition")
 		}
 	}
 	if b.def.NamesOtherFiles() {
-		b.lack("its firmware variables are a qcow2 image that names another file: flatten them at home with qemu-img convert")
+		b.lack("the VM's firmware variables are a qcow2 image that refers to another file: flatten the image on the protected host with qemu-img convert")
 	}
 }
 
@@ -133,7 +133,7 @@ func (b *builder) firmware(home string) string {
 	case home == "":
 		return ""
 	case !mapped && !strings.HasPrefix(here, packagedFirmware):
-		b.lack("firmware %s is not below /usr/share: %s", home, mapCommand("path."+here, "PATH"))
+		b.lack("firmware %s is not under /usr/share: choose a firmware on the runner with %s", home, mapCommand("path."+here, "PATH"))
 		return ""
 	}
 	b.needs = append(b.needs, need{"file", here, "path." + home})
@@ -171,14 +171,14 @@ func (b *builder) checkFirmwareFormat(version libvirt.Version) {
 		declare(nvram) // libvirt creates the variables from the template
 	}
 	variables := nvram.SelectAttrValue("format", "raw")
-	const convert = "convert them at home with qemu-img convert, and use virsh edit to give the machine a firmware of that format"
+	const convert = "convert the variables on the protected host with qemu-img convert, and use virsh edit to give the VM a firmware of that format"
 	switch {
 	case variables == "qcow2" && b.nvramSize != 0 && version < sinceQcow2Firmware:
-		b.lack("its UEFI variables are in qcow2 format, and libvirt before 9.2 needs raw: upgrade the runner, or %s", convert)
+		b.lack("the VM's UEFI variables are in qcow2 format, and libvirt before 9.2 needs raw: upgrade the runner, or %s", convert)
 	case format == "qcow2" && version < sinceQcow2Firmware:
-		b.lack("firmware %s is in qcow2 format, and libvirt before 9.2 needs raw: %s", loader.Text(), mapCommand("path."+text(b.home, "os/loader"), "PATH"))
+		b.lack("firmware %s is in qcow2 format, and libvirt before 9.2 needs raw: choose a raw firmware with %s", loader.Text(), mapCommand("path."+text(b.home, "os/loader"), "PATH"))
 	case format != "" && nvram.Parent() != nil && format != variables:
-		b.risk("its UEFI variables are in %s format, and firmware %s is %s: map a firmware of their format, or %s", variables, loader.Text(), format, convert)
+		b.risk("the VM's UEFI variables are in %s format, but firmware %s is %s: choose a firmware of the same format with redoubt vm map, or %s", variables, loader.Text(), format, convert)
 	}
 }
 
@@ -194,8 +194,8 @@ func (b *builder) checkFirmwareSize(command string) {
 		return
 	}
 	if st, err := os.Stat(match[1]); err == nil && (st.Size()+int64(b.nvramSize))%(1<<20) != 0 {
-		home := cmp.Or(text(b.home, "os/loader"), b.observed().Firmware.Loader, "FIRMWARE-AT-HOME")
-		b.risk("its UEFI variables of %d KiB do not fit firmware %s: copy the firmware from home, and %s", b.nvramSize>>10, match[1], mapCommand("path."+home, "PATH"))
+		home := cmp.Or(text(b.home, "os/loader"), b.observed().Firmware.Loader, "FIRMWARE-ON-HOST")
+		b.risk("the VM's UEFI variables of %d KiB do not fit firmware %s: copy the firmware from the protected host, and run %s", b.nvramSize>>10, match[1], mapCommand("path."+home, "PATH"))
 	}
 }
 
@@ -226,6 +226,6 @@ func (b *builder) checkBootDevice() {
 	}
 	first := devices[max(0, slices.IndexFunc(devices, func(e *etree.Element) bool { return !isRemovable(e) }))]
 	if !slices.ContainsFunc(b.domain.FindElements("devices/disk[source]"), func(e *etree.Element) bool { return b.originals[e] == first }) {
-		b.risk("it boots from %s %s, which the runner does not have: protect or map that, or change the boot order at home", first.Tag, labelOf(first))
+		b.risk("the VM boots from %s %s, which the runner does not have: protect or map that device, or change the boot order on the protected host", first.Tag, labelOf(first))
 	}
 }

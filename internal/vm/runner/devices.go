@@ -54,7 +54,7 @@ func (b *builder) connect(dev, home *etree.Element) (keep bool) {
 		add(dev, "backend", "model", "random").SetText("/dev/urandom")
 	case "tpm":
 		if attr(home, "backend", "type") != "emulator" || home.FindElement("backend/encryption") != nil {
-			b.explain(home, "it is the host's TPM, or encrypted")
+			b.explain(home, "the TPM is a device of the protected host, or its state is encrypted")
 			return false
 		}
 	}
@@ -85,7 +85,7 @@ func (b *builder) disk(dev, home *etree.Element) (keep bool) {
 	}
 	export, ok := b.Exports[b.def.Disks[i].Name]
 	if !ok && b.Exports != nil {
-		b.lack("the point does not have disk %s: choose another one", target)
+		b.lack("the recovery point does not contain disk %s: choose another recovery point", target)
 	}
 	nbd := libvirt.NBDDisk(b.socket, export)
 	dev.CreateAttr("type", "network")
@@ -120,14 +120,14 @@ func (b *builder) medium(dev, home *etree.Element) (keep bool) {
 			add(dev, "readonly") // writes to the copy of a floppy would not go home
 		}
 	case !readOnly && !isRemovable(dev):
-		b.explain(home, "it is not protected")
+		b.explain(home, "the disk is not protected")
 		return false
 	case i < 0 && b.def.Observed != nil && isRemovable(dev):
 		b.expect(source) // the drive is empty at home too
 	default:
 		why := fmt.Sprintf("%s was not copied: %s", cmp.Or(m.Path, "the medium"), m.Problem)
 		if m.Path != "" && readOnly {
-			why += "; if the runners have a raw copy: " + mapCommand("path."+m.Path, "PATH")
+			why += "; if the runners have a raw copy, run " + mapCommand("path."+m.Path, "PATH")
 		}
 		if !isRemovable(dev) {
 			b.explain(home, "%s", why)
@@ -143,7 +143,7 @@ func (b *builder) nic(dev, home *etree.Element) (keep bool) {
 	name := cmp.Or(attr(home, "source", "network"), attr(home, "source", "bridge"), attr(home, "source", "dev"), typ)
 	key, to, portgroup := "network."+name, b.Mapping.of("network", name), attr(home, "source", "portgroup")
 	if to == "none" {
-		b.explain(home, "%s is mapped to none", name)
+		b.explain(home, "network %s is mapped to none", name)
 		return false
 	}
 	if to = cmp.Or(b.Network, to); to != "" {
@@ -162,7 +162,7 @@ func (b *builder) nic(dev, home *etree.Element) (keep bool) {
 		add(dev, "source", "dev", name, "mode", "bridge")
 		typ = "interface"
 	default:
-		b.lack("an interface of type %s needs a network here: %s", typ, mapCommand(key, "NETWORK"))
+		b.lack("a network interface of type %s needs a network on the runner: choose one with %s", typ, mapCommand(key, "NETWORK"))
 		return false
 	}
 	if b.Network == "" {

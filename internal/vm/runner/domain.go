@@ -67,7 +67,7 @@ func (b *builder) build() error {
 	for _, info := range b.domain.SelectElements("sysinfo") {
 		if attr(info, ".", "type") != "smbios" {
 			b.domain.RemoveChild(info)
-			b.explain(b.originals[info], "it is of type %s", attr(info, ".", "type"))
+			b.explain(b.originals[info], "the element is of type %s", attr(info, ".", "type"))
 		} else if attr(home, "os/smbios", "mode") == "sysinfo" {
 			add(b.domain.SelectElement("os"), "smbios", "mode", "sysinfo")
 		}
@@ -75,8 +75,8 @@ func (b *builder) build() error {
 	if attr(home, "os/smbios", "mode") == "emulate" {
 		add(b.domain.SelectElement("os"), "smbios", "mode", "emulate")
 	}
-	b.explain(home.FindElement("os/smbios[@mode='host']"), "it would show the runner's serial numbers to the guest")
-	b.explain(home.SelectElement("genid"), "a restored machine needs a new generation ID")
+	b.explain(home.FindElement("os/smbios[@mode='host']"), "the setting would show the runner's serial numbers to the guest")
+	b.explain(home.SelectElement("genid"), "a restored VM needs a new generation ID")
 	b.platform()
 	b.boot(home)
 	b.checkBootDevice()
@@ -87,7 +87,7 @@ func (b *builder) build() error {
 }
 
 func malformed() error {
-	return &redoubt.Error{Op: "read the machine's definition", Err: fmt.Errorf("it is no domain of libvirt: %w", redoubt.ErrInvalid), Hint: "choose another point, or take the disks alone with --no-machine"}
+	return &redoubt.Error{Op: "read the VM's definition", Err: fmt.Errorf("the stored definition is not a valid libvirt domain: %w", redoubt.ErrInvalid), Hint: "choose another recovery point, or add --no-machine to open only the disks"}
 }
 
 // platform maps machine type, CPU and emulator.
@@ -131,7 +131,7 @@ func note(list *[]string, s string) {
 	switch s = printable(s); {
 	case len(*list) > maxNotes, slices.Contains(*list, s):
 	case len(*list) == maxNotes:
-		*list = append(*list, fmt.Sprintf("and more: only the first %d are listed", maxNotes))
+		*list = append(*list, fmt.Sprintf("there are more entries; only the first %d are listed", maxNotes))
 	default:
 		*list = append(*list, s)
 	}

@@ -28,7 +28,7 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 		return Fit{}, err
 	}
 	if err := r.makeDir(r.o.Dir); err != nil {
-		b.lack("a folder for machines: %v", err)
+		b.lack("the runner cannot create its directory for VMs: %v", err)
 	}
 	return b.Fit, nil
 }
@@ -74,7 +74,7 @@ func (r *Runner) draft(ctx context.Context, o Order, def *vm.Definition, nvramSi
 	case err != nil:
 		return nil, err
 	case !slices.ContainsFunc(r.all(), func(m *machine) bool { return m.group == o.Group && m.is(d) }):
-		b.lack("the name %s is that of another domain: virsh domrename one of them", b.name)
+		b.lack("another VM on the runner is already named %s: rename one of them with virsh domrename", b.name)
 	}
 	return b, nil
 }
@@ -85,28 +85,28 @@ func (b *builder) checkNeeds(ctx context.Context, conn *libvirt.Conn, offer libv
 		switch n.kind {
 		case "file":
 			if _, err := os.Stat(n.name); err != nil {
-				b.lack("no file %s: install it, or %s", n.name, mapCommand(n.key, "PATH"))
+				b.lack("the runner has no file %s: install it, or run %s", n.name, mapCommand(n.key, "PATH"))
 			}
 		case "network":
 			if !slices.Contains(offer.Networks, n.name) {
-				b.lack("no active network %s: start one, or %s", n.name, mapCommand(n.key, "NETWORK"))
+				b.lack("the runner has no active network %s: start one, or run %s", n.name, mapCommand(n.key, "NETWORK"))
 			} else if problem, err := conn.NetworkProblem(ctx, n.name); err != nil {
 				return err
 			} else if problem != "" {
-				b.lack("%s: fix the network, or %s", problem, mapCommand(n.key, "NETWORK"))
+				b.lack("%s: fix the network, or run %s", problem, mapCommand(n.key, "NETWORK"))
 			}
 		default:
 			if _, err := net.InterfaceByName(n.name); err != nil {
-				b.lack("no %s %s: %s", n.kind, n.name, mapCommand(n.key, "bridge:NAME"))
+				b.lack("the runner has no %s %s: choose another with %s", n.kind, n.name, mapCommand(n.key, "bridge:NAME"))
 			}
 		}
 	}
 	b.Needs, b.Free = b.memory(), offer.Free
 	switch {
 	case b.Needs > offer.Memory:
-		b.lack("it needs %d MiB of memory, and the host has %d", b.Needs>>20, offer.Memory>>20)
+		b.lack("the VM needs %d MiB of memory, and the runner has only %d MiB", b.Needs>>20, offer.Memory>>20)
 	case b.Needs > offer.Free && b.Test != "":
-		b.lack("it needs %d MiB of memory, and running machines leave %d for a test", b.Needs>>20, max(0, offer.Free>>20))
+		b.lack("the VM needs %d MiB of memory, and running VMs leave only %d MiB for a test failover", b.Needs>>20, max(0, offer.Free>>20))
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (b *builder) memory() int64 {
 	size := func(number, unit string) int64 {
 		kib, err := strconv.ParseUint(number, 10, 36)
 		if err != nil || unit != "" && unit != "KiB" {
-			b.lack("its memory is not in KiB, as libvirt writes it: choose another point")
+			b.lack("the VM's definition does not give its memory size in KiB, as libvirt does: choose another recovery point")
 			return 0
 		}
 		return int64(kib) << 10
@@ -140,16 +140,16 @@ func (b *builder) checkPlatform(offer libvirt.Offer) (emulator string) {
 	case b.Mapping["emulator"] != "":
 		return b.Mapping["emulator"]
 	case i < 0:
-		b.lack("no QEMU for %s: install it, or %s", arch, mapCommand("emulator", "PATH"))
+		b.lack("the runner has no QEMU for %s: install it, or run %s", arch, mapCommand("emulator", "PATH"))
 		return ""
 	}
 	has := offer.Guests[i].Arch
 	if !slices.ContainsFunc(has.Domains, func(d libvirtxml.CapsGuestDomain) bool { return d.Type == typ }) {
-		b.lack("no %s: enable it, or emulate, which is slow: %s", typ, mapCommand("type", "qemu"))
+		b.lack("the runner does not support domain type %s: enable it, or switch to slow emulation with %s", typ, mapCommand("type", "qemu"))
 		has.Emulator = ""
 	}
 	if !slices.ContainsFunc(has.Machines, func(m libvirtxml.CapsGuestMachine) bool { return m.Name == machine }) {
-		b.lack("no machine type %s: %s", machine, mapCommand("machine."+machine, "TYPE"))
+		b.lack("the runner has no machine type %s: choose another with %s", machine, mapCommand("machine."+machine, "TYPE"))
 		has.Emulator = ""
 	}
 	return has.Emulator
@@ -157,7 +157,7 @@ func (b *builder) checkPlatform(offer libvirt.Offer) (emulator string) {
 
 func (b *builder) checkCPU(caps *libvirtxml.DomainCaps) {
 	if n, _ := strconv.Atoi(text(b.domain, "vcpu")); n > int(caps.VCPU.Max) {
-		b.lack("it has %d CPUs, and the host allows %d", n, caps.VCPU.Max)
+		b.lack("the VM has %d CPUs, and the runner allows only %d", n, caps.VCPU.Max)
 	}
 	cpu := cpuOf(b.domain)
 	// Such a domain starts without some features of its model.
@@ -166,7 +166,7 @@ func (b *builder) checkCPU(caps *libvirtxml.DomainCaps) {
 		return m.Supported == "yes" && (m.Name == cpu || m.Name == "custom" &&
 			slices.ContainsFunc(m.Models, func(m libvirtxml.DomainCapsCPUModel) bool { return m.Name == cpu && (lenient || m.Usable != "no") }))
 	}) {
-		b.lack("no CPU %s: %s", cpu, mapCommand("cpu."+cpu, "host-model"))
+		b.lack("the runner has no CPU model %s: choose another with %s", cpu, mapCommand("cpu."+cpu, "host-model"))
 	}
 }
 
@@ -175,14 +175,14 @@ func (b *builder) checkDevices(caps *libvirtxml.DomainCaps) {
 		return slices.ContainsFunc(enums, func(e libvirtxml.DomainCapsEnum) bool { return slices.Contains(e.Values, value) })
 	}
 	if attr(b.domain, "os", "firmware") == "efi" && !offers(caps.OS.Enums, "efi") {
-		b.lack("no UEFI firmware: install ovmf or edk2")
+		b.lack("the runner has no UEFI firmware: install ovmf or edk2")
 	}
 	if tpm := caps.Devices.TPM; tpm != nil && b.domain.FindElement("devices/tpm") != nil && !offers(tpm.Enums, "emulator") {
-		b.lack("no emulated TPM: install swtpm and its tools")
+		b.lack("the runner has no emulated TPM: install swtpm and its tools")
 	}
 	for _, model := range b.domain.FindElements("devices/video/model") {
 		if typ := attr(model, ".", "type"); !offers(cmp.Or(caps.Devices.Video, &libvirtxml.DomainCapsDevice{}).Enums, typ) {
-			b.explain(b.originals[model], "the runner's QEMU does not have that model")
+			b.explain(b.originals[model], "the runner's QEMU does not have that video model")
 			model.Attr = []etree.Attr{{Key: "type", Value: "vga"}}
 		}
 	}

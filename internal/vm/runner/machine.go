@@ -135,7 +135,7 @@ func (m *machine) define(ctx context.Context) error {
 	}
 	m.Domain, m.UUID, m.DefaultProof, m.LeftOut = b.name, b.uuid, b.defaultProof(), b.LeftOut
 	if d, err := m.libvirt.Inspect(ctx, m.Domain); err == nil && !m.is(d) {
-		return errors.New("the machine of an earlier failover is still being removed")
+		return errors.New("the VM of an earlier failover is still being removed")
 	}
 	xml, err := b.xml()
 	if err = errors.Join(err, m.r.makeDir(m.r.o.Dir), m.r.makeDir(b.dir), m.save()); err != nil {
@@ -170,7 +170,7 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 	if isOff(d) {
 		m.process = 0
 		if m.crashed(ctx) {
-			return m.report(Crashed, errors.New("QEMU has died, or its host was restarted")), nil
+			return m.report(Crashed, errors.New("QEMU has crashed, or the runner was restarted")), nil
 		}
 		if m.offSince = cmp.Or(m.offSince, m.r.o.Now()); m.r.o.Now().Sub(m.offSince) < hostShutdown {
 			return m.report(Off, nil), nil
@@ -186,7 +186,7 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 	}
 	switch {
 	case d.State == libvirt.Stalled:
-		return m.report(Paused, errors.New("it waits for its disks")), m.libvirt.Resume(ctx, m.Domain)
+		return m.report(Paused, errors.New("the VM is paused until its disks are available again")), m.libvirt.Resume(ctx, m.Domain)
 	case d.State == libvirt.Paused:
 		return m.report(Paused, nil), nil
 	case m.proved != m.proof():
@@ -244,8 +244,8 @@ func (m *machine) screenshot(ctx context.Context) ([]byte, error) {
 	if d, err := m.inspect(ctx); err != nil {
 		return nil, err
 	} else if isOff(d) || len(d.Live.Devices.Videos) == 0 {
-		return nil, &redoubt.Error{Op: "take a screenshot of", Object: m.group, Err: redoubt.NewRemoteError("it is off, or has no screen", redoubt.ErrState),
-			Hint: "a machine needs a <video> device for that"}
+		return nil, &redoubt.Error{Op: "take a screenshot of", Object: m.group, Err: redoubt.NewRemoteError("the VM is off, or has no screen", redoubt.ErrState),
+			Hint: "a screenshot needs a running VM with a <video> device"}
 	}
 	dump, err := m.libvirt.Screen(ctx, m.Domain)
 	if err != nil {

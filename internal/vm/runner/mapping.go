@@ -24,7 +24,7 @@ const defaultLimit = 5 * time.Minute
 func (m Mapping) Check() error {
 	for key, value := range m {
 		if ok, want := valid(key, value); !ok || value == "" || len(key+value) > 4096 || strings.ContainsFunc(key+value, unicode.IsControl) {
-			return &redoubt.Error{Op: "map", Object: strconv.Quote(key + "=" + value), Err: redoubt.ErrInvalid, Hint: want}
+			return &redoubt.Error{Op: "set the mapping", Object: strconv.Quote(key + "=" + value), Err: redoubt.ErrInvalid, Hint: want}
 		}
 	}
 	return nil
@@ -33,26 +33,26 @@ func (m Mapping) Check() error {
 func valid(key, value string) (ok bool, want string) {
 	switch family, of, _ := strings.Cut(key, "."); {
 	case family == "network":
-		return of != "" && value != "bridge:", "network.NAME is a network of libvirt, bridge:NAME or none"
+		return of != "" && value != "bridge:", "set network.NAME to a libvirt network, to bridge:NAME or to none"
 	case family == "path":
-		return path.IsAbs(of) && path.IsAbs(value), "both are whole paths, as in path./srv/iso=/mnt/iso"
+		return path.IsAbs(of) && path.IsAbs(value), "both paths must be absolute, as in path./srv/iso=/mnt/iso"
 	case family == "cpu", family == "machine":
-		return of != "", family + ".NAME=OTHER for one, '" + family + ".*=OTHER' for all"
+		return of != "", family + ".NAME=OTHER replaces one name, and '" + family + ".*=OTHER' replaces all names"
 	case key == "emulator":
-		return path.IsAbs(value), "the whole path of QEMU at the runners"
+		return path.IsAbs(value), "give the absolute path of QEMU on the runners"
 	case key == "type":
-		return value == "kvm" || value == "qemu", "kvm, or qemu for emulation"
+		return value == "kvm" || value == "qemu", "the type must be kvm, or qemu for emulation"
 	case key == "runner":
-		return redoubt.ValidName("runner", value) == nil, "redoubt vm check names the runners"
+		return redoubt.ValidName("runner", value) == nil, "run redoubt vm check to see the runners"
 	case key == "ready":
-		return Proof(value).valid(), "agent, port:[ADDRESS:]PORT, serial:TEXT, mount:PATH, write or running"
+		return Proof(value).valid(), "the boot check must be agent, port:[ADDRESS:]PORT, serial:TEXT, mount:PATH, write or running"
 	case key == "ready.limit":
 		d, err := timeline.ParseSpan(value)
-		return err == nil && d > 0, "a span of time, such as 10m"
+		return err == nil && d > 0, "give a duration, such as 10m"
 	case key == "test.subnet":
 		p, err := netip.ParsePrefix(value)
 		return value == "none" || err == nil && p.Addr().Is4() && p.Bits() >= 16 && p.Bits() <= 29 && p != p.Masked() && p.Contains(p.Addr().Next()),
-			"the runner's address in it, from /16 to /29, such as 10.0.0.1/24; or none"
+			"give the runner's address in the test network with a prefix from /16 to /29, such as 10.0.0.1/24, or none"
 	}
 	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, runner, ready, ready.limit, test.subnet"
 }

@@ -31,7 +31,7 @@ func (m *machine) look(ctx context.Context) (Observation, error) {
 	if d != nil {
 		problem, hint := d.Suspension()
 		if d.Saved { // Only the runner's own start is sure to serve the disks.
-			hint = "let it run first: redoubt vm start " + m.group
+			hint = "start the VM first: redoubt vm start " + m.group
 		}
 		s.Suspended = Finding{problem, printable(hint)}
 	}
@@ -55,7 +55,7 @@ func (m *machine) unprotectedDisk(d *libvirt.Domain) Finding {
 		for _, disk := range domain.Devices.Disks {
 			what, hint := m.checkDisk(disk, scope)
 			if what != "" {
-				return Finding{printable(fmt.Sprintf("disk %s of %s %s: what is written there does not go home", disk.Target.Dev, d.Name, what)), printable(hint)}
+				return Finding{printable(fmt.Sprintf("disk %s of VM %s %s, so writes to it are not replicated back to the protected host", disk.Target.Dev, d.Name, what)), printable(hint)}
 			}
 		}
 	}
@@ -76,12 +76,12 @@ func (m *machine) checkDisk(disk libvirtxml.DomainDisk, scope string) (what, hin
 	case disk.ReadOnly != nil, isEmpty(disk.Source), exported && disk.Mirror == nil:
 		return "", ""
 	case exported:
-		return "is being copied to other storage", "virsh blockjob " + which + " --abort"
+		return "is being copied to other storage", "cancel the copy: virsh blockjob " + which + " --abort"
 	case libvirt.IsOverlay(disk, m.r.socket(m.id)):
-		return "is the overlay of a snapshot", "merge it while the machine runs: virsh blockcommit " + which + " --active --pivot"
+		return "is a snapshot overlay", "merge the overlay while the VM is running: virsh blockcommit " + which + " --active --pivot"
 	}
 	if export, ok := m.Exports[disk.Target.Dev]; ok {
-		return "has left its export", fmt.Sprintf("with the machine off: qemu-img convert -n -O raw IMAGE 'nbd+unix:///%s?socket=%s', and put that source back by virsh edit %s", export, m.r.socket(m.id), name)
+		return "no longer uses its NBD export", fmt.Sprintf("with the VM off, copy the data back with qemu-img convert -n -O raw IMAGE 'nbd+unix:///%s?socket=%s', and restore that source with virsh edit %s", export, m.r.socket(m.id), name)
 	}
-	return "is not protected", "copy what is needed to a protected disk, then: virsh detach-disk " + which + " " + scope
+	return "is not protected", "copy the data that you need to a protected disk, then run virsh detach-disk " + which + " " + scope
 }

@@ -56,9 +56,9 @@ func (b *builder) checkProof() {
 	kind, _ := Proof(b.Mapping["ready"]).split()
 	device := map[string]string{"agent": "channel", "mount": "channel", "port": "interface", "serial": "serial"}[kind]
 	if device != "" && b.domain.FindElement("devices/"+device) == nil {
-		b.leaveOut("the proof %s, for want of the device %s", b.Mapping["ready"], device)
+		b.leaveOut("the boot check %s cannot pass, because the VM has no %s device", b.Mapping["ready"], device)
 	} else if device == "channel" && b.defaultProof() != "agent" {
-		b.leaveOut("the proof %s needs the guest agent, which has not been seen running at home", b.Mapping["ready"])
+		b.leaveOut("the boot check %s needs the guest agent, which has not been seen running on the protected host", b.Mapping["ready"])
 	}
 }
 
@@ -67,7 +67,7 @@ func (m *machine) proof() Proof { return cmp.Or(Proof(m.Mapping["ready"]), m.Def
 // prove returns what is missing of the proof.
 func (m *machine) prove(ctx context.Context, agent bool) error {
 	if m.proof().NeedsAgent() && !agent { // libvirt would log each question
-		return errors.New("qemu-guest-agent does not run in the guest")
+		return errors.New("qemu-guest-agent is not running in the guest")
 	}
 	switch kind, argument := m.proof().split(); kind {
 	case "agent":
@@ -76,13 +76,13 @@ func (m *machine) prove(ctx context.Context, agent bool) error {
 		type mount struct{ Mountpoint string }
 		var mounts []mount
 		err := m.libvirt.Agent(ctx, m.Domain, "guest-get-fsinfo", nil, &mounts)
-		return unless(slices.Contains(mounts, mount{argument}) || slices.Contains(mounts, mount{filepath.Clean(argument)}), err, "nothing is mounted there")
+		return unless(slices.Contains(mounts, mount{argument}) || slices.Contains(mounts, mount{filepath.Clean(argument)}), err, "the guest has nothing mounted at that path")
 	case "serial":
 		said, err := os.ReadFile(filepath.Join(m.r.dir(m.id), serialFile))
-		return unless(bytes.Contains(said, []byte(argument)), err, "the first serial port has not said so")
+		return unless(bytes.Contains(said, []byte(argument)), err, "the expected text has not appeared on the first serial port")
 	case "write":
 		n, err := m.libvirt.Written(ctx, m.Domain)
-		return unless(n > 0, err, "it has written to no disk")
+		return unless(n > 0, err, "the guest has not written to any disk")
 	case "port":
 		return m.knock(ctx, argument)
 	}
@@ -123,5 +123,5 @@ func (m *machine) knock(ctx context.Context, where string) error {
 			}
 		}
 	}
-	return errors.New("no answer from " + cmp.Or(strings.Join(hosts, ", "), "the guest, whose address is not known") + "; in a test a fixed address needs the key test.subnet")
+	return errors.New("the boot check cannot connect to " + cmp.Or(strings.Join(hosts, ", "), "the guest, whose IP address is unknown") + "; in a test failover, a guest with a fixed IP address needs redoubt vm map test.subnet=ADDRESS/PREFIX")
 }

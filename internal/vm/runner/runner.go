@@ -72,11 +72,11 @@ func Open(o Options) *Runner {
 		if m := r.hold(rec); err == nil {
 			err = m.listen()
 		} else {
-			m.broken = &redoubt.Error{Op: "read the record in", Object: r.dir(m.id), Err: err,
-				Hint: "virsh destroy and undefine its machine, delete that folder and restart redoubtd there: the machine is started again"}
+			m.broken = &redoubt.Error{Op: "read the VM's record in", Object: r.dir(m.id), Err: err,
+				Hint: "on the runner, remove the VM with virsh destroy and virsh undefine, delete that directory and restart redoubtd; the VM is then started again"}
 			err = m.broken
 		}
-		r.complain(context.Background(), "a machine does not get its disks", err)
+		r.complain(context.Background(), "cannot serve the disks of a VM on this runner", err)
 	}
 	return r
 }
@@ -146,7 +146,7 @@ func on[A any](r *Runner, do func(*machine, context.Context) (A, error)) func(co
 
 func (r *Runner) runOrder(ctx context.Context, o Order) (Report, error) {
 	if !idForm.MatchString(o.ID) {
-		return Report{}, &redoubt.Error{Op: "run machine", Object: o.ID, Err: redoubt.ErrInvalid}
+		return Report{}, &redoubt.Error{Op: "run the VM with the ID", Object: o.ID, Err: redoubt.ErrInvalid}
 	}
 	m := r.hold(record{Order: o})
 	m.mu.Lock()
@@ -180,10 +180,10 @@ func (r *Runner) Run(ctx context.Context) {
 		if err := r.o.Site(ctx, MethodHello, hello, &over); err == nil {
 			heard = r.o.Now()
 		} else if !unused && r.o.Now().Sub(began) > helloIdle {
-			r.complain(ctx, "the site does not hear this runner", err)
+			r.complain(ctx, "cannot register this runner with the secondary site", err)
 		}
 		for _, id := range over {
-			r.complain(ctx, "a machine that is over could not be removed", r.remove(ctx, id))
+			r.complain(ctx, "cannot remove a VM whose failover or test has ended", r.remove(ctx, id))
 		}
 	}
 }

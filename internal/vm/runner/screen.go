@@ -32,7 +32,7 @@ func decodeScreen(dump []byte) (image.Image, error) {
 	}
 	var w, h uint16
 	if _, err := fmt.Fscanf(r, "P6\n%d %d\n255\n", &w, &h); err != nil || r.Len() != 3*int(w)*int(h) {
-		return nil, fmt.Errorf("the picture of the screen: %w", redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("cannot decode QEMU's screenshot: %w", redoubt.ErrCorrupt)
 	}
 	picture := image.NewRGBA(image.Rect(0, 0, int(w), int(h)))
 	for p := picture.Pix; len(p) > 0; p = p[4:] {

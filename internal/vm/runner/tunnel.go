@@ -44,7 +44,7 @@ func (m *machine) tunnel(ctx context.Context, what byte, use func(net.Conn) erro
 
 func (m *machine) fetch(ctx context.Context) (def *vm.Definition, _ error) {
 	if err := m.tunnel(ctx, TunnelDefinition, func(c net.Conn) error { return gob.NewDecoder(c).Decode(&def) }); err != nil {
-		return nil, &redoubt.Error{Op: "fetch the definition from", Object: m.Node, Err: err}
+		return nil, &redoubt.Error{Op: "fetch the VM's definition from", Object: m.Node, Err: err}
 	}
 	return def, nil
 }
@@ -80,5 +80,5 @@ func (m *machine) forward(ctx context.Context, qemu net.Conn) {
 	defer qemu.Close()
 	defer context.AfterFunc(ctx, func() { qemu.Close() })()
 	err := m.tunnel(ctx, TunnelDisks, func(c net.Conn) error { Splice(qemu, c); return nil })
-	m.r.complain(ctx, "a machine waits for its disks", err)
+	m.r.complain(ctx, "a VM is waiting for its disks, because the node that has them cannot be reached", err)
 }

@@ -41,7 +41,7 @@ func (b *builder) adaptTo(version libvirt.Version) {
 			continue
 		}
 		for _, e := range b.domain.FindElements(s.path) {
-			b.remove(part{e, s.attribute}, "the runner's libvirt is too old for it")
+			b.remove(part{e, s.attribute}, "the runner's libvirt is too old for this setting")
 		}
 	}
 	// Newer versions give each q35 machine a watchdog that resets it, unless the XML has one.
@@ -52,7 +52,7 @@ func (b *builder) adaptTo(version libvirt.Version) {
 	}
 	profile := attr(b.home, "devices/tpm/backend/profile", "name")
 	if version < sinceTPMProfiles && profile != "" && profile != "null" {
-		b.risk("its TPM state has the profile %s, which needs libtpms 0.10: upgrade the runner to that and to libvirt 10.10", profile)
+		b.risk("the VM's TPM state has the profile %s, which needs libtpms 0.10: upgrade the runner to that version and to libvirt 10.10", profile)
 	}
 	b.checkFirmwareFormat(version)
 }
@@ -122,7 +122,7 @@ func (b *builder) validate(ctx context.Context, conn *libvirt.Conn) (command str
 	if v, err = tryWithout(optional); err != nil {
 		return "", err
 	} else if v.Refusal != "" {
-		b.risk("the runner's libvirt refuses the definition: %s: change it at home, or upgrade the runner", v.Refusal)
+		b.risk("the runner's libvirt refuses the definition: %s: change the definition on the protected host, or upgrade the runner", v.Refusal)
 		return "", nil
 	}
 
@@ -141,7 +141,7 @@ func (b *builder) validate(ctx context.Context, conn *libvirt.Conn) (command str
 			return restore((from+to)/2, to)
 		}
 		for _, p := range optional[from:to] {
-			b.remove(p, "the runner's libvirt refuses it: "+v.Refusal)
+			b.remove(p, "the runner's libvirt refuses this setting: "+v.Refusal)
 		}
 		return nil
 	}
