@@ -73,9 +73,7 @@ func (a *authority) uuid() string {
 func (a *authority) changeIdentity(fn func(id *identity)) error {
 	a.edit.Lock()
 	defer a.edit.Unlock()
-	a.mu.Lock()
-	id := a.id
-	a.mu.Unlock()
+	id := a.identity()
 	fn(&id)
 	if err := writeIdentity(filepath.Join(a.folder(), identityFile), id); err != nil {
 		return err

@@ -63,13 +63,7 @@ func (br *branches) save(id string, after redoubt.LSN) (string, error) {
 
 // noteBranch keeps what a branch holds beside it, so that a list need not read
 // the branch.
-func noteBranch(dir string, info journal.BranchInfo) error {
-	b, err := json.Marshal(info)
-	if err != nil {
-		return err
-	}
-	return vfs.WriteAtomic(vfs.OS, dir+".json", append(b, '\n'))
-}
+func noteBranch(dir string, info journal.BranchInfo) error { return writeJSON(dir+".json", info) }
 
 // list returns the branches, by epoch and fork. The error wraps
 // redoubt.ErrCorrupt if one cannot be read.

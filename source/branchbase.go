@@ -32,17 +32,13 @@ func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position
 	if err != nil {
 		br.log.Warn("cannot get the fingerprint of the recovery point that a branch starts from", "branch", id, "point", at.String(), "err", err)
 	}
-	b, err := json.Marshal(base)
-	if err != nil {
-		return err
-	}
 	if err := os.MkdirAll(br.dir(""), 0o700); err != nil {
 		return err
 	}
 	if err := vfs.OS.SyncDir(br.folder()); err != nil {
 		return err
 	}
-	return vfs.WriteAtomic(vfs.OS, br.dir(id)+baseSuffix, append(b, '\n'))
+	return writeJSON(br.dir(id)+baseSuffix, base)
 }
 
 func (br *branches) askBase(ctx context.Context, at redoubt.Position) (ship.Fingerprint, error) {

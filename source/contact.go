@@ -206,11 +206,9 @@ func (c *contact) noteAck() { signal(c.acked) }
 
 // awaitAck returns when there may be an acknowledgement.
 func (c *contact) awaitAck(ctx context.Context) {
-	t := time.NewTimer(ackPoll)
-	defer t.Stop()
 	select {
 	case <-c.acked:
-	case <-t.C:
+	case <-time.After(ackPoll):
 	case <-ctx.Done():
 	}
 }

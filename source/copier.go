@@ -119,12 +119,14 @@ func (c *copier) next(d redoubt.Disk, from uint64, holes bool) (redoubt.Extent, 
 	return c.disks.NextData(d.ID, from)
 }
 
-func (c *copier) save() error {
+// snapshot returns a copy of the progress.
+func (c *copier) snapshot() copyState {
 	c.mu.Lock()
-	st := c.state
-	c.mu.Unlock()
-	return c.putState(c.key, st)
+	defer c.mu.Unlock()
+	return c.state
 }
+
+func (c *copier) save() error { return c.putState(c.key, c.snapshot()) }
 
 // Progress returns bytes copied, bytes to copy, and whether the baseline is complete.
 func (c *copier) Progress() (done, total uint64, complete bool) {
@@ -139,9 +141,8 @@ func (c *copier) Progress() (done, total uint64, complete bool) {
 // baseline returns the last record of the copy, 0 until it is complete, and
 // whether the copy follows an older history.
 func (c *copier) baseline() (at redoubt.LSN, again bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.state.Baseline, c.state.Zeros
+	st := c.snapshot()
+	return st.Baseline, st.Zeros
 }
 
 // complete reports whether nothing is left to be announced.
@@ -218,9 +219,7 @@ func (q *queue) announce(ctx context.Context, d redoubt.DiskID, e redoubt.Extent
 
 // run copies what is left, until it is complete or ctx is done.
 func (c *copier) run(ctx context.Context) error {
-	c.mu.Lock()
-	st := c.state
-	c.mu.Unlock()
+	st := c.snapshot()
 	cursor := c.secondary()
 	if st.Done || cursor == nil || st.Resync != nil && st.Resync.Epoch != c.journal.Epoch() {
 		return nil // the journal is of another epoch: the secondary says what to do
@@ -272,9 +271,7 @@ func (c *copier) clear() error {
 	if err := c.flush(c.journal.Head().LSN); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	st := c.state
-	c.mu.Unlock()
+	st := c.snapshot()
 	st.Cleared = true
 	if err := c.putState(c.key, st); err != nil {
 		return err

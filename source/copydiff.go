@@ -63,9 +63,8 @@ func (c *copier) compared() (n uint64) {
 // Differing returns the bytes that differed so far, and whether that is what
 // the copy is about.
 func (c *copier) Differing() (bytes uint64, comparing bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.state.Copied, c.state.Resync != nil
+	st := c.snapshot()
+	return st.Copied, st.Resync != nil
 }
 
 // differing announces what differs from what the secondary has. It compares

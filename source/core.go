@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -111,6 +112,15 @@ func (c *core) putState(key string, v any) error {
 		return err
 	}
 	return c.journal.PutState(key, b)
+}
+
+// writeJSON replaces a file, durably, by v as one line of JSON.
+func writeJSON(path string, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteAtomic(vfs.OS, path, append(b, '\n'))
 }
 
 func loadState[T any](c *core, key string) (v T, ok bool, err error) {

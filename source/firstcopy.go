@@ -43,9 +43,8 @@ func (c *copier) await(ctx context.Context) error {
 
 // deferred reports whether the first copy has yet to look at the disks.
 func (c *copier) deferred() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.state.Deferred && !c.state.Done
+	st := c.snapshot()
+	return st.Deferred && !st.Done
 }
 
 // start waits for the copy's turn, and has writes shipped from then on. That is durable

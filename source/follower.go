@@ -78,10 +78,8 @@ func (m follower) tryTakeover(w ship.Welcome) bool {
 
 // waitToAsk waits for the poll interval, or until a master target has been here.
 func (m follower) waitToAsk(ctx context.Context) {
-	t := time.NewTimer(m.cfg.PollInterval)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(m.cfg.PollInterval):
 	case <-m.nudge:
 	case <-ctx.Done():
 	}

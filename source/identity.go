@@ -206,14 +206,6 @@ func (id identity) added() string {
 	return ""
 }
 
-// goneIDs are the numbers of the disks that were removed.
-func (id identity) goneIDs() (out []redoubt.DiskID) {
-	for _, d := range id.Gone {
-		out = append(out, d.ID)
-	}
-	return out
-}
-
 // foreign are the disks that are here for reverse replication alone.
 func (id identity) foreign() (out []redoubt.Disk) {
 	for _, d := range id.Disks {

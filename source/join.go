@@ -17,9 +17,7 @@ const joinKey = "join"
 func newJoiner(a *authority, contact *contact) *copier {
 	c := &copier{core: a.core, authority: a, contact: contact, key: joinKey}
 	c.lineup = func() []redoubt.Disk {
-		c.mu.Lock()
-		at := c.state.Disk
-		c.mu.Unlock()
+		at := c.snapshot().Disk
 		for _, d := range a.identity().Disks {
 			if d.ID == at {
 				return []redoubt.Disk{d}
@@ -43,9 +41,7 @@ func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
 		return nil
 	}
 	c := ro.adds
-	c.mu.Lock()
-	st := c.state
-	c.mu.Unlock()
+	st := c.snapshot()
 	if st.Disk != id || st.Epoch != ro.journal.Epoch() {
 		// A tail of an epoch before may hold its end: then it has joined.
 		if err := ro.confirm(ctx, ro.journal.Head().LSN); err != nil || !ro.authority.identity().joins(id) {
@@ -80,9 +76,7 @@ func (ro *roster) copyJoining(ctx context.Context) error {
 	if cursor == nil || len(disks) == 0 {
 		return nil
 	}
-	c.mu.Lock()
-	st := c.state
-	c.mu.Unlock()
+	st := c.snapshot()
 	if st.Told == 0 {
 		leave := ro.host.room.enter()
 		q := &queue{c: c, cursor: cursor}

@@ -284,7 +284,7 @@ func (g *Group) openDisks(o *opening) (err error) {
 	// A writer with a lease waits for its first contact: while the host was down the
 	// secondary may have taken over.
 	g.authority.expire(g.cfg.Lease > 0)
-	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, OnRecord: g.verify.digests.Note, ReadOnly: g.authority.mayWrite(), Gone: g.authority.identity().goneIDs()}
+	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, OnRecord: g.verify.digests.Note, ReadOnly: g.authority.mayWrite(), Gone: diskIDs(g.authority.identity().Gone)}
 	if g.disks, err = blockdev.OpenGroup(g.journal, members, opts); err != nil {
 		return err
 	}

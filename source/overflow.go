@@ -44,12 +44,7 @@ const (
 )
 
 // full asks track for a round now. It does not block.
-func (c *overflow) full() {
-	select {
-	case c.kick <- struct{}{}:
-	default:
-	}
-}
+func (c *overflow) full() { signal(c.kick) }
 
 // track gives up the oldest records that were not shipped when the journal has
 // no room for more: until ctx is done, if the group is to track at all.

@@ -39,7 +39,7 @@ func (id identity) renumbering(there []redoubt.Disk, next redoubt.DiskID, byName
 		namesake := slices.IndexFunc(there, func(k redoubt.Disk) bool { return k.Name == d.Name })
 		switch {
 		case namesake >= 0 && there[namesake].ID == d.ID:
-		case namesake >= 0 && byName && !slices.Contains(id.goneIDs(), there[namesake].ID):
+		case namesake >= 0 && byName && !slices.Contains(diskIDs(id.Gone), there[namesake].ID):
 			numbers[d.Name] = there[namesake].ID
 		case slices.Contains(diskIDs(there), d.ID):
 			numbers[d.Name] = next

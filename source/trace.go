@@ -188,14 +188,10 @@ func (c *Config) openStore() (string, error) {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // it never fails
 	s := store{Version: 1, ID: hex.EncodeToString(id[:])}
-	b, err := json.Marshal(s)
-	if err == nil {
-		err = vfs.MakeDir(vfs.OS, dir, 1)
-	}
-	if err != nil {
+	if err := vfs.MakeDir(vfs.OS, dir, 1); err != nil {
 		return "", err
 	}
-	return s.ID, vfs.WriteAtomic(vfs.OS, filepath.Join(dir, storeFile), append(b, '\n'))
+	return s.ID, writeJSON(filepath.Join(dir, storeFile), s)
 }
 
 // The trace of a block device, which can bear no extended attribute, is a file in
@@ -229,12 +225,8 @@ func (c *Config) writeDeviceTrace(t trace) error {
 	if c.DeviceTraces == "" {
 		return nil
 	}
-	b, err := json.Marshal(t)
-	if err == nil {
-		err = vfs.MakeDir(vfs.OS, c.DeviceTraces, 1)
-	}
-	if err != nil {
+	if err := vfs.MakeDir(vfs.OS, c.DeviceTraces, 1); err != nil {
 		return err
 	}
-	return vfs.WriteAtomic(vfs.OS, c.deviceTrace(t.Device), append(b, '\n'))
+	return writeJSON(c.deviceTrace(t.Device), t)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 )
 
 const (
@@ -83,15 +84,13 @@ func (v *verifier) run(ctx context.Context) {
 				wait = v.noteFailure(a.pass, err, failures)
 			}
 		}
-		timer := time.NewTimer(wait)
 		select {
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-v.wake:
 		case <-settings.replaced:
 			signal(v.news)
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 
@@ -194,19 +193,17 @@ func (v *verifier) tellStandings(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for wait := 50 * time.Millisecond; ctx.Err() == nil; wait = min(2*wait, maxVerifyRetry) {
+		for retry := (backoff.Delay{Min: 50 * time.Millisecond, Max: maxVerifyRetry}); ctx.Err() == nil; {
 			err := v.host.verifying.standing.do(ctx, func() error { return v.tellStanding(ctx) })
 			if err == nil || errors.Is(err, redoubt.ErrVersion) {
 				break
 			}
-			timer := time.NewTimer(wait)
 			select {
-			case <-timer.C:
+			case <-time.After(retry.Next()):
 			case <-v.news: // such as a new connection
-				wait = 25 * time.Millisecond
+				retry.Reset()
 			case <-ctx.Done():
 			}
-			timer.Stop()
 		}
 	}
 }

@@ -170,12 +170,10 @@ func (z *Frozen) mount(ctx context.Context, path string) error {
 		})
 		answer <- err // last: whoever has it finds nothing open
 	}()
-	t := time.NewTimer(z.o.Step)
-	defer t.Stop()
 	var err error
 	select {
 	case err = <-answer:
-	case <-t.C:
+	case <-time.After(z.o.Step):
 		err = mountError("freeze", path, fmt.Errorf("the file system did not respond within %s: %w", z.o.Step, redoubt.ErrScript), "the file system's disk is slow or stuck; if the freeze completes later, the file system is thawed at once")
 	case <-ctx.Done():
 		err = mountError("freeze", path, fmt.Errorf("the freeze was cancelled: %w", context.Cause(ctx)), "")
@@ -240,12 +238,10 @@ const lateWait = hook.Grace + time.Second
 
 // within waits until c is closed, for t at most, and reports whether it is.
 func within(c <-chan struct{}, t time.Duration) bool {
-	timer := time.NewTimer(t)
-	defer timer.Stop()
 	select {
 	case <-c:
 		return true
-	case <-timer.C:
+	case <-time.After(t):
 		return false
 	}
 }
@@ -300,12 +296,10 @@ func (z *Frozen) thawMount(path string) error {
 	begin := time.Now()
 	answer := make(chan error, 1)
 	go func() { answer <- thawMount(path) }()
-	t := time.NewTimer(z.o.Step)
-	defer t.Stop()
 	var err error
 	select {
 	case err = <-answer:
-	case <-t.C:
+	case <-time.After(z.o.Step):
 		err = mountError("thaw", path, fmt.Errorf("the file system did not respond within %s: %w", z.o.Step, redoubt.ErrScript), "")
 	}
 	z.add(Step{What: "thaw mount " + path, Took: time.Since(begin), Err: err})

@@ -99,6 +99,15 @@ func (c *Conn) onDomain(ctx context.Context, op, name string, f func(*golibvirt.
 	})
 }
 
+// fromDomain is onDomain for a function that returns a value.
+func fromDomain[T any](ctx context.Context, c *Conn, op, name string, f func(*golibvirt.Libvirt, golibvirt.Domain) (T, error)) (out T, err error) {
+	err = c.onDomain(ctx, op, name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		out, err = f(l, d)
+		return err
+	})
+	return out, err
+}
+
 func (c *Conn) dial(ctx context.Context) (_ net.Conn, first error) {
 	for _, socket := range c.sockets {
 		conn, err := new(net.Dialer).DialContext(ctx, "unix", socket)

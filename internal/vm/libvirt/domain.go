@@ -42,12 +42,8 @@ type Domain struct {
 }
 
 // Inspect returns a domain.
-func (c *Conn) Inspect(ctx context.Context, name string) (out *Domain, err error) {
-	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
-		out, err = inspect(l, d)
-		return err
-	})
-	return out, err
+func (c *Conn) Inspect(ctx context.Context, name string) (*Domain, error) {
+	return fromDomain(ctx, c, "inspect VM", name, inspect)
 }
 
 // Find is Inspect by UUID, which a domain keeps when it is renamed.
@@ -107,12 +103,8 @@ func describe(l *golibvirt.Libvirt, d golibvirt.Domain, flags golibvirt.DomainXM
 }
 
 // State returns what a domain does.
-func (c *Conn) State(ctx context.Context, name string) (s State, err error) {
-	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
-		s, err = stateOf(l, d)
-		return err
-	})
-	return s, err
+func (c *Conn) State(ctx context.Context, name string) (State, error) {
+	return fromDomain(ctx, c, "inspect VM", name, stateOf)
 }
 
 func stateOf(l *golibvirt.Libvirt, d golibvirt.Domain) (State, error) {

@@ -28,12 +28,10 @@ func (c *Conn) InspectAll(ctx context.Context) (out []*Domain, err error) {
 }
 
 // WholeXML is Domain.XML with passwords: what can be edited and defined again.
-func (c *Conn) WholeXML(ctx context.Context, name string) (text string, err error) {
-	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
-		text, err = l.DomainGetXMLDesc(d, golibvirt.DomainXMLInactive|golibvirt.DomainXMLSecure)
-		return err
+func (c *Conn) WholeXML(ctx context.Context, name string) (string, error) {
+	return fromDomain(ctx, c, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (string, error) {
+		return l.DomainGetXMLDesc(d, golibvirt.DomainXMLInactive|golibvirt.DomainXMLSecure)
 	})
-	return text, err
 }
 
 // History names a domain's snapshots, and the checkpoints of its incremental backups.

@@ -64,19 +64,15 @@ func (d *Domain) HasAgent() bool {
 }
 
 // Freeze has the guest agent run its hooks and freeze the file systems, and returns how many.
-func (c *Conn) Freeze(ctx context.Context, name string) (n int32, err error) {
-	err = c.onDomain(ctx, "freeze VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
-		n, err = l.DomainFsfreeze(d, nil, 0)
-		return err
+func (c *Conn) Freeze(ctx context.Context, name string) (int32, error) {
+	return fromDomain(ctx, c, "freeze VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (int32, error) {
+		return l.DomainFsfreeze(d, nil, 0)
 	})
-	return n, err
 }
 
 // Thaw ends a Freeze, and returns how many file systems were still frozen.
-func (c *Conn) Thaw(ctx context.Context, name string) (n int32, err error) {
-	err = c.onDomain(ctx, "thaw VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
-		n, err = l.DomainFsthaw(d, nil, 0)
-		return err
+func (c *Conn) Thaw(ctx context.Context, name string) (int32, error) {
+	return fromDomain(ctx, c, "thaw VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (int32, error) {
+		return l.DomainFsthaw(d, nil, 0)
 	})
-	return n, err
 }

@@ -97,21 +97,23 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 
 // overlaysAreStale reports whether the daemon confirms that it holds the machine after a failback.
 func (g Guard) overlaysAreStale(ctx context.Context, p *protection) bool {
-	daemon, err := g.Daemon()
-	if err != nil {
-		return false
-	}
-	defer daemon.Close()
-	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
-	defer cancel()
-	st, err := daemon.GetStatus(ctx, &adminv1.GetStatusRequest{})
-	return err == nil && slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool {
-		return g.Id == p.Group && g.GetMachine().GetState() == vm.Held && strings.Contains(g.Machine.Hint, vm.StaleOverlay)
+	return g.confirms(ctx, func(ctx context.Context, daemon *admin.Client) bool {
+		st, err := daemon.GetStatus(ctx, &adminv1.GetStatusRequest{})
+		return err == nil && slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool {
+			return g.Id == p.Group && g.GetMachine().GetState() == vm.Held && strings.Contains(g.Machine.Hint, vm.StaleOverlay)
+		})
 	})
 }
 
 // deleted reports whether the daemon confirms that it no longer has the group.
 func (g Guard) deleted(ctx context.Context, p *protection) bool {
+	return g.confirms(ctx, func(ctx context.Context, daemon *admin.Client) bool {
+		return p.ended(daemon.GetConfig(ctx, &adminv1.GetConfigRequest{Group: p.Group}))
+	})
+}
+
+// confirms runs a query against the daemon. It returns false if the daemon cannot be reached.
+func (g Guard) confirms(ctx context.Context, query func(context.Context, *admin.Client) bool) bool {
 	daemon, err := g.Daemon()
 	if err != nil {
 		return false
@@ -119,8 +121,7 @@ func (g Guard) deleted(ctx context.Context, p *protection) bool {
 	defer daemon.Close()
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()
-	c, err := daemon.GetConfig(ctx, &adminv1.GetConfigRequest{Group: p.Group})
-	return p.ended(c, err)
+	return query(ctx, daemon)
 }
 
 // conflict returns why a domain must not have disk k, or "". own says that the domain is the

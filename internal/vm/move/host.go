@@ -111,14 +111,8 @@ func until(ctx context.Context, done func() (bool, error)) error {
 	}
 }
 
-// obstacle is redoubt.ErrState without saying so.
-type obstacle string
-
-func (o obstacle) Error() string { return string(o) }
-func (obstacle) Unwrap() error   { return redoubt.ErrState }
-
 func refusal(hint, format string, v ...any) error {
-	return &redoubt.Error{Op: "move the VM's disks", Err: obstacle(fmt.Sprintf(format, v...)), Hint: hint}
+	return &redoubt.Error{Op: "move the VM's disks", Err: redoubt.NewRemoteError(fmt.Sprintf(format, v...), redoubt.ErrState), Hint: hint}
 }
 
 // Word returns s as one word of a shell command, quoted only if it has special characters.
