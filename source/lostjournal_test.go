@@ -104,19 +104,19 @@ func TestJournalIsMissed(t *testing.T) {
 	b := newLossBed(t)
 	b.live(b.write('a'))
 	mount := b.unmount(b.journal)
-	b.refused(redoubt.ErrNotFound, "not there")
-	b.refused(redoubt.ErrNotFound, "not there")
+	b.refused(redoubt.ErrNotFound, "journal is missing")
+	b.refused(redoubt.ErrNotFound, "journal is missing")
 	mount()
 	b.live(b.holds('a'))
 
 	b.must(os.RemoveAll(b.journal + ".other"))
 	mount = b.unmount(b.journal)
-	b.goOn(b.refused(redoubt.ErrNotFound, "not there"))
+	b.goOn(b.refused(redoubt.ErrNotFound, "journal is missing"))
 	b.live(b.write('b'))
 	mount()
-	b.refused(redoubt.ErrState, "not the group's journal")
+	b.refused(redoubt.ErrState, "a different journal")
 	b.must(os.RemoveAll(b.journal))
-	b.refused(redoubt.ErrNotFound, "not there") // the word was good for once
+	b.refused(redoubt.ErrNotFound, "journal is missing") // the word was good for once
 	b.must(os.Rename(b.journal+".other", b.journal))
 	b.live(b.holds('b'))
 }
@@ -161,14 +161,14 @@ func dataDirIsMissed(b *lossBed) {
 	if hint := redoubt.Hint(b.cfg.Check(b.cfg.Groups[0])); !strings.Contains(hint, "mkdir -p "+b.cfg.groupDir("g")+" && touch ") {
 		b.Errorf("before there is a folder for the word: %s", hint)
 	}
-	b.refused(redoubt.ErrNotFound, "another data_dir")
-	word := b.refused(redoubt.ErrNotFound, "another data_dir")
+	b.refused(redoubt.ErrNotFound, "a different data_dir")
+	word := b.refused(redoubt.ErrNotFound, "a different data_dir")
 	mount()
 	b.live(b.holds('a'))
 
 	b.must(os.RemoveAll(b.cfg.DataDir + ".other"))
 	mount = b.unmount(b.cfg.DataDir)
-	b.refused(redoubt.ErrNotFound, "another data_dir")
+	b.refused(redoubt.ErrNotFound, "a different data_dir")
 	b.goOn(word)
 	b.live(b.write('b'))
 	mount()
@@ -231,7 +231,7 @@ func TestFenceOutlivesTheJournal(t *testing.T) {
 				b.must(bar(g))
 			})
 			b.must(os.RemoveAll(b.journal))
-			b.goOn(b.refused(redoubt.ErrNotFound, "not there"))
+			b.goOn(b.refused(redoubt.ErrNotFound, "journal is missing"))
 			for range 2 {
 				b.live(func(g *Group) {
 					if err := g.disks.Volumes()[0].Write(make([]byte, 4096), 0, true); !errors.Is(err, redoubt.ErrFenced) && !errors.Is(err, redoubt.ErrReadOnly) {
@@ -269,12 +269,12 @@ func TestJournalOfAnEarlierVersion(t *testing.T) {
 	forget()
 	b.live(b.holds('a'))
 	mount := b.unmount(b.journal)
-	b.refused(redoubt.ErrNotFound, "not there")
+	b.refused(redoubt.ErrNotFound, "journal is missing")
 	mount()
 	forget()
 	b.must(os.RemoveAll(b.journal + ".other"))
 	b.unmount(b.journal)
-	b.refused(redoubt.ErrNotFound, "not there")
+	b.refused(redoubt.ErrNotFound, "journal is missing")
 }
 
 // A group of devices of which nothing is left on this host, as on a new one in place of
@@ -297,8 +297,8 @@ func TestSecondaryRemembersTheGroup(t *testing.T) {
 	anew()
 	there.knows.Store(&ship.Welcome{UUID: "u", Epoch: 2, Writer: "target/t1", Committed: redoubt.Position{Epoch: 2, LSN: 7}})
 	b.must(b.cfg.Check(b.cfg.Groups[0]))
-	b.refused(redoubt.ErrNotFound, "the secondary has")
-	b.goOn(b.refused(redoubt.ErrNotFound, "the secondary has"))
+	b.refused(redoubt.ErrNotFound, "the secondary site has")
+	b.goOn(b.refused(redoubt.ErrNotFound, "the secondary site has"))
 	b.live(b.write('b'))
 	b.live(b.holds('b'))
 	anew()

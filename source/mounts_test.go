@@ -17,7 +17,7 @@ func TestMountOfFstabIsMissed(t *testing.T) {
 	if err := b.cfg.Check(b.cfg.Groups[0]); err == nil {
 		t.Error("the check finds nothing")
 	}
-	b.goOn(b.refused(redoubt.ErrNotFound, "none is mounted there"))
+	b.goOn(b.refused(redoubt.ErrNotFound, "which is not mounted"))
 	b.live(b.write('a'))
 	b.live(b.holds('a'))
 }

@@ -114,7 +114,7 @@ func TestPlannedFailoverAndDisks(t *testing.T) {
 	for _, step := range []string{"ship", "quiesce"} {
 		p.report = nil
 		p.act(t.Context(), &ship.JobOrder{ID: 7, Step: step, Limit: int64(time.Minute)})
-		if r := p.report; r == nil || r.What != ship.JobRefused || !strings.Contains(r.Why, "disk more is being added") || r.Hint == "" {
+		if r := p.report; r == nil || r.What != ship.JobRefused || !strings.Contains(r.Why, "disk more is still being added") || r.Hint == "" {
 			t.Errorf("at step %s: %+v", step, r)
 		}
 	}

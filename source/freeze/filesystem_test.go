@@ -25,7 +25,7 @@ func TestRootUnderAnotherName(t *testing.T) {
 			t.Errorf("umount: %v: %s", err, out)
 		}
 	})
-	if err := checkMount(dir, nil); err == nil || !strings.Contains(err.Error(), "it holds the system") {
+	if err := checkMount(dir, nil); err == nil || !strings.Contains(err.Error(), "is on the root file system") {
 		t.Errorf("the file system of / would be frozen: %v", err)
 	}
 }
@@ -75,13 +75,13 @@ func TestSubvolumes(t *testing.T) {
 	umount(data)
 
 	own := filepath.Join(top, "redoubt", "journal")
-	if err := checkMount(data, []string{own}); err == nil || !strings.Contains(err.Error(), "lies on it") {
+	if err := checkMount(data, []string{own}); err == nil || !strings.Contains(err.Error(), "is on this file system") {
 		t.Errorf("the daemon's own file system would be frozen: %v", err)
 	}
 	if err := checkMount(data, []string{filepath.Join(dir, "journal")}); err != nil {
 		t.Errorf("another file system: %v", err)
 	}
-	if err := checkMount(filepath.Join(top, "data"), nil); err == nil || !strings.Contains(err.Error(), "nothing is mounted there") {
+	if err := checkMount(filepath.Join(top, "data"), nil); err == nil || !strings.Contains(err.Error(), "not a mount point") {
 		t.Errorf("a subvolume that is not mounted: %v", err)
 	}
 }

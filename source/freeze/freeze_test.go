@@ -381,12 +381,12 @@ func TestWhatIsNotMountedNeedsNoFreeze(t *testing.T) {
 	if rep := z.Thaw(); rep.Err != nil || len(rep.Steps) != 0 {
 		t.Errorf("report %+v", rep)
 	}
-	if _, _, err := f.Freeze(t.Context(), "x"); !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(err.Error(), "nothing is mounted there") {
+	if _, _, err := f.Freeze(t.Context(), "x"); !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(err.Error(), "not a mount point") {
 		t.Errorf("for a bookmark: %v", err)
 	}
 	r.opts.Mounts = []string{left + "-misspelt"}
 	f = r.open()
-	if _, _, err := f.FreezeUsed(t.Context(), "x", false); err == nil || !strings.Contains(redoubt.Hint(err), "spelt") {
+	if _, _, err := f.FreezeUsed(t.Context(), "x", false); err == nil || !strings.Contains(redoubt.Hint(err), "spelling") {
 		t.Errorf("a mount point that is not there, while the disks are in use: %v", err)
 	}
 	if z, _, err = f.FreezeUsed(t.Context(), "x", true); err != nil {

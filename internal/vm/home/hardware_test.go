@@ -23,13 +23,13 @@ func TestUnsavedHardwareIsListed(t *testing.T) {
 <controller type='pci' index='9'/></devices><seclabel type='dynamic' model='dac'/>`
 	for _, c := range []struct{ from, to, want string }{
 		{"", "", ""},
-		{"<memory>131072", "<memory>393216", "memory: 384 MiB in the running machine, but 127 MiB"},
-		{"current='1'", "", "vcpu: 2 in the running machine, but 1"},
-		{"<devices>", "<devices><memory model='dimm'/>", "devices/memory (dimm): 1 in the running machine, but 0"},
-		{"<graphics type='vnc' port='5900'/>", "", "devices/graphics (vnc): 0 in the running machine, but 1"},
-		{"/a.iso", "/b.iso", "devices/disk/source (sda): /b.iso in the running machine, but /a.iso"},
-		{"index='3'", "file='/c.iso'", "devices/disk/source (sdb): /c.iso in the running machine, but empty"},
-		{"'default'", "'dmz'", "devices/interface/source (m1): dmz in the running machine, but default"},
+		{"<memory>131072", "<memory>393216", "memory: 384 MiB in the running VM, but 127 MiB"},
+		{"current='1'", "", "vcpu: 2 in the running VM, but 1"},
+		{"<devices>", "<devices><memory model='dimm'/>", "devices/memory (dimm): 1 in the running VM, but 0"},
+		{"<graphics type='vnc' port='5900'/>", "", "devices/graphics (vnc): 0 in the running VM, but 1"},
+		{"/a.iso", "/b.iso", "devices/disk/source (sda): /b.iso in the running VM, but /a.iso"},
+		{"index='3'", "file='/c.iso'", "devices/disk/source (sdb): /c.iso in the running VM, but empty"},
+		{"'default'", "'dmz'", "devices/interface/source (m1): dmz in the running VM, but default"},
 	} {
 		got := unsavedHardware(domain(t, config, strings.Replace(live, c.from, c.to, 1)))
 		if len(got) != min(1, len(c.want)) || !strings.HasPrefix(strings.Join(got, ""), c.want) {

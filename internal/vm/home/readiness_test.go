@@ -12,10 +12,10 @@ func TestReadinessForAFailback(t *testing.T) {
 	}
 	for _, c := range []struct{ device, lack, risk string }{
 		{"<disk type='network'>" + export + "<target dev='vda'/></disk>", "", ""},
-		{"<disk type='file'><source file='/'/><backingStore type='network'>" + export + "</backingStore><target dev='vda'/></disk>", "", "stays held"},
+		{"<disk type='file'><source file='/'/><backingStore type='network'>" + export + "</backingStore><target dev='vda'/></disk>", "", "will not be started"},
 		{cd(""), "", ""},
 		{cd("<source file='/nonexistent' startupPolicy='optional'/>"), "", ""},
-		{cd("<source file='/nonexistent'/>"), "", "/nonexistent of its drive sda"},
+		{cd("<source file='/nonexistent'/>"), "", "/nonexistent of the VM's drive sda"},
 		{"<interface type='network'><source network='up'/></interface>", "", ""},
 		{"<interface type='network'><source network='down'/></interface>", "not active", ""},
 		{"<interface type='bridge'><source bridge='no-such-br'/></interface>", "", "no-such-br"},

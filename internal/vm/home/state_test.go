@@ -53,7 +53,7 @@ func TestVariablesAreFoundInTheLiveXML(t *testing.T) {
 	if err := os.Remove(vars); err != nil {
 		t.Fatal(err)
 	}
-	check(off, vars, "UEFI variables are not found")
+	check(off, vars, "UEFI variables were not found")
 	off.Name = "renamed"
 	check(off, filepath.Join(filepath.Dir(vars), "renamed_VARS.fd"), "")
 }
@@ -67,7 +67,7 @@ func TestStateThatCannotTravelIsReported(t *testing.T) {
 		"<os><nvram type='block'><source dev='/dev/x'/></nvram></os>":                "block device",
 		"<os><loader type='pflash' readonly='no'>/x</loader></os>":                   "writable firmware",
 		"<os><nvram type='file'><source file='/nonexistent/vars'/></nvram></os>":     "not found at /nonexistent/vars",
-		tpm("<backend type='emulator'/>"):                                            "TPM state is not found",
+		tpm("<backend type='emulator'/>"):                                            "TPM state was not found",
 		tpm("<backend type='passthrough'/>"):                                         "is a device",
 		tpm("<backend type='emulator'><source type='dir' path='/x'/></backend>"):     "<source> path",
 	} {

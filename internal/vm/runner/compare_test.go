@@ -85,10 +85,10 @@ func TestMediaAreCarriedMappedOrListed(t *testing.T) {
 		t.Errorf("the drive has %q; risks: %q", source(b), b.Risks)
 	}
 	def.XML = strings.Replace(def.XML, "dev='hd'", "dev='cdrom'", 1)
-	wantAll(t, strings.Join(built(t, def, nil).Risks, ";"), "it boots from disk sda")
+	wantAll(t, strings.Join(built(t, def, nil).Risks, ";"), "the VM boots from disk sda")
 	def = newer(t)
 	def.Disks = nil
-	wantAll(t, strings.Join(built(t, def, nil).Risks, ";"), "it boots from disk vda")
+	wantAll(t, strings.Join(built(t, def, nil).Risks, ";"), "the VM boots from disk vda")
 }
 
 func TestAnEmptyDriveDoesNotBlockTheFailback(t *testing.T) {
@@ -164,7 +164,7 @@ func TestLibvirtValidatesTheDomain(t *testing.T) {
 	if len(b.Risks) != 1 || !strings.Contains(b.Risks[0], "TPM state is not found") {
 		t.Errorf("risks: %q", b.Risks)
 	}
-	wantAll(t, strings.Join(b.LeftOut, ";"), "features/future: left out, because the runner's libvirt refuses it")
+	wantAll(t, strings.Join(b.LeftOut, ";"), "features/future: left out, because the runner's libvirt refuses this setting")
 	if domains := h.Virsh("list", "--all", "--name"); domains != "" {
 		t.Errorf("the checks left %q", domains)
 	}

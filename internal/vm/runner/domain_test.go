@@ -39,7 +39,7 @@ func TestNothingOfTheHostIsTakenOver(t *testing.T) {
 	}
 	wantAll(t, xml, `protocol="nbd"`, agentChannel)
 	wantAll(t, strings.Join(b.differences(), ";"), "qemu:commandline", "devices/hostdev", "devices/filesystem", "devices/disk (vdb): left out", "interface/script", "fwcfg")
-	wantAll(t, strings.Join(b.Lacks, ";"), "not below /usr/share", "type ethernet", "names another file")
+	wantAll(t, strings.Join(b.Lacks, ";"), "not under /usr/share", "type ethernet", "refers to another file")
 }
 
 func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
@@ -79,13 +79,13 @@ func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
 		wantAll(t, h.Virsh("dumpxml", "web"), "52:54:00:12:34:56", "<spinlocks state='on' retries='8191'/>", "cores='2'", "pflash", r.dir("id")+"/nvram")
 		h.Virsh("destroy", "web")
 	}
-	wantAll(t, lacks(), "the name web is that of another domain")
+	wantAll(t, lacks(), "another VM on the runner is already named web")
 }
 
 func TestMemoryCannotBeUnderstated(t *testing.T) {
 	for _, c := range [][3]string{
-		{"unit='KiB'", "unit='MiB'", "not in KiB"},
-		{">131072<", "> 99999999<", "not in KiB"},
+		{"unit='KiB'", "unit='MiB'", "memory size in KiB"},
+		{">131072<", "> 99999999<", "memory size in KiB"},
 		{"</cpu>", "<numa><cell memory='1048576'/><cell memory='1048576'/></numa></cpu>", "needs 2048 MiB"},
 		{"</devices>", "<memory model='dimm'><target><size>2097152</size></target></memory></devices>", "needs 2048 MiB"},
 	} {
