@@ -208,7 +208,7 @@ func mountedGroup(t *testing.T) (Config, *Group, string) {
 	ended := make(chan error, 1)
 	go func() { ended <- fuse.Wait() }()
 	t.Cleanup(func() {
-		_ = exec.Command("fusermount3", "-u", file).Run()
+		_ = exec.Command("fusermount3", "-uz", file).Run() // lazily: the loop device may still hold the file
 		<-ended
 	})
 	for {
