@@ -46,11 +46,11 @@ func TestEveryDifferenceIsListed(t *testing.T) {
 		{"<domain type='qemu'>", "<domain type='qemu' future='1'>", []string{"domain: future='1' is left out"}},
 		{"'i6300esb' action='poweroff'", "'i6300esb' action='dump'", []string{"devices/watchdog (i6300esb): action='dump' becomes 'none'"}},
 		{"<on_crash>destroy", "<on_crash>coredump-restart", []string{"on_crash: left out"}},
-		{"<boot dev='hd'/>", "<smbios mode='host'/>", []string{"os/smbios: left out, because it would show the runner's serial numbers to the guest"}},
+		{"<boot dev='hd'/>", "<smbios mode='host'/>", []string{"os/smbios: left out, because the setting would show the runner's serial numbers to the guest"}},
 		{"<devices>", "<devices><hostdev type='pci'/><hostdev type='usb'/>", []string{"devices/hostdev (pci, usb): left out"}},
 		{"<readonly/>", "", []string{"devices/disk/readonly (sda): added"}},
 		{"model='dimm'", "model='nvdimm'", []string{"devices/memory (nvdimm): left out"}},
-		{"<devices>", "<devices><disk type='file' device='disk'><target dev='vdb'/></disk>", []string{"devices/disk (vdb): left out, because it is not protected"}},
+		{"<devices>", "<devices><disk type='file' device='disk'><target dev='vdb'/></disk>", []string{"devices/disk (vdb): left out, because the disk is not protected"}},
 	} {
 		b := built(t, newer(t, c.from, c.to), nil)
 		if got := append(b.LeftOut, b.differences()...); !slices.Equal(got, c.want) {
