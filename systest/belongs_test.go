@@ -21,7 +21,7 @@ func TestSpareCertificateCommandsNobody(t *testing.T) {
 			t.Errorf("a member at %s: %v", n.Name, err)
 		}
 		_, err := b.site.Run(b.ctx, "--server", server, "--identity", spare, "group", "pause", groupName)
-		if err == nil || !strings.Contains(err.Error(), "obey node") {
+		if err == nil || !strings.Contains(err.Error(), "authorise node") {
 			t.Errorf("a node that never joined at %s: %v", n.Name, err)
 		}
 	}

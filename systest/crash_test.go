@@ -248,7 +248,7 @@ func (c *crashBed) calledOff() {
 	c.Helper()
 	r := &adminv1.PlannedFailoverResponse{}
 	c.must(c.site.Call(c.ctx, c.prod, r, "failover", "planned", groupName, "--no-wait", "--node", c.prod.Name))
-	c.until(func() bool { return c.said("planned failover: the disks take no writes") > 0 || c.froze(r.Job.Id) })
+	c.until(func() bool { return c.said("planned failover: the disks are now read-only") > 0 || c.froze(r.Job.Id) })
 	c.must(c.prod.Signal(syscall.SIGSTOP)) // it drives the job: nothing is promoted
 	c.wait(c.site.Source, "the source to be stopped", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetState() != "Quiesced" {

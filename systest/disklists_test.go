@@ -154,7 +154,7 @@ func TestListsOfDisksThatCameAndWent(t *testing.T) {
 	}
 
 	// The way back wants b, and keeps what was only here.
-	b.refusal(tgt, "name disk b in the configuration", "reverse", groupName, "--wait")
+	b.refusal(tgt, "add disk b to the configuration", "reverse", groupName, "--wait")
 	b.again(a, old, c)
 	b.must(b.site.Call(b.ctx, tgt, nil, "reverse", groupName, "--wait"))
 	l := &adminv1.ListBranchesResponse{}

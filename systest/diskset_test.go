@@ -217,7 +217,7 @@ func TestDisksComeAndGo(t *testing.T) {
 	b.matches(fo.Export.Disks, second)
 	b.must(b.site.Call(b.ctx, tgt, nil, "failover", "commit", groupName))
 	b.inStateAt(src, "Fenced")
-	if err := b.site.Call(b.ctx, tgt, nil, "reverse", groupName, "--wait"); err == nil || !strings.Contains(err.Error(), "name disk b in the configuration") {
+	if err := b.site.Call(b.ctx, tgt, nil, "reverse", groupName, "--wait"); err == nil || !strings.Contains(err.Error(), "add disk b to the configuration") {
 		t.Fatalf("the way back without a disk: %v", err)
 	}
 	start("") // the line is still there, so it is the old disk again

@@ -79,7 +79,7 @@ func TestGroupByCommands(t *testing.T) {
 			return b.site.Call(b.ctx, src, nil, strings.Fields("group set g "+set)...)
 		})
 	}
-	b.refusal(src, "first met the secondary", "group", "set", groupName, "redundancy.data=1")
+	b.refusal(src, "first connected to the secondary site", "group", "set", groupName, "redundancy.data=1")
 	c := b.image("c.img", 4<<20)
 	t.Log(b.atHost("disk", "add", groupName, c.Path))
 	b.put(b.source("c"), noise(b, 4096), 8192)
@@ -119,7 +119,7 @@ func TestGroupByCommands(t *testing.T) {
 	branches := &adminv1.ListBranchesResponse{}
 	b.must(b.site.Call(b.ctx, src, branches, "branch", "list", groupName))
 	for _, br := range branches.Branches {
-		b.refusal(src, "orphan branches", "group", "delete", groupName, "--force")
+		b.refusal(src, "the group has branches", "group", "delete", groupName, "--force")
 		b.atHost("branch", "drop", groupName, br.Id)
 	}
 	b.put(b.source("a"), noise(b, 4096), 0)

@@ -29,7 +29,7 @@ func TestDiskGrows(t *testing.T) {
 			b.Errorf("grow %v: %v", args, err)
 		}
 	}
-	fails("does not shrink", "a", "--size", "16MiB")
+	fails("cannot shrink", "a", "--size", "16MiB")
 	fails("enlarge the image", "a", "--size", "40MiB")
 	fails("not_found", "c")
 	if err := b.site.Call(b.ctx, tgt, nil, "disk", "grow", groupName, "a"); err == nil {

@@ -229,7 +229,7 @@ func TestRestoredHostIsNotTakenForEqual(t *testing.T) {
 	b.must(b.site.Call(b.ctx, b.prod, nil, "failover", "commit", groupName))
 	b.must(host.Start())
 	b.must(b.site.Call(b.ctx, b.prod, nil, "reverse", groupName, "--wait"))
-	if log, err := os.ReadFile(filepath.Join(host.Dir, "log")); err != nil || !bytes.Contains(log, []byte("not known to be those of production")) {
+	if log, err := os.ReadFile(filepath.Join(host.Dir, "log")); err != nil || !bytes.Contains(log, []byte("cannot confirm that the writes on this host match the production disks")) {
 		t.Errorf("the difference was not found when reverse replication began: %v", err)
 	}
 	b.keptAsBranch(lost)

@@ -26,7 +26,7 @@ func TestNewHostWithDevices(t *testing.T) {
 		img := filepath.Join(b.dir, d.Name)
 		b.reconfigure("path: "+img+"}", "path: "+b.loop(img)+"}")
 	}
-	word := b.failed("the secondary has writes")
+	word := b.failed("the secondary site has writes")
 	b.must(os.WriteFile(word, nil, 0o600))
 	b.resyncRequired()
 	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "resync", groupName, "--wait"))
@@ -35,7 +35,7 @@ func TestNewHostWithDevices(t *testing.T) {
 
 	b.must(b.site.Source.Stop(patience))
 	b.must(os.Rename(data, data+".away"))
-	b.failed("another data_dir")
+	b.failed("a different data_dir")
 	b.must(b.site.Source.Stop(patience))
 	b.must(errors.Join(os.RemoveAll(data), os.Rename(data+".away", data)))
 	b.must(b.site.Source.Start())

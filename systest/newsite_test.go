@@ -100,8 +100,8 @@ func TestLastCopyIsAtTheOldPrimary(t *testing.T) {
 	if err == nil {
 		t.Fatal("a replica became a writer without a word")
 	}
-	_, typed, ok := strings.Cut(err.Error(), "stop redoubtd, ")
-	typed, _, also := strings.Cut(typed, ", and start it")
+	_, typed, ok := strings.Cut(err.Error(), "stop redoubtd, run ")
+	typed, _, also := strings.Cut(typed, ", and start redoubtd")
 	if !ok || !also {
 		t.Fatalf("no way out: %v", err)
 	}

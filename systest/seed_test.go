@@ -143,7 +143,7 @@ func TestSeedMishaps(t *testing.T) {
 	b.firstPointIsTheModel()
 	b.must(b.site.Call(b.ctx, n, nil, "seed", "import", file, "--wait"))
 	b.importFails(n, older, "has recovery points")
-	b.refusal(b.site.Source, "first copy is complete", "seed", "export", groupName, bad+"2")
+	b.refusal(b.site.Source, "first copy is already complete", "seed", "export", groupName, bad+"2")
 	if g := b.sourceGroup(); g.Epoch != 2 || g.Copy.DifferingBytes == 0 {
 		t.Errorf("epoch %d, copy %v", g.Epoch, g.Copy)
 	}

@@ -95,7 +95,7 @@ func TestReloadWithAnotherConfiguration(t *testing.T) {
 	if err := <-a.done; err == nil {
 		t.Error("the client of a moved disk went on")
 	}
-	if b.said("the export shows another disk") != 1 {
+	if b.said("the export is now a different disk") != 1 {
 		t.Errorf("the log does not say why:\n%s", b.site.Source.LogTail(10))
 	}
 	s.pause()
@@ -109,7 +109,7 @@ func TestReloadWithAnotherConfiguration(t *testing.T) {
 	if err := <-plain.done; err == nil {
 		t.Error("a plain client went on although the group takes TLS only")
 	}
-	if b.said("takes no plain TCP clients any more") != 1 {
+	if b.said("no longer accepts TCP clients without TLS") != 1 {
 		t.Errorf("the log does not say why:\n%s", b.site.Source.LogTail(10))
 	}
 }

@@ -158,7 +158,7 @@ func TestHomeCarriesAGuestThroughCrashes(t *testing.T) {
 	}
 	b.home.KillLibvirtd()
 	b.restart()
-	b.shows(s, "unknown", "libvirt does not answer")
+	b.shows(s, "unknown", "libvirt is not responding")
 	b.home.StartLibvirtd()
 	b.shows(s, "running", "")
 	written = b.home.Acknowledged(vmName, written.N)
@@ -209,7 +209,7 @@ func TestHomeFollowsProduction(t *testing.T) {
 
 	// Variables that disappear are reported, and points keep the last copy.
 	b.must(os.Rename(vars, vars+".away"))
-	b.shows(s, "off", "UEFI variables are not found")
+	b.shows(s, "off", "UEFI variables were not found")
 	b.eventually("the point with the last copy", func() bool {
 		_, d := b.definitionAt("latest")
 		return len(d.Observed.Missing) > 0 && len(d.NVRAM) > 0
@@ -248,7 +248,7 @@ func TestHomeFollowsProduction(t *testing.T) {
 	hook, parked := b.home.Path(libvirtHook), b.home.Path("/etc/libvirt/parked-hook")
 	b.must(os.Rename(hook, parked)) // it would refuse the start
 	b.home.Virsh("start", "clone", "--paused")
-	b.shows(s, "off", "domain clone has its disks too")
+	b.shows(s, "off", "VM clone uses the same disks")
 	if list := b.on(b.home, "vm", "list"); !regexp.MustCompile(`clone .* Unprotected`).MatchString(list) || strings.Count(list, "Unprotected") != 1 {
 		t.Errorf("the list: %s", list)
 	}
@@ -261,7 +261,7 @@ func TestHomeFollowsProduction(t *testing.T) {
 	b.on(b.away, "reverse", vmName, "--wait")
 	b.eventually("a warning of the overlay", func() bool {
 		out, _ := b.typed(b.away, "failback", vmName, "--dry-run").CombinedOutput() // only the text matters
-		return strings.Contains(string(out), "stays held")
+		return strings.Contains(string(out), "will not be started")
 	})
 	b.on(b.away, "failback", vmName)
 	b.shows(s, vm.Held, "overlay")
@@ -299,13 +299,13 @@ func TestHomeTellsWhatAFailoverWouldMiss(t *testing.T) {
 	}
 
 	b.refuses(b.home, "qemu-guest-agent", "bookmark", vmName, "rest", "--app")
-	b.refuses(b.away, "it still runs after 1s", "failover", "planned", vmName, "--no-machine")
+	b.refuses(b.away, "is still running after 1s", "failover", "planned", vmName, "--no-machine")
 	b.shows(s, "running", "")
 
 	b.home.Virsh("destroy", vmName)
 	b.home.Virsh("attach-disk", vmName, b.home.NewDisk("c", "raw", 1<<20).Path, "vdc", "--config")
 	b.shows(far, "off", "disk vdc is not protected")
-	b.refuses(b.away, "machine "+vmName, "failover", "planned", vmName, "--no-machine")
+	b.refuses(b.away, "VM "+vmName, "failover", "planned", vmName, "--no-machine")
 	b.home.Virsh("detach-disk", vmName, "vdc", "--config")
 	b.shows(far, "off", "")
 
@@ -317,10 +317,10 @@ func TestHomeTellsWhatAFailoverWouldMiss(t *testing.T) {
 	b.refuses(b.home, "redoubt vm definition "+vmName, "vm", "protect", vmName)
 
 	b.home.Virsh("undefine", vmName)
-	b.shows(far, "missing", "does not have it any more")
+	b.shows(far, "missing", "no longer has this VM")
 	b.home.Define(virt.Domain{Name: vmName}) // a namesake is not it
 	b.restart()
-	b.shows(s, "missing", "does not have it any more")
+	b.shows(s, "missing", "no longer has this VM")
 	b.home.Virsh("undefine", vmName)
 	var xml []byte
 	b.eventually("the image", func() bool {

@@ -218,7 +218,7 @@ func moveRefused(b *hypervisorBed) {
 	small := filepath.Join(m.home.Dir, "small")
 	m.must(m.home.Command(m.ctx, "mount", "--mkdir", "-t", "tmpfs", "-o", "size=3M", "small", small).Run())
 	for flags, text := range map[string]string{
-		"--to " + small: "vdb needs", "--to /nowhere": "not a directory that can hold images", "--limit fast": "100MiB", "--group a/b": "a name has", "--set colour=red": "as it was",
+		"--to " + small: "vdb needs", "--to /nowhere": "not a directory that can hold images", "--limit fast": "100MiB", "--group a/b": "a name has", "--set colour=red": "the VM is unchanged",
 	} {
 		m.Log(m.refuses(text, m.line("protect", strings.Fields(flags+" --exclude vdc")...)...))
 	}

@@ -59,9 +59,9 @@ func TestProofOfBoot(t *testing.T) {
 
 	t.Log("each proof can fail, and come")
 	for _, c := range [][3]string{
-		{"mount:/srv", "unproven", "nothing is mounted"}, {"mount:/mnt/", "ready"},
+		{"mount:/srv", "unproven", "nothing mounted at that path"}, {"mount:/mnt/", "ready"},
 		{"port:81", "unproven", "192.0.2.10"}, {"port:80", "ready"},
-		{"serial:panic", "unproven", "has not said"}, {"write", "ready"},
+		{"serial:panic", "unproven", "has not appeared"}, {"write", "ready"},
 	} {
 		b.on(b.away, "vm", "map", "--group", vmName, "ready="+c[0], "ready.limit=1s")
 		b.placed(t1.Name, c[1], c[2])
@@ -93,7 +93,7 @@ func TestProofOfBoot(t *testing.T) {
 
 	t.Log("a machine that does not boot fails the check, asked for as a schedule does")
 	b.on(b.away, "vm", "map", "--group", "empty", "ready=write", "ready.limit=1s")
-	b.prints("check run empty --script boot", "FAILED", "it has written to no disk")
+	b.prints("check run empty --script boot", "FAILED", "has not written to any disk")
 	b.on(b.away, "check", "receipt", "empty", "--screenshot", bad)
 	b.prints(verify+bad, "does not match the screenshot of check")
 	b.clean(b.away, t1)

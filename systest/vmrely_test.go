@@ -79,7 +79,7 @@ func moveGuardsImages(b *hypervisorBed) {
 	m := b.newMoved(virt.Domain{Name: "tw", Disks: []virt.Disk{old}})
 	b.home.Define(virt.Domain{Name: "tw-gpu", Disks: []virt.Disk{link}})
 	b.home.Define(virt.Domain{Name: "unrelated", Disks: []virt.Disk{b.overlayOn(old)}})
-	m.says(m.line("protect", "--dry-run"), "machine tw-gpu also uses")
+	m.says(m.line("protect", "--dry-run"), "VM tw-gpu also uses")
 	if _, err := os.Stat(b.home.Path(libvirtHook)); err == nil {
 		b.Error("a dry run has installed the hook")
 	}
@@ -88,11 +88,11 @@ func moveGuardsImages(b *hypervisorBed) {
 	disk := regexp.MustCompile(`(?s)<disk .*?<target .*?>`).FindString(m.virsh("dumpxml", m.name)) + "</disk>"
 	b.home.Define(virt.Domain{Name: "twin", Devices: disk})
 	b.home.Define(virt.Domain{Name: "direct", Disks: []virt.Disk{{Path: filepath.Join(b.home.Dir, "redoubt-protected", "tw-vda-protected.img")}}})
-	b.starts("twin", "belongs to the protected machine tw")
+	b.starts("twin", "belongs to the protected VM tw")
 	b.starts("tw", "")
 	b.site.Source.Kill() // the hook does not depend on the daemon, or on its locks
-	b.starts("tw-gpu", "out of date since machine tw was protected")
-	b.starts("direct", "the protected image of machine tw")
+	b.starts("tw-gpu", "out of date since VM tw was protected")
+	b.starts("direct", "the protected image of VM tw")
 	b.starts("unrelated", "")
 	b.must(b.site.Source.Start())
 	b.answers(b.site.Source)

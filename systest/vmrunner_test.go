@@ -142,7 +142,7 @@ func TestMachineAtRunners(t *testing.T) {
 	t.Log("another point, first without the machine")
 	b.on(b.away, "failover", "change", vmName, "--no-machine")
 	b.clean(kvm, t4)
-	b.prints("vm screenshot vm1 --to "+b.dir+"/none.png", "no such machine runs")
+	b.prints("vm screenshot vm1 --to "+b.dir+"/none.png", "no such VM is running")
 	b.on(b.away, "vm", "start", vmName)
 	b.placed(t4.Name, "ready", "")
 
@@ -164,7 +164,7 @@ func TestMachineAtRunners(t *testing.T) {
 	startedAgain(kvm, func() { kvm.KillQEMU(vmName) })
 
 	t.Log("it is not given up for a runner that cannot start it")
-	b.prints("vm start vm1 --runner t1", "no active network dr", "it stays at t4")
+	b.prints("vm start vm1 --runner t1", "no active network dr", "stays on runner t4")
 
 	t.Log("its runner is lost, and comes back")
 	held, err := os.ReadDir(t4.Dir + "/data-machines")
@@ -208,7 +208,7 @@ func TestMachineAtRunners(t *testing.T) {
 	b.away.Virsh("snapshot-create-as", vmName, "--disk-only", "--diskspec", "vda,file="+b.away.Dir+"/overlay")
 	write(b.away, 5)
 	for _, line := range []string{"failback vm1", "vm start vm1 --runner t4", "status --json"} {
-		b.prints(line, "overlay of a snapshot", "virsh blockcommit")
+		b.prints(line, "is a snapshot overlay", "virsh blockcommit")
 	}
 	b.away.Virsh("blockcommit", vmName, "vda", "--active", "--pivot")
 

@@ -77,7 +77,7 @@ func TestDeleteLeavesTheImageWithEveryWrite(t *testing.T) {
 	s := b.create("g", "journal.dir="+b.dir+"/fast")
 	b.must(os.WriteFile(b.dir+"/fast/notes", nil, 0o600))
 	_, err := b.r.Change(Change{Spec: Spec{Name: "g"}, Unset: []string{"journal.dir"}})
-	b.says(err, "fixed when the journal was made")
+	b.says(err, "cannot be changed after the journal is created")
 	_, _, err = b.r.Delete(t.Context(), "g", "me", false)
 	b.says(err, "unreplicated")
 	c := b.dial("g", "g")
@@ -107,7 +107,7 @@ func TestDeleteKeepsAJournalThatIsNeeded(t *testing.T) {
 	b.restart()
 	b.says(b.check(), "no such file")
 	_, _, err := b.r.Delete(t.Context(), "g", "me", false)
-	b.says(err, "not served")
+	b.says(err, "could not be opened")
 	if _, left, err := b.r.Delete(t.Context(), "g", "me", true); err != nil || left.Unapplied == nil {
 		t.Fatal(left, err)
 	}

@@ -113,9 +113,9 @@ func TestAFreezeOutlastsChanges(t *testing.T) {
 	thaw, err := b.served("g").Freeze(t.Context(), "x")
 	b.must(err)
 	b.ok(b.r.Protect(t.Context(), Adoption{}, Spec{Name: "g", Disks: []Disk{b.image("more")}, Settings: pairs("hooks.hold=1s", "hooks.time=1s", "memory=16MiB")}))
-	b.says(b.set("g", "hooks.scripts="), "freeze is under way")
+	b.says(b.set("g", "hooks.scripts="), "frozen right now")
 	_, _, err = b.r.Delete(t.Context(), "g", "me", true)
-	b.says(err, "freeze is under way")
+	b.says(err, "frozen right now")
 	b.must(thaw().Err)
 	if calls, _ := os.ReadFile(b.dir + "/calls"); string(calls) != "freeze\nthaw\n" {
 		t.Errorf("the script was called for %q", calls)
@@ -125,7 +125,7 @@ func TestAFreezeOutlastsChanges(t *testing.T) {
 func TestARefusedCommandLeavesTheLease(t *testing.T) {
 	b := newBed(t)
 	b.create("g", "lease=15s")
-	b.says(b.set("g", "lease=0s", "journal.segment=2MiB"), "fixed when")
+	b.says(b.set("g", "lease=0s", "journal.segment=2MiB"), "cannot be changed after")
 	_, err := b.r.Protect(t.Context(), Adoption{}, Spec{Name: "g", Settings: pairs("lease=0s"), Disks: []Disk{{Path: b.dir + "/typo"}}})
 	b.says(err, "no such file")
 	for range 2 {

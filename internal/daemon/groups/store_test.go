@@ -58,7 +58,7 @@ func TestGroupsWaitForTheirDataDir(t *testing.T) {
 	data := b.dir + "/data"
 	b.must(errors.Join(os.Rename(data, data+".away"), os.Mkdir(data, 0o700)))
 	b.restart()
-	b.says(b.r.InForce()[0].Err, "and mounted?")
+	b.says(b.r.InForce()[0].Err, "right directory and is mounted")
 	b.must(unix.Renameat2(unix.AT_FDCWD, data+".away", unix.AT_FDCWD, data, unix.RENAME_EXCHANGE))
 	b.until("the group", func() bool { return b.r.InForce()[0].Err == nil })
 	b.must(b.set("a", "memory=32MiB"))
