@@ -168,7 +168,7 @@ func TestVerifyFindsDamageOfTheMetaFiles(t *testing.T) {
 	if meta.Term != whole.Term || len(meta.Files) == 0 {
 		t.Fatalf("%+v", meta)
 	}
-	buckets, _, err := readBolt(raw)
+	buckets, err := readBolt(raw)
 	noErr(t, err)
 	open := func(at int) bool { // in a value
 		for _, b := range buckets {

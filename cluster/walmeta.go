@@ -49,7 +49,7 @@ func readMeta(dir string) (m walMeta, err error) {
 	for range metaTries {
 		raw, rerr := readUpTo(path, boltMax)
 		if rerr != nil {
-			return m, fail("read raft meta database", path, rerr, "is this the cluster folder of a target node?")
+			return m, fail("read raft meta database", path, rerr, "check that the path is the cluster directory of a secondary node")
 		}
 		if before != nil && bytes.Equal(raw, before) {
 			break // it does not change: the fault is real
@@ -62,7 +62,7 @@ func readMeta(dir string) (m walMeta, err error) {
 			return m, nil
 		}
 	}
-	return m, fail("verify raft meta database", path, err, "the node's vote or its list of log files is not to be trusted: replace it, redoubt node replace")
+	return m, fail("verify raft meta database", path, err, "the node's stored Raft vote or list of log files is damaged; run `redoubt node replace` to replace the node")
 }
 
 // readUpTo reads a file that is not longer than most bytes.
@@ -74,24 +74,24 @@ func readUpTo(path string, most int64) ([]byte, error) {
 	defer func() { _ = f.Close() }()
 	raw, err := io.ReadAll(io.LimitReader(f, most+1))
 	if err == nil && int64(len(raw)) > most {
-		err = damaged("more than %d bytes", most)
+		err = damaged("the file is larger than %d bytes", most)
 	}
 	return raw, err
 }
 
 func decodeMeta(raw []byte) (walMeta, error) {
 	m := walMeta{Type: "Meta"}
-	buckets, _, err := readBolt(raw)
+	buckets, err := readBolt(raw)
 	if err != nil {
 		return m, err
 	}
 	state, stable := buckets[metadb.MetaBucket], buckets[metadb.StableBucket]
 	if len(buckets) != 2 || state == nil || stable == nil {
-		return m, damaged("other buckets than raft-wal's")
+		return m, damaged("the database does not have the buckets of a Raft log")
 	}
 	for k, v := range state {
 		if k != metadb.MetaKey {
-			return m, damaged("key %q", k)
+			return m, damaged("the database has an unexpected key %q", k)
 		}
 		if err := strictJSON(v, &m.state); err != nil {
 			return m, err
@@ -106,20 +106,20 @@ func decodeMeta(raw []byte) (walMeta, error) {
 		case len(v) == 8 && k == keyVoteTerm:
 			m.VoteTerm = binary.LittleEndian.Uint64(v)
 		default:
-			return m, damaged("key %q with %d bytes", k, len(v))
+			return m, damaged("the database has an unexpected key %q with a value of %d bytes", k, len(v))
 		}
 	}
 	m.Next, m.Files = m.state.NextSegmentID, m.state.Segments
 	if m.VoteTerm > m.Term {
-		return m, damaged("a vote in term %d, which is after %d", m.VoteTerm, m.Term)
+		return m, damaged("the stored Raft vote is from term %d, which is after the current term %d", m.VoteTerm, m.Term)
 	}
 	if (m.VoteTerm == 0) != (m.Vote == "") {
-		return m, damaged("a vote for %q in term %d", m.Vote, m.VoteTerm)
+		return m, damaged("the stored Raft vote for %q in term %d is incomplete", m.Vote, m.VoteTerm)
 	}
 	if m.Vote != "" {
 		host, port, err := net.SplitHostPort(m.Vote)
 		if _, perr := net.LookupPort("tcp", port); err != nil || perr != nil || host == "" {
-			return m, damaged("a vote for %q", m.Vote)
+			return m, damaged("the stored Raft vote has the invalid address %q", m.Vote)
 		}
 	}
 	return m, m.checkFiles()
@@ -133,7 +133,7 @@ func strictJSON(raw []byte, v any) error {
 		return fmt.Errorf("%w: %w", err, redoubt.ErrCorrupt)
 	}
 	if again, err := json.Marshal(v); err != nil || !bytes.Equal(again, raw) {
-		return damaged("not as it was written: %.60q", raw)
+		return damaged("the stored JSON has been altered: %.60q", raw)
 	}
 	return nil
 }
@@ -145,14 +145,14 @@ func (m *walMeta) checkFiles() error {
 	for i, s := range m.Files {
 		tail := i == len(m.Files)-1
 		if s.ID >= m.Next || ids[s.ID] || s.Codec != wal.CodecBinaryV1 || bits.OnesCount32(s.SizeLimit) != 1 || s.CreateTime.IsZero() {
-			return damaged("log file %d", s.ID)
+			return damaged("the record of log file %d is invalid", s.ID)
 		}
 		ids[s.ID] = true
 		if tail != s.SealTime.IsZero() || tail != (s.MaxIndex == 0) || tail != (s.IndexStart == 0) || !tail && s.SealTime.Before(s.CreateTime) {
-			return damaged("log file %d: sealed, and the last, or neither", s.ID)
+			return damaged("log file %d is wrongly recorded as complete or incomplete", s.ID)
 		}
 		if s.MinIndex < s.BaseIndex || !tail && s.MinIndex > s.MaxIndex || i > 0 && (s.MinIndex != s.BaseIndex || s.BaseIndex != m.Files[i-1].MaxIndex+1) {
-			return damaged("log file %d: entries from %d, which begin at %d, to %d", s.ID, s.BaseIndex, s.MinIndex, s.MaxIndex)
+			return damaged("log file %d has an invalid range of entries: base %d, first %d, last %d", s.ID, s.BaseIndex, s.MinIndex, s.MaxIndex)
 		}
 	}
 	return nil
@@ -185,13 +185,13 @@ func compareFile(f io.ReaderAt, s *types.SegmentInfo) error {
 	}
 	var b [walFrameSize]byte
 	if s.IndexStart < walHeaderSize+walFrameSize || s.IndexStart > walFileMax {
-		return damaged("index at %d", s.IndexStart)
+		return damaged("the log file's index offset %d is out of range", s.IndexStart)
 	}
 	if _, err := f.ReadAt(b[:], int64(s.IndexStart)-walFrameSize); err != nil {
-		return fmt.Errorf("index at %d: %w: %w", s.IndexStart, err, redoubt.ErrCorrupt)
+		return fmt.Errorf("cannot read the log file's index at offset %d: %w: %w", s.IndexStart, err, redoubt.ErrCorrupt)
 	}
 	if b[0] != frameIndex || b[1]|b[2]|b[3] != 0 || int64(binary.LittleEndian.Uint32(b[4:]))/4 < int64(s.MaxIndex-s.BaseIndex+1) {
-		return damaged("no index of its entries at %d", s.IndexStart)
+		return damaged("the log file has no valid index at offset %d", s.IndexStart)
 	}
 	return nil
 }

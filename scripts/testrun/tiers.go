@@ -64,7 +64,7 @@ var tiers = []*group{
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
-				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing`,
+				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing TestVerifyFindsDamageOfTheMetaFiles`,
 			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":         `TestModelFollowsAKernelFileSystem`,
 			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
