@@ -32,7 +32,7 @@ nobody|the actor: no node, no operator
 # Names in `code` are no words. Of a Go file the strings with a space count, and help
 # texts of several lines. The catalog's refusals are left out: they are part of the
 # replicated state, which nodes of different versions must agree on.
-text=$(git grep -n '' -- "$@" ':!*_test.go' ':!*.pb.go' ':!cluster/catalog/cmd_*.go' | awk -F '"' '
+text=$(git grep -n '' -- "$@" ':!*_test.go' ':!*.pb.go' ':!cluster/catalog/cmd_*.go' ':!cluster/catalog/reword.go' | awk -F '"' '
 	/^[^:]*\.md:/ { gsub(/`[^`]*`/, "`…`"); print }
 	/^[^:]*\.go:/ {
 		if (open || /(Long|Example): *`/) {

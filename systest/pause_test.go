@@ -56,7 +56,7 @@ func TestPauseAndResume(t *testing.T) {
 		t.Errorf("the secondary has LSN %d, paused at %d", got, before.LSN)
 	}
 	b.judgePoint(tgt, before) // a pause keeps no point from being opened
-	if err := b.site.Call(b.ctx, tgt, nil, "group", "pause", groupName); err == nil || !strings.Contains(err.Error(), "allowed now") {
+	if err := b.site.Call(b.ctx, tgt, nil, "group", "pause", groupName); err == nil || !strings.Contains(err.Error(), "in this state you can run") {
 		t.Errorf("a second pause: %v", err)
 	}
 	b.must(b.site.Call(b.ctx, src, nil, "group", "resume", groupName))

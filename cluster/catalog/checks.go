@@ -93,7 +93,7 @@ func (s *state) loadCheck(d *decoder) {
 		return
 	}
 	if s.groups[c.Group] == nil || c.check() != nil || len(s.checks[c.Group]) >= MaxChecks {
-		d.bad("bad check")
+		d.bad("a recovery check record is invalid")
 		return
 	}
 	s.checks[c.Group] = append(s.checks[c.Group], c.Check)

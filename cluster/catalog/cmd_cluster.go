@@ -55,7 +55,7 @@ func (w *snapshotWriter) identity(s *state) {
 func (s *state) loadIdentity(d *decoder) {
 	id := d.str(maxName, "cluster")
 	if s.cluster != "" || redoubt.ValidName("cluster", id) != nil {
-		d.bad("bad identity of the cluster")
+		d.bad("the cluster ID is invalid")
 		return
 	}
 	s.cluster = id

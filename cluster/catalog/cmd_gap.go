@@ -96,7 +96,7 @@ func (d *decoder) gaps() (out []Gap) {
 		at := redoubt.Position{Epoch: g.Epoch, LSN: g.After}
 		afterOpen := len(out) > 0 && out[len(out)-1].Epoch == g.Epoch && out[len(out)-1].Open()
 		if g.Epoch == 0 || at.Compare(last) < 0 || g.Whole != 0 && g.Whole <= g.After || afterOpen && g.Cause != GapReread {
-			d.bad("bad gap")
+			d.bad("a gap record is invalid")
 			return nil
 		}
 		out, last = append(out, g), at

@@ -138,7 +138,7 @@ func (c *Catalog) Erasable(id redoubt.GroupID) error {
 	if err != nil {
 		return err
 	}
-	return c.s.erasable(g)
+	return reword(c.s.erasable(g))
 }
 
 // erasable refuses what somebody keeps.

@@ -38,7 +38,7 @@ func (c *Catalog) Vacant(id redoubt.GroupID) error {
 	if err != nil || c.s.vacant(g) {
 		return err
 	}
-	return taken(id)
+	return reword(taken(id))
 }
 
 func taken(id redoubt.GroupID) error {

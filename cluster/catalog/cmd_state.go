@@ -35,7 +35,7 @@ func (c SetState) apply(s *state) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := g.Permits(c.Op); err != nil {
+	if _, err := g.step(c.Op); err != nil {
 		return nil, err
 	}
 	n := *g

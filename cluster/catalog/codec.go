@@ -48,7 +48,7 @@ func (d *decoder) bad(what string) {
 
 func (d *decoder) take(n int) []byte {
 	if n > len(d.b) {
-		d.bad("cut short")
+		d.bad("the record is truncated")
 		return nil
 	}
 	p := d.b[:n]
@@ -83,7 +83,7 @@ func (d *decoder) i64() int64 { return int64(d.u64()) }
 func (d *decoder) uvar() uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 || n > 1 && d.b[n-1] == 0 {
-		d.bad("bad number")
+		d.bad("a stored number is invalid")
 		return 0
 	}
 	d.b = d.b[n:]
@@ -93,7 +93,7 @@ func (d *decoder) uvar() uint64 {
 func (d *decoder) uvarMax(limit uint64, what string) uint64 {
 	v := d.uvar()
 	if v > limit {
-		d.bad(what + " out of range")
+		d.bad(what + " is out of range")
 		return 0
 	}
 	return v
@@ -104,7 +104,7 @@ func (d *decoder) uvarMax(limit uint64, what string) uint64 {
 func (d *decoder) count(limit int, what string) int {
 	v := d.uvarMax(uint64(limit), what)
 	if v > uint64(len(d.b)) {
-		d.bad(what + " out of range")
+		d.bad(what + " is out of range")
 		return 0
 	}
 	return int(v)
@@ -127,7 +127,7 @@ func (d *decoder) pos() redoubt.Position {
 func (d *decoder) bool() bool {
 	v := d.u8()
 	if v > 1 {
-		d.bad("bad flag")
+		d.bad("a stored flag is invalid")
 	}
 	return v == 1
 }
@@ -135,7 +135,7 @@ func (d *decoder) bool() bool {
 // done returns the first fault, or ErrCorrupt if bytes are left over.
 func (d *decoder) done() error {
 	if d.err == nil && len(d.b) != 0 {
-		d.bad("bytes left over")
+		d.bad("the record has extra bytes at its end")
 	}
 	return d.err
 }

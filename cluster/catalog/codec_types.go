@@ -161,7 +161,7 @@ func (d *decoder) group() *Group {
 func (d *decoder) state() State {
 	s := State(d.u8())
 	if s > StateReverseReplicating {
-		d.bad("unknown state")
+		d.bad("the group's state is unknown")
 	}
 	return s
 }

@@ -26,7 +26,7 @@ func Name(c Command) string {
 
 // Validate returns ErrInvalid for a command that no catalog would take: what can be
 // judged without one.
-func Validate(c Command) error { return c.check() }
+func Validate(c Command) error { return reword(c.check()) }
 
 // kind numbers the commands in the log. Numbers are never used again.
 type kind uint8
@@ -185,15 +185,15 @@ func DecodeEnvelope(b []byte) (Envelope, error) {
 	var v Envelope
 	bad := func(cause error) (Envelope, error) { return Envelope{}, fail("decode command", "", cause, "") }
 	if len(b) < envelopeHeadLen+4 || len(b) > MaxCommand || b[0] != 'R' || b[1] != 'C' {
-		return bad(fmt.Errorf("not a command: %w", redoubt.ErrCorrupt))
+		return bad(fmt.Errorf("the data is not a catalog command: %w", redoubt.ErrCorrupt))
 	}
 	if b[2] > commandVersion {
-		return bad(fmt.Errorf("format %d: %w", b[2], redoubt.ErrVersion))
+		return bad(fmt.Errorf("the command has format %d: %w", b[2], redoubt.ErrVersion))
 	}
 	n := len(b) - 4
 	sum := decoder{b: b[n:]}
 	if sum.u32() != redoubt.Checksum(b[:n]) || b[2] != commandVersion {
-		return bad(fmt.Errorf("checksum: %w", redoubt.ErrCorrupt))
+		return bad(fmt.Errorf("the command has a wrong checksum: %w", redoubt.ErrCorrupt))
 	}
 	d := &decoder{b: b[4:n]}
 	copy(v.Client[:], d.take(16))
@@ -346,7 +346,7 @@ func (d *decoder) receiptValue() Receipt {
 	if r := d.receipt(); r != nil {
 		return *r
 	}
-	d.bad("no receipt")
+	d.bad("the loss receipt is missing")
 	return Receipt{}
 }
 

@@ -116,7 +116,7 @@ func (d *decoder) effect() Command {
 		return nil
 	}
 	if !k.isEffect() {
-		d.bad("a command that is no part of a job")
+		d.bad("a job contains a command that jobs cannot run")
 		return nil
 	}
 	c, _ := decodeBody(k, d)
@@ -138,12 +138,12 @@ func (s *state) loadJobs(d *decoder) {
 	id := d.groupID()
 	js := d.jobs(id)
 	if _, twice := s.jobs[id]; twice || s.groups[id] == nil {
-		d.bad("jobs of an unknown group")
+		d.bad("a job record is invalid or belongs to an unknown group")
 		return
 	}
 	for i := range js.List {
 		if js.List[i].ID == 0 || js.List[i].ID >= js.Next || i > 0 && js.List[i].ID <= js.List[i-1].ID {
-			d.bad("bad job")
+			d.bad("a job record is invalid")
 		}
 	}
 	s.jobs[id] = js

@@ -47,12 +47,12 @@ func (d *decoder) bookmarks() (out []Bookmark) {
 		b.Name = d.str(maxName, "bookmark")
 		flags := d.u8()
 		if flags&^(markApp|markSet) != 0 {
-			d.bad("bad flags of a bookmark")
+			d.bad("a bookmark has unknown flags")
 		}
 		b.App = flags&markApp != 0
 		if flags&markSet != 0 {
 			if b.Set = d.setID(); b.Set.IsZero() {
-				d.bad("bad set of a bookmark")
+				d.bad("a bookmark has an invalid set ID")
 			}
 		}
 		if d.err != nil {
@@ -114,11 +114,11 @@ func (s *state) loadNamed(d *decoder) {
 	case namedSet:
 		set := d.set()
 		if _, twice := s.sets[set.ID]; twice || len(s.sets) >= MaxSets || d.err == nil && (CommitSet{set}).check() != nil {
-			d.bad("bad set of bookmarks")
+			d.bad("a multi-group bookmark is invalid")
 		}
 		s.sets[set.ID] = &set
 	default:
-		d.bad("unknown kind of record 88")
+		d.bad("a record of type 88 has an unknown subtype")
 	}
 }
 
@@ -127,13 +127,13 @@ func (s *state) loadMarks(d *decoder) {
 	bs := s.marks[id]
 	for _, b := range d.bookmarks() {
 		if n := len(bs); n >= MaxBookmarks || n > 0 && bs[n-1].Position.Compare(b.Position) >= 0 || redoubt.ValidName("bookmark", b.Name) != nil {
-			d.bad("bookmarks that do not rise")
+			d.bad("the bookmarks are invalid or out of order")
 			return
 		}
 		bs = append(bs, b)
 	}
 	if s.groups[id] == nil {
-		d.bad("bookmarks of an unknown group")
+		d.bad("a bookmark record belongs to an unknown group")
 	}
 	s.marks[id] = bs
 }

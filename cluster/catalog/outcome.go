@@ -86,22 +86,27 @@ func decodeOutcome(b []byte) (outcome, error) {
 		}
 		o.value = rs
 	default:
-		d.bad("unknown outcome")
+		d.bad("the command's result has an unknown type")
 	}
 	if err := d.done(); err != nil {
-		return outcome{}, fail("decode outcome", "", err, "")
+		return outcome{}, fail("decode a command's result", "", err, "")
 	}
 	return o, nil
 }
 
 // DecodeOutcome reads what StateMachine.Apply returned: the command's result
-// (see its comment), or the error that it was refused with.
+// (see its comment), or the error that it was refused with, reworded for operators.
 func DecodeOutcome(b []byte) (any, error) {
 	o, err := decodeOutcome(b)
 	if err != nil {
 		return nil, err
 	}
-	return o.value, o.err
+	if results, ok := o.value.([]CommitResult); ok {
+		for i := range results {
+			results[i].Err = reword(results[i].Err)
+		}
+	}
+	return o.value, reword(o.err)
 }
 
 // sentinels are the conditions that an outcome can have, by their numbers in it.

@@ -32,7 +32,7 @@ func (d *decoder) recoveryPlan() *RecoveryPlan {
 	for range d.count(maxTimed, "number of measured steps") {
 		key := d.str(MaxStepKey, "step")
 		if _, twice := p.Took[key]; twice {
-			d.bad("a step twice")
+			d.bad("a plan has two timing records for one step")
 		}
 		var ts []Timing
 		for range d.count(keptTimes, "number of measurements") {
@@ -142,7 +142,7 @@ func (s *state) loadRecovery(d *decoder) {
 	case planRecord:
 		p := d.recoveryPlan()
 		if _, twice := s.plans[p.Name]; twice || len(s.plans) >= MaxRecoveryPlans {
-			d.bad("bad plan")
+			d.bad("a plan record is invalid")
 			return
 		}
 		s.plans[p.Name] = p
@@ -150,11 +150,11 @@ func (s *state) loadRecovery(d *decoder) {
 		r := d.run()
 		p, ok := s.plans[r.Plan]
 		if _, twice := s.runs[r.key()]; twice || !ok || r.Number > p.Runs {
-			d.bad("run of an unknown plan")
+			d.bad("a run record is invalid or belongs to an unknown plan")
 			return
 		}
 		s.runs[r.key()] = r
 	default:
-		d.bad("neither plan nor run")
+		d.bad("a recovery plan record has an unknown subtype")
 	}
 }

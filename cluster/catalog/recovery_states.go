@@ -104,7 +104,7 @@ func (s TaskState) String() string { return nameOf(taskStates, uint8(s)) }
 func (k *RunKind) UnmarshalText(b []byte) error {
 	i := slices.Index(runKinds, string(b))
 	if i < 1 {
-		return &redoubt.Error{Op: "read kind", Object: string(b), Err: redoubt.ErrInvalid, Hint: "test, planned or unplanned"}
+		return &redoubt.Error{Op: "parse the kind of run", Object: string(b), Err: redoubt.ErrInvalid, Hint: "use test, planned or unplanned"}
 	}
 	*k = RunKind(i)
 	return nil
@@ -114,7 +114,7 @@ func (k *RunKind) UnmarshalText(b []byte) error {
 func (d *RunDirection) UnmarshalText(b []byte) error {
 	i := slices.Index(runDirections, string(b))
 	if i < 1 {
-		return &redoubt.Error{Op: "read direction", Object: string(b), Err: redoubt.ErrInvalid, Hint: "failover or failback"}
+		return &redoubt.Error{Op: "parse the direction", Object: string(b), Err: redoubt.ErrInvalid, Hint: "use failover or failback"}
 	}
 	*d = RunDirection(i)
 	return nil

@@ -35,7 +35,7 @@ func (d *decoder) diskEvents() (out []DiskEvent) {
 		if disks := d.disks(); len(disks) == 1 {
 			v.Disk = disks[0]
 		} else {
-			d.bad("not one disk")
+			d.bad("a disk event does not name exactly one disk")
 		}
 		out = append(out, v)
 	}

@@ -46,7 +46,7 @@ func (w *snapshotWriter) bindings(s *state) {
 func (s *state) loadBinding(d *decoder) {
 	id := d.groupID()
 	if _, twice := s.bindings[id]; twice || s.groups[id] == nil {
-		d.bad("journal of an unknown group")
+		d.bad("a journal record is invalid or belongs to an unknown group")
 	}
 	s.bindings[id] = d.binding()
 }

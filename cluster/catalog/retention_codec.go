@@ -91,7 +91,7 @@ func (d *decoder) kept(limit int) []Kept {
 		}
 		k.LSN = last.LSN + d.lsn()
 		if k.LSN <= last.LSN || i > 0 && k.Time < last.Time {
-			d.bad("points that do not rise")
+			d.bad("the recovery points are out of order")
 			return nil
 		}
 		out, last = append(out, k), k
@@ -114,10 +114,10 @@ const maxTracked = MaxKept + MaxBatch
 
 func (d *decoder) tracks() (out []Track) {
 	var last redoubt.Epoch
-	for range d.count(maxLineage, "number of tracks") {
+	for range d.count(maxLineage, "number of epochs with retained points") {
 		t := Track{Epoch: d.epoch(), Horizon: d.lsn(), Points: d.kept(maxTracked)}
 		if n := len(t.Points); t.Epoch <= last || n > 0 && t.Points[n-1].LSN >= t.Horizon {
-			d.bad("bad track")
+			d.bad("an epoch's list of retained points is invalid")
 			return nil
 		}
 		out, last = append(out, t), t.Epoch
@@ -135,7 +135,7 @@ func (e *encoder) work(ws []Work) {
 }
 
 func (d *decoder) work() (out []Work) {
-	for range d.count(MaxWork, "number of stretches") {
+	for range d.count(MaxWork, "number of segment ranges") {
 		out = append(out, Work{Epoch: d.epoch(), From: d.uvar(), To: d.uvar()})
 	}
 	return out
@@ -175,7 +175,7 @@ func (d *decoder) retention() *Retention {
 	if d.bool() {
 		r.Plan = &Plan{ID: d.uvar(), Now: d.i64(), Phase: Phase(d.u8()), Before: d.tracks(), Work: d.work()}
 		if p := r.Plan.Phase; p != PhaseAnnounced && (p != PhaseThinning || len(r.Plan.Work) == 0) {
-			d.bad("bad phase of a plan")
+			d.bad("a pruning plan has an invalid phase")
 		}
 	}
 	return r

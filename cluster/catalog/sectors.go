@@ -56,7 +56,7 @@ func (d *decoder) sectors() Sectors {
 	for range d.count(MaxDiskEvents, "number of disks") {
 		id, n := d.uvarMax(1<<16-1, "disk"), d.u32()
 		if id <= last || n <= redoubt.SectorSize || n > maxSector || n&(n-1) != 0 {
-			d.bad("bad sector size")
+			d.bad("a stored sector size is invalid")
 			return nil
 		}
 		out[redoubt.DiskID(id)], last = n, id

@@ -124,8 +124,8 @@ func (w *snapshotWriter) record(typ uint8, fill func(e *encoder)) {
 	e := encoder{b: append(w.buf[:0], make([]byte, recordHead)...)}
 	fill(&e)
 	if n := len(e.b) - recordHead; n > maxRecord && w.err == nil { // no node could read it: the log is kept instead
-		w.err = fail("write catalog snapshot", "", fmt.Errorf("record of type %d has %d bytes, at most %d can be read: %w", typ, n, maxRecord, redoubt.ErrInvalid),
-			"the Raft log is kept until it fits: a retention policy that keeps fewer points makes it smaller")
+		w.err = fail("write catalog snapshot", "", fmt.Errorf("a snapshot record of type %d has %d bytes, but the limit is %d: %w", typ, n, maxRecord, redoubt.ErrInvalid),
+			"the Raft log grows until a snapshot can be written; use a retention policy that keeps fewer recovery points")
 	}
 	head := encoder{}
 	head.u8(typ)

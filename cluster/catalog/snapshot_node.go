@@ -26,7 +26,7 @@ func (s *state) loadMember(d *decoder) {
 	id := d.nodeID()
 	n, ok := s.nodes[id]
 	if !ok {
-		d.bad("state of an unknown node")
+		d.bad("a node state record belongs to an unknown node")
 	}
 	n.Domain, n.State = d.str(maxName, "domain"), NodeState(d.u8())
 	n.Successor, n.Leave, n.Changed, n.Away = d.nodeID(), d.bool(), d.u64(), d.u64()
@@ -57,7 +57,7 @@ func (s *state) loadMoves(d *decoder) {
 		k := d.shardRef().key()
 		to := d.nodeID()
 		if _, twice := s.moves[k]; twice || d.err != nil {
-			d.bad("bad move")
+			d.bad("a shard move record is invalid")
 			return
 		}
 		s.moves[k] = to

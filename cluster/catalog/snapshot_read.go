@@ -25,15 +25,15 @@ func readSnapshot(in io.Reader) (*state, error) {
 			return nil, err
 		}
 		if r.n == 1 && typ != recHeader {
-			return nil, fmt.Errorf("snapshot without a header: %w", redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("the snapshot has no header: %w", redoubt.ErrCorrupt)
 		}
 		d := &decoder{b: body}
 		if typ == recEnd {
 			if n := d.u64(); n != r.n-1 || d.done() != nil {
-				return nil, fmt.Errorf("snapshot's end: %w", redoubt.ErrCorrupt)
+				return nil, fmt.Errorf("the snapshot's end record is invalid: %w", redoubt.ErrCorrupt)
 			}
 			if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
-				return nil, fmt.Errorf("bytes after the snapshot's end: %w", redoubt.ErrCorrupt)
+				return nil, fmt.Errorf("the snapshot has extra bytes after its end record: %w", redoubt.ErrCorrupt)
 			}
 			return s, nil
 		}
@@ -73,7 +73,7 @@ func (r *snapshotReader) record() (typ uint8, body []byte, err error) {
 	}
 	n := binary.BigEndian.Uint32(head[1:])
 	if n > maxRecord {
-		return 0, nil, fmt.Errorf("snapshot record of %d bytes: %w", n, redoubt.ErrCorrupt)
+		return 0, nil, fmt.Errorf("a snapshot record is too large (%d bytes): %w", n, redoubt.ErrCorrupt)
 	}
 	if typ = head[0]; typ == recSegs || typ == recJoined { // nothing of them is kept
 		r.segs, err = r.take(r.segs, int(n)+4)
@@ -86,7 +86,7 @@ func (r *snapshotReader) record() (typ uint8, body []byte, err error) {
 	}
 	r.crc = redoubt.ChecksumUpdate(redoubt.ChecksumUpdate(r.crc, head[:]), body[:n])
 	if binary.BigEndian.Uint32(body[n:]) != r.crc {
-		return 0, nil, fmt.Errorf("snapshot record %d: checksum: %w", r.n, redoubt.ErrCorrupt)
+		return 0, nil, fmt.Errorf("snapshot record %d has a wrong checksum: %w", r.n, redoubt.ErrCorrupt)
 	}
 	r.n++
 	return typ, body[:n], nil
@@ -109,7 +109,7 @@ func (r *snapshotReader) take(b []byte, n int) ([]byte, error) {
 
 func cut(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("snapshot cut short: %w", redoubt.ErrCorrupt)
+		return fmt.Errorf("the snapshot is truncated: %w", redoubt.ErrCorrupt)
 	}
 	return err
 }
@@ -126,7 +126,7 @@ func (s *state) load(typ uint8, d *decoder) {
 		k, m, nodes := d.u8(), d.u8(), d.nodeIDs()
 		next := len(s.places.list)
 		if int(k)+int(m) != len(nodes) || int(s.places.intern(k, m, nodes)) != next {
-			d.bad("bad place")
+			d.bad("a shard placement record is invalid")
 		}
 	case recGroup:
 		s.loadGroup(d)
@@ -137,7 +137,7 @@ func (s *state) load(typ uint8, d *decoder) {
 	case recRetain:
 		id, r := d.groupID(), d.retention()
 		if _, twice := s.retain[id]; twice || s.groups[id] == nil {
-			d.bad("retention of an unknown group")
+			d.bad("a retention record is invalid or belongs to an unknown group")
 		}
 		s.retain[id] = r
 	case recJobs:
@@ -145,25 +145,25 @@ func (s *state) load(typ uint8, d *decoder) {
 	case recStands:
 		id, st := d.groupID(), d.standing()
 		if _, twice := s.stands[id]; twice || s.groups[id] == nil {
-			d.bad("standing of an unknown group")
+			d.bad("a protection status record is invalid or belongs to an unknown group")
 		}
 		s.stands[id] = st
 	case recResized, recDisks:
 		id, list := d.groupID(), d.diskEvents()
 		if _, twice := s.resized[id]; twice || s.groups[id] == nil || len(list) == 0 {
-			d.bad("disks of an unknown group")
+			d.bad("a disk record is invalid or belongs to an unknown group")
 		}
 		s.resized[id] = list
 	case recSectors:
 		id, sizes := d.groupID(), d.sectors()
 		if _, twice := s.sectors[id]; twice || s.groups[id] == nil || len(sizes) == 0 {
-			d.bad("sectors of an unknown group")
+			d.bad("a sector size record is invalid or belongs to an unknown group")
 		}
 		s.sectors[id] = sizes
 	case recGaps:
 		id, list := d.groupID(), d.gaps()
 		if _, twice := s.gaps[id]; twice || s.groups[id] == nil || len(list) == 0 {
-			d.bad("gaps of an unknown group")
+			d.bad("a gap record is invalid or belongs to an unknown group")
 		}
 		s.gaps[id] = list
 	case recMember:
@@ -196,7 +196,7 @@ func (s *state) load(typ uint8, d *decoder) {
 func (s *state) loadGroup(d *decoder) {
 	g := d.group()
 	if _, twice := s.groups[g.ID]; twice || g.Lineage.Validate() != nil || g.Lineage.Current() != g.Epoch {
-		d.bad("bad group")
+		d.bad("a group record is invalid")
 	}
 	if d.err == nil {
 		s.groups[g.ID] = g
@@ -208,12 +208,12 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 	key := epochKey{d.groupID(), d.epoch()}
 	g, ok := s.groups[key.group]
 	if !ok {
-		d.bad("segments of an unknown group")
+		d.bad("a segment record belongs to an unknown group")
 		return
 	}
 	f, ok := g.Lineage.Find(key.epoch)
 	if !ok {
-		d.bad("segments of an unknown epoch")
+		d.bad("a segment record belongs to an unknown epoch")
 		return
 	}
 	h, ok := s.epochs[key]
@@ -226,7 +226,7 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 		last = h.at(n - 1).last
 	}
 	if joined && h.len()%chunkLen != 0 {
-		d.bad("segments that are joined in the middle of a chunk")
+		d.bad("a record of merged segments does not start at a chunk boundary")
 		return
 	}
 	var sum subtotals
@@ -240,7 +240,7 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 		r := d.record()
 		alone := span == 1 && r.last >= r.first
 		if r.first != last+1 || !alone && (!joined || !r.hollow()) || int(r.place) >= len(s.places.list) || span == 0 || span > chunkLen-ordinals {
-			d.bad("bad segment")
+			d.bad("a segment record is invalid")
 			return
 		}
 		last = r.last
@@ -255,7 +255,7 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 	switch {
 	case !joined || d.err != nil:
 	case ordinals != chunkLen:
-		d.bad("segments that are joined are not a chunk")
+		d.bad("a record of merged segments does not fill a chunk")
 	default:
 		h.chunks = append(h.chunks, c)
 	}
@@ -265,12 +265,12 @@ func (s *state) loadClient(d *decoder) {
 	var id ClientID
 	copy(id[:], d.take(len(id)))
 	c := &client{floor: d.u64(), last: d.u64(), answers: map[uint64][]byte{}}
-	for range d.count(Window, "number of answers") {
+	for range d.count(Window, "number of stored command results") {
 		n := d.u64()
 		c.answers[n] = d.bytes(maxRecord, "answer")
 	}
 	if _, twice := s.clients[id]; twice || len(s.clients) >= maxClients {
-		d.bad("bad client")
+		d.bad("a client record is invalid")
 	}
 	s.clients[id] = c
 }

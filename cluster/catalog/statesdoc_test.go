@@ -42,10 +42,11 @@ func statesDoc() string {
 	var b strings.Builder
 	b.WriteString(`# States and operations
 
-Made from the transition table in cluster/catalog/transitions.go by
-` + "`go generate ./cluster/catalog`" + `; a test fails when it is stale. The same table decides what the
-catalog accepts and what ` + "`redoubt group show`" + ` lists as allowed. Whatever it does not list is refused
-with ` + "`state`" + ` and changes nothing.
+A group is always in one state, which determines the operations that it allows.
+` + "`redoubt group show`" + ` lists them. Any other operation fails with the error code ` + "`state`" + ` and
+changes nothing.
+
+<!-- Generated from cluster/catalog/transitions.go by: go generate ./cluster/catalog -->
 
 | State | Meaning |
 |---|---|
@@ -62,9 +63,9 @@ with ` + "`state`" + ` and changes nothing.
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", o, command, o.Meaning())
 	}
 	b.WriteString(`
-## What is allowed, and where it leads
+## Allowed operations
 
-| State | Operation | leads to |
+| State | Operation | Next state |
 |---|---|---|
 `)
 	for _, s := range States() {
@@ -73,17 +74,15 @@ with ` + "`state`" + ` and changes nothing.
 		}
 	}
 	b.WriteString(`
-- A paused group does what the state allows in which it was paused, and nothing else; Resume leads
-  back there.
-- TestFailover, PlannedFailover and UnplannedFailover need a recovery point: without one they are
-  refused in any state.
-- UnplannedFailover from ReverseReplicating would give production to the primary although the
-  secondary is lost. The catalog accepts it; no command asks for it.
-- If the node is lost that has production, UnplannedFailover is allowed in FailedOver and
-  ReverseReplicating, too: another node opens a point of what is stored, and the group is FailedOver.
-- InitialSync and Resyncing become Protected by themselves when the copy is complete, also under a
-  pause.
-- After a cancelled failover a group is what it was before, but for a pause: it goes on.
+- A paused group allows an operation only if its state before the pause allowed it too. Resume
+  returns to that state.
+- TestFailover, PlannedFailover and UnplannedFailover need a recovery point in every state.
+- UnplannedFailover in ReverseReplicating would return production to the host without the secondary
+  site. The catalog accepts it, but no command requests it.
+- If the node with the production disks fails, UnplannedFailover is also allowed in FailedOver and
+  ReverseReplicating. Another node opens a stored recovery point, and the group becomes FailedOver.
+- InitialSync and Resyncing change to Protected when the copy is complete, even during a pause.
+- A cancelled failover returns the group to its previous state. A group that was paused resumes.
 `)
 	return b.String()
 }
@@ -92,12 +91,12 @@ func destination(s State, tr Transition) string {
 	next := tr.Next.String()
 	switch {
 	case tr.Next == s:
-		next = "(stays)"
+		next = "unchanged"
 	case tr.Next == StateNone:
-		next = "where it came from"
+		next = "the previous state"
 	}
 	if tr.WithPoints != StateNone {
-		next += ", or " + tr.WithPoints.String() + " if there are points"
+		next += ", or " + tr.WithPoints.String() + " if the group has recovery points"
 	}
 	return next
 }

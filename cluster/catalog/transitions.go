@@ -83,7 +83,7 @@ func (g *Group) AllowedOperations() []Operation {
 // that names the operations that may.
 func (g *Group) Permits(op Operation) error {
 	_, err := g.step(op)
-	return err
+	return reword(err)
 }
 
 // step finds where op leads from g's present state, or ErrState.
@@ -135,7 +135,7 @@ func (g *Group) refuse(op Operation) error {
 
 // instead says what may be done in place of op.
 func (g *Group) instead(op Operation) string {
-	hint := g.Instead()
+	hint := g.allowedNow()
 	switch _, listed := Allowed(g.State, op); {
 	case listed && NeedsPoint(op) && g.Baseline == 0:
 		return "it has no recovery point; " + hint
@@ -146,7 +146,9 @@ func (g *Group) instead(op Operation) string {
 }
 
 // Instead is the hint that names the commands that g's present state allows.
-func (g *Group) Instead() string {
+func (g *Group) Instead() string { return rewordText(g.allowedNow(), string(g.ID)) }
+
+func (g *Group) allowedNow() string {
 	var cmds []string
 	for _, op := range g.AllowedOperations() {
 		if c := g.command(op); c != "" {

@@ -240,7 +240,7 @@ func tryOperation(t *testing.T, sit situation, op Operation) {
 		t.Fatalf("AllowedOperations says %v", g.AllowedOperations())
 	}
 	err := g.Permits(op)
-	if (err == nil) != allowed || err != nil && (!errors.Is(err, redoubt.ErrState) || !strings.Contains(redoubt.Hint(err), "allowed now")) {
+	if (err == nil) != allowed || err != nil && (!errors.Is(err, redoubt.ErrState) || !strings.Contains(redoubt.Hint(err), "in this state you can run")) {
 		t.Fatalf("Permits: %v, hint %q", err, redoubt.Hint(err))
 	}
 	c := carryOut(g, op)
@@ -347,15 +347,16 @@ func TestKnownHeadIsThatOfTheLastCommit(t *testing.T) {
 
 // What is refused says which commands can be given.
 func TestRefusalsNameCommands(t *testing.T) {
+	const allowed = `in this state you can run "redoubt COMMAND g" with one of these commands: `
 	for s, want := range map[State]string{
-		StateFailoverCommitPending: "allowed now, as redoubt COMMAND g: failover test, failover change, failover commit, failover cancel",
-		StateFailedOver:            "allowed now, as redoubt COMMAND g: reverse, failover test",
-		StateReverseReplicating:    "allowed now, as redoubt COMMAND g: failover test, failback, group pause",
+		StateFailoverCommitPending: allowed + "failover test, failover change, failover commit, failover cancel",
+		StateFailedOver:            allowed + "reverse, failover test",
+		StateReverseReplicating:    allowed + "failover test, failback, group pause",
 	} {
 		m := newMachine(t, 3)
 		inState(m, s)
 		g := m.group("g")
-		if err := g.Permits(OpResume); redoubt.Hint(err) != want || !strings.HasPrefix(err.Error(), "group resume of group g: the group is "+s.String()) {
+		if err := g.Permits(OpResume); redoubt.Hint(err) != want || !strings.HasPrefix(err.Error(), `run "redoubt group resume" for group g: the group is `+s.String()) {
 			t.Errorf("%s: %v; hint %q", s, err, redoubt.Hint(err))
 		}
 	}

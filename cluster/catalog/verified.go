@@ -128,7 +128,7 @@ func (w *snapshotWriter) verified(s *state) {
 func (s *state) loadVerified(d *decoder) {
 	id := d.groupID()
 	if s.groups[id] == nil || s.verified[id] != nil {
-		d.bad("verifications of an unknown group")
+		d.bad("a verification record is invalid or belongs to an unknown group")
 	}
 	for range d.count(KeptVerifications, "number of verifications") {
 		s.verified[id] = append(s.verified[id], d.verification())
