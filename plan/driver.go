@@ -74,11 +74,11 @@ func (d *Driver) Start(ctx context.Context, name string, kind catalog.RunKind, d
 	for {
 		rp, ok := d.o.Cluster.Catalog().RecoveryPlan(name)
 		if !ok {
-			return catalog.Run{}, &redoubt.Error{Op: "find plan", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt plan list names the plans"}
+			return catalog.Run{}, &redoubt.Error{Op: "find plan", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt plan list` to list the plans"}
 		}
 		p, err := Parse(rp.Text, nil)
 		if err != nil {
-			return catalog.Run{}, &redoubt.Error{Op: "read plan", Object: name, Err: err, Hint: "put it again with the version that runs now"}
+			return catalog.Run{}, &redoubt.Error{Op: "read plan", Object: name, Err: err, Hint: "this version of Redoubt cannot read the stored plan; save it again with `redoubt plan put`"}
 		}
 		c := catalog.StartRun{Plan: name, Version: rp.Version, Number: rp.Runs + 1, Kind: kind, Direction: direction, Point: point, By: by, Holder: d.o.ID, Now: d.o.Now().UnixNano()}
 		for _, s := range p.Steps(kind, direction) {

@@ -177,7 +177,7 @@ func TestCancelInterruptsAndCleansUp(t *testing.T) {
 	if len(b.world.open) != 0 || now.Step("db/close/orders").Attempt < 2 || now.Step("db/cleanup/halt").State != catalog.TaskDone {
 		t.Errorf("%v, %+v", b.world.open, now)
 	}
-	if st := now.Step("web/close/pages"); st.State != catalog.TaskDone || string(st.Output) != "it was never opened" {
+	if st := now.Step("web/close/pages"); st.State != catalog.TaskDone || string(st.Output) != "the group's disks were never opened" {
 		t.Errorf("%+v", st)
 	}
 }

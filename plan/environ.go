@@ -55,8 +55,8 @@ func environ(r *catalog.Run, s Step, attempt uint64) ([]string, error) {
 		}
 	}
 	if exports.Len() > maxExports {
-		return nil, &redoubt.Error{Op: "run script of", Object: s.Key, Err: fmt.Errorf("%d bytes of exports do not fit the environment: %w", exports.Len(), redoubt.ErrInvalid),
-			Hint: "fewer disks in one plan"}
+		return nil, &redoubt.Error{Op: "run the script of step", Object: s.Key, Err: fmt.Errorf("the list of exported disks (%d bytes) is too long for the script's environment: %w", exports.Len(), redoubt.ErrInvalid),
+			Hint: "split the plan, so that each part has fewer disks"}
 	}
 	return hook.Environ(
 		"REDOUBT_PLAN", r.Plan, "REDOUBT_RUN", r.ID(), "REDOUBT_STEP", s.Key, "REDOUBT_STAGE", s.Stage, "REDOUBT_ATTEMPT", strconv.FormatUint(attempt, 10),

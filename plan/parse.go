@@ -18,7 +18,7 @@ func Parse(b []byte, w *World) (*Plan, error) {
 		if w != nil {
 			k.world(w)
 		}
-		return k.faults
+		return k.Faults
 	})
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func Stored(b []byte) (*Plan, error) {
 	if err := decode(config.DecodeStored, b, p, func() config.Faults {
 		k := &checker{p: p}
 		k.plan()
-		return k.faults
+		return k.Faults
 	}); err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func Read(b []byte) (*Plan, error) {
 // decode refuses what the catalog would not take before it is looked at.
 func decode(how func([]byte, any, func() config.Faults) error, b []byte, p *Plan, check func() config.Faults) error {
 	if len(b) > catalog.MaxPlanText {
-		return config.Faults{{Message: fmt.Sprintf("a plan of %d bytes; at most %d", len(b), catalog.MaxPlanText)}}
+		return config.Faults{{Message: fmt.Sprintf("the plan has %d bytes, but the limit is %d", len(b), catalog.MaxPlanText)}}
 	}
 	return how(b, p, check)
 }

@@ -104,24 +104,24 @@ func TestStepsByKindAndDirection(t *testing.T) {
 func TestFaults(t *testing.T) {
 	for _, tc := range []struct{ name, yaml, want string }{
 		{"unknown key", edit(t, "    cleanup:", "    clean:"), `15:5: stages[0].clean: unknown key (did you mean cleanup?)`},
-		{"group twice", edit(t, "name: pages", "name: stock"), `19:16: stages[1].groups[0].name: "stock" is there twice (first at stages[0].groups[1].name)`},
-		{"stage twice", edit(t, "name: web", "name: db"), `17:11: stages[1].name: "db" is there twice`},
-		{"action twice", edit(t, "name: ask", "name: start"), `14:16: stages[0].post[1].name: "start" is there twice`},
+		{"group twice", edit(t, "name: pages", "name: stock"), `19:16: stages[1].groups[0].name: "stock" is used twice (first at stages[0].groups[1].name)`},
+		{"stage twice", edit(t, "name: web", "name: db"), `17:11: stages[1].name: "db" is used twice`},
+		{"action twice", edit(t, "name: ask", "name: start"), `14:16: stages[0].post[1].name: "start" is used twice`},
 		{"version", edit(t, "version: 1", "version: 2"), `1:10: version: 2 is not supported`},
-		{"no script, no question", edit(t, "script: halt.sh", "leave: true"), `16:9: stages[0].cleanup[0]: does nothing`},
-		{"both", edit(t, "confirm: \"does it work?\"", "confirm: x, script: y"), `stages[0].post[1].confirm: is given, and script too`},
+		{"no script, no question", edit(t, "script: halt.sh", "leave: true"), `16:9: stages[0].cleanup[0]: the action is empty`},
+		{"both", edit(t, "confirm: \"does it work?\"", "confirm: x, script: y"), `stages[0].post[1].confirm: cannot be combined with script`},
 		{"a path", edit(t, "halt.sh", "../halt.sh"), `stages[0].cleanup[0].script: "../halt.sh" is not valid`},
-		{"kind", edit(t, "[unplanned, planned]", "[unplaned]"), `stages[0].post[1].when[0]: "unplaned" is not valid (test, planned or unplanned)`},
-		{"direction", edit(t, "direction: failback", "direction: back"), `"back" is not valid (failover or failback)`},
+		{"kind", edit(t, "[unplanned, planned]", "[unplaned]"), `stages[0].post[1].when[0]: "unplaned" is not valid (use test, planned or unplanned)`},
+		{"direction", edit(t, "direction: failback", "direction: back"), `"back" is not valid (use failover or failback)`},
 		{"never", edit(t, "direction: failback", "direction: failback, when: [test]"), `stages[1].post[1].when: the action never runs (a failback is always planned)`},
 		{"limit", edit(t, "timeout: 1m", "timeout: 1ms"), `13:64: stages[0].post[0].timeout: 1ms is out of range (1s to 24h0m0s)`},
-		{"no node", edit(t, "node: t1\n", ""), `is missing (the node whose script folder holds start.sh`},
+		{"no node", edit(t, "node: t1\n", ""), `is missing (name the node whose script directory has start.sh`},
 		{"unattended", edit(t, "node: t1\n", "node: t1\nunattended: [unplanned]\n"), `15:30: stages[0].post[1].confirm: waits for an operator, but unplanned runs are unattended`},
-		{"cleanup waits", edit(t, "script: halt.sh", "confirm: sure?"), `stages[0].cleanup[0].confirm: a cleanup does not wait for an operator`},
-		{"confirm with a node", edit(t, "confirm: \"does it work?\"", "confirm: x, node: t1"), `stages[0].post[1].node: is for scripts`},
-		{"script with operators", edit(t, "script: halt.sh", "script: halt.sh, operators: [ann]"), `operators: is for confirmations`},
-		{"on error", edit(t, "on_error: stop", "on_error: panic"), `on_error: "panic" is not valid (stop or continue)`},
-		{"empty stage", shop + "  - name: none\n", `23:5: stages[2]: does nothing`},
+		{"cleanup waits", edit(t, "script: halt.sh", "confirm: sure?"), `stages[0].cleanup[0].confirm: a cleanup cannot wait for an operator`},
+		{"confirm with a node", edit(t, "confirm: \"does it work?\"", "confirm: x, node: t1"), `stages[0].post[1].node: applies only to scripts`},
+		{"script with operators", edit(t, "script: halt.sh", "script: halt.sh, operators: [ann]"), `operators: applies only to confirmations`},
+		{"on error", edit(t, "on_error: stop", "on_error: panic"), `on_error: "panic" is not valid (use stop or continue)`},
+		{"empty stage", shop + "  - name: none\n", `23:5: stages[2]: the stage is empty`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			_, err := Parse([]byte(tc.yaml), nil)
@@ -145,7 +145,7 @@ func TestFaults(t *testing.T) {
 // All that does not fit the sites is said at once, where it stands.
 func TestWindowsText(t *testing.T) {
 	b := []byte(strings.Replace(shop, "does it work?", "l\xe4uft es?", 1))
-	if _, err := Parse(b, nil); err == nil || !strings.Contains(err.Error(), "stages[0].post[1].confirm: has letters that are not UTF-8") {
+	if _, err := Parse(b, nil); err == nil || !strings.Contains(err.Error(), "stages[0].post[1].confirm: has characters that are not UTF-8") {
 		t.Errorf("%v", err)
 	}
 	if p, err := Stored(b); err != nil || len(p.Stages) != 2 {
@@ -160,8 +160,8 @@ func TestFaultsOfTheWorld(t *testing.T) {
 	want := []string{
 		`7:45: stages[0].pre[0].node: there is no node "host1" (nodes: t1, t3, host2)`,
 		`10:15: stages[0].groups[1].name: there is no group "stock" (groups: orders, pages)`,
-		`11:15: stages[0].groups[1].node: there is no master target "t2" (master targets: t1, t3)`,
-		`16:30: stages[0].cleanup[0].script: at t1: find script halt.sh: not found (put it there)`,
+		`11:15: stages[0].groups[1].node: there is no secondary node "t2" (secondary nodes: t1, t3)`,
+		`16:30: stages[0].cleanup[0].script: on t1: find script halt.sh: not found (put it there)`,
 	}
 	var fs config.Faults
 	if !errors.As(err, &fs) || len(fs) != len(want) {
@@ -208,7 +208,7 @@ func TestPredict(t *testing.T) {
 	for _, se := range e.Steps {
 		assumes = append(assumes, se.Assumes)
 	}
-	want := []string{"", "", "", "the time that people take is not counted", "no unplanned run has measured this: the times are from test runs", "never measured: its whole time limit"}
+	want := []string{"", "", "", "the wait for an operator's confirmation is not counted", "no unplanned run has measured this step, so the times are from test runs", "never measured; assuming the step's full time limit"}
 	if !reflect.DeepEqual(assumes, want) {
 		t.Errorf("assumes %q", assumes)
 	}

@@ -82,10 +82,10 @@ func estimate(s Step, kind catalog.RunKind, took []catalog.Timing) StepEstimate 
 	}
 	if len(same) == 0 && len(other) > 0 {
 		slices.Sort(otherKinds)
-		same, e.Assumes = other, fmt.Sprintf("no %s run has measured this: the times are from %s runs", kind, strings.Join(slices.Compact(otherKinds), " and "))
+		same, e.Assumes = other, fmt.Sprintf("no %s run has measured this step, so the times are from %s runs", kind, strings.Join(slices.Compact(otherKinds), " and "))
 	}
 	if s.Type == catalog.TaskConfirm {
-		e.Assumes = "the time that people take is not counted"
+		e.Assumes = "the wait for an operator's confirmation is not counted"
 	}
 	switch {
 	case len(same) > 0:
@@ -94,9 +94,9 @@ func estimate(s Step, kind catalog.RunKind, took []catalog.Timing) StepEstimate 
 	case s.Type == catalog.TaskConfirm:
 		e.Worst = s.Limit()
 	case s.Type == catalog.TaskGroup:
-		e.Expected, e.Worst, e.Assumes = groupGuess, groupGuess, fmt.Sprintf("never measured: %s, a guess", groupGuess)
+		e.Expected, e.Worst, e.Assumes = groupGuess, groupGuess, fmt.Sprintf("never measured; assuming %s", groupGuess)
 	default:
-		e.Expected, e.Worst, e.Assumes = s.Limit(), s.Limit(), "never measured: its whole time limit"
+		e.Expected, e.Worst, e.Assumes = s.Limit(), s.Limit(), "never measured; assuming the step's full time limit"
 	}
 	return e
 }

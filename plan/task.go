@@ -20,7 +20,7 @@ func (w *work) do(ctx context.Context, s Step) (catalog.Command, error) {
 	}
 	st := r.Step(s.Key)
 	if st == nil || st.Type != s.Type {
-		return nil, &redoubt.Error{Op: "carry out", Object: w.id, Err: fmt.Errorf("step %s is not in the run: %w", s.Key, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
+		return nil, &redoubt.Error{Op: "execute run", Object: w.id, Err: fmt.Errorf("step %s is not in the run: %w", s.Key, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
 	}
 	switch s.Type {
 	case catalog.TaskConfirm:
@@ -40,7 +40,7 @@ func (w *work) await(ctx context.Context, s Step, st *catalog.RunStep) (catalog.
 			return nil, err
 		}
 	}
-	w.log.Info("a step waits for a confirmation", "step", s.Key, "question", s.Action.Confirm)
+	w.log.Info("a plan step is waiting for a confirmation", "step", s.Key, "question", s.Action.Confirm)
 	here := w.d.o.Now()
 	for {
 		changed := w.d.o.Cluster.Catalog().Changed()
@@ -57,7 +57,7 @@ func (w *work) await(ctx context.Context, s Step, st *catalog.RunStep) (catalog.
 			// Also by this node's own waiting: the clock may have been set back since it began.
 			left = limit - max(now.Sub(time.Unix(0, st.Started)), now.Sub(here))
 			if left <= 0 {
-				return w.result(s, nil, Output{}, &redoubt.Error{Op: "confirm", Object: s.Key, Err: fmt.Errorf("no operator answered within %s: %w", limit, redoubt.ErrUnavailable)}), nil
+				return w.result(s, nil, Output{}, &redoubt.Error{Op: "get a confirmation for step", Object: s.Key, Err: fmt.Errorf("no operator answered within %s: %w", limit, redoubt.ErrUnavailable)}), nil
 			}
 		}
 		t := time.NewTimer(left)
@@ -79,7 +79,7 @@ func (w *work) move(ctx context.Context, s Step, st *catalog.RunStep) (catalog.C
 		if err := w.begin(ctx, s, 0); err != nil {
 			return nil, err
 		}
-		return w.result(s, nil, Output{}, &redoubt.Error{Op: "find group", Object: s.Group.Name, Err: redoubt.ErrNotFound, Hint: "redoubt group list names the groups"}), nil
+		return w.result(s, nil, Output{}, &redoubt.Error{Op: "find group", Object: s.Group.Name, Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to list the groups"}), nil
 	}
 	s.Node = w.place(s, &g, st)
 	if err := w.begin(ctx, s, g.Epoch); err != nil {
@@ -90,7 +90,7 @@ func (w *work) move(ctx context.Context, s Step, st *catalog.RunStep) (catalog.C
 		return nil, err
 	}
 	m := moveOf(s, r)
-	w.log.Info("a group is moved", "step", s.Key, "node", s.Node, "point", r.Point)
+	w.log.Info("starting a group's failover, failback or test", "step", s.Key, "node", s.Node, "point", r.Point)
 	warned := &warnings{}
 	ds, err := w.d.o.Site.Move(context.WithValue(ctx, warningsKey{}, warned), m)
 	if ds == nil {
@@ -133,7 +133,7 @@ func (w *work) close(ctx context.Context, s Step, r *catalog.Run) (catalog.Comma
 	m := moveOf(s, r)
 	s.Node = string(m.Node)
 	if m.Attempt == 0 {
-		return w.nothing(ctx, s, "it was never opened")
+		return w.nothing(ctx, s, "the group's disks were never opened")
 	}
 	if err := w.begin(ctx, s, 0); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func (w *work) nothing(ctx context.Context, s Step, note string) (catalog.Comman
 // carried the run out died.
 func (w *work) script(ctx context.Context, s Step, r *catalog.Run, st *catalog.RunStep) (catalog.Command, error) {
 	if s.Undoing() && !begun(r, s.Stage) {
-		return w.nothing(ctx, s, "nothing was begun in this stage")
+		return w.nothing(ctx, s, "no step of this stage was started")
 	}
 	if err := w.begin(ctx, s, 0); err != nil {
 		return nil, err
@@ -168,7 +168,7 @@ func (w *work) script(ctx context.Context, s Step, r *catalog.Run, st *catalog.R
 	if err != nil {
 		return w.result(s, nil, Output{}, err), nil
 	}
-	w.log.Info("a script is run", "step", s.Key, "node", s.Node, "script", s.Action.Script)
+	w.log.Info("running a plan script", "step", s.Key, "node", s.Node, "script", s.Action.Script)
 	out, err := w.d.o.Site.Script(ctx, Script{Run: w.id, Step: s.Key, Node: redoubt.NodeID(s.Node), Name: s.Action.Script, Args: s.Action.Args, Env: env,
 		Limit: s.Limit(), Leave: s.Action.Leave})
 	return w.result(s, nil, out, err), nil

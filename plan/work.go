@@ -10,17 +10,11 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/cluster/operation"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 )
 
 // ErrCancelled is the cause of the context of a step whose run was cancelled.
 var ErrCancelled = operation.ErrCancelled
-
-// closeRetry is the first pause before groups are closed again; it doubles.
-const (
-	closeRetry    = time.Second
-	closeRetryMax = 30 * time.Second
-)
 
 // work is one phase of a run that this node holds under one term: its steps, or its cleanup.
 type work struct {
@@ -32,13 +26,14 @@ type work struct {
 	phase  string // the state of the run
 	log    *slog.Logger
 
-	pause  time.Duration // before groups are closed again
+	retry  backoff.Delay // before groups are closed again
 	mu     sync.Mutex
 	failed map[string]bool // groups that this process could not close; true: another attempt would end in the same way
 }
 
 func (d *Driver) work(r *catalog.OperationRecord) *work {
-	return &work{d: d, id: r.ID(), plan: r.Plan, number: r.Number, term: r.Term, phase: r.State, log: d.o.Logger.With("run", r.ID()), pause: closeRetry, failed: map[string]bool{}}
+	return &work{d: d, id: r.ID(), plan: r.Plan, number: r.Number, term: r.Term, phase: r.State, log: d.o.Logger.With("run", r.ID()),
+		retry: backoff.Delay{Min: time.Second, Max: 30 * time.Second}, failed: map[string]bool{}}
 }
 
 // Left does nothing: a run leaves nothing behind that only its holder has.
@@ -67,10 +62,9 @@ func (w *work) Next(ctx context.Context) ([]operation.Step, error) {
 		case r.State == catalog.RunRunning || !w.closeAgain():
 			return w.ends(event), nil
 		}
-		if err := uptime.Sleep(ctx, w.pause); err != nil {
+		if err := w.retry.Wait(ctx); err != nil {
 			return nil, err
 		}
-		w.pause = min(2*w.pause, closeRetryMax)
 	}
 }
 
@@ -170,12 +164,12 @@ func (w *work) result(s Step, ds []Disk, out Output, failure error) catalog.Adva
 	if len(st.Output) > catalog.MaxStepOutput {
 		st.Output = nil
 		if failure == nil {
-			failure = &redoubt.Error{Op: "record disks of", Object: s.Key, Err: fmt.Errorf("%d bytes: %w", st.Bytes, redoubt.ErrInvalid), Hint: "a group of fewer disks"}
+			failure = &redoubt.Error{Op: "record the disks of step", Object: s.Key, Err: fmt.Errorf("the list of disks is too long (%d bytes): %w", st.Bytes, redoubt.ErrInvalid), Hint: "split the group, so that each part has fewer disks"}
 		}
 	}
 	if failure != nil {
 		st.State, st.Error, st.Hint = catalog.TaskFailed, failure.Error(), redoubt.Hint(failure)
-		w.log.Warn("a step failed", "step", s.Key, "err", failure, "hint", st.Hint)
+		w.log.Warn("a plan step failed", "step", s.Key, "err", failure, "hint", st.Hint)
 	}
 	return w.event(catalog.EventFinish, st)
 }

@@ -43,7 +43,7 @@ func (k *checker) world(w *World) {
 		for j, g := range s.Groups {
 			key := fmt.Sprintf("stages[%d].groups[%d]", i, j)
 			if g.Name != "" && !slices.Contains(w.Groups, g.Name) {
-				k.add(key+".name", fmt.Sprintf("there is no group %q", g.Name), known("groups", w.Groups))
+				k.Add(key+".name", fmt.Sprintf("there is no group %q", g.Name), known("groups", w.Groups))
 			}
 			k.target(key+".node", g.Node, w)
 		}
@@ -57,7 +57,7 @@ func (k *checker) world(w *World) {
 
 func (k *checker) target(key, node string, w *World) {
 	if node != "" && !slices.Contains(w.Targets, node) {
-		k.add(key, fmt.Sprintf("there is no master target %q", node), known("master targets", w.Targets))
+		k.Add(key, fmt.Sprintf("there is no secondary node %q", node), known("secondary nodes", w.Targets))
 	}
 }
 
@@ -66,12 +66,12 @@ func (k *checker) scriptIn(key string, a *Action, w *World) {
 		return
 	}
 	if a.Node != "" && !slices.Contains(w.Targets, a.Node) && !slices.Contains(w.Sources, a.Node) {
-		k.add(key+".node", fmt.Sprintf("there is no node %q", a.Node), known("nodes", append(slices.Clone(w.Targets), w.Sources...)))
+		k.Add(key+".node", fmt.Sprintf("there is no node %q", a.Node), known("nodes", append(slices.Clone(w.Targets), w.Sources...)))
 		return
 	}
 	at := ScriptAt{or(a.Node, k.p.Node), a.Script}
 	if err := w.Scripts[at]; err != nil {
-		k.add(key+".script", "at "+at.Node+": "+err.Error(), redoubt.Hint(err))
+		k.Add(key+".script", "on "+at.Node+": "+err.Error(), redoubt.Hint(err))
 	}
 }
 

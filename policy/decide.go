@@ -47,7 +47,7 @@ func (s Set) Decide(group Labels) Decision {
 			v.Matches, v.Why = true, p.Match.reason()
 			if above != nil {
 				_, by := rank(above, &p)
-				v.Why += fmt.Sprintf("; %s goes first by %s", above.Name, by)
+				v.Why += fmt.Sprintf("; %s takes precedence by %s", above.Name, by)
 			}
 			above = &p
 			for key := range p.Values {
@@ -65,7 +65,7 @@ func rank(a, b *Policy) (order int, by string) {
 	case a.Priority != b.Priority:
 		return cmp.Compare(b.Priority, a.Priority), "priority"
 	case a.Match.size() != b.Match.size():
-		return cmp.Compare(b.Match.size(), a.Match.size()), "more labels"
+		return cmp.Compare(b.Match.size(), a.Match.size()), "matching more labels"
 	}
 	return cmp.Compare(a.Name, b.Name), "name"
 }
@@ -73,13 +73,13 @@ func rank(a, b *Policy) (order int, by string) {
 func (m Match) reason() string {
 	switch {
 	case m.size() == 0:
-		return "it is for all groups"
+		return "the policy applies to all groups"
 	case len(m.Groups) == 0:
 		return fmt.Sprintf("the host has %s", m.Hosts)
 	case len(m.Hosts) == 0:
 		return fmt.Sprintf("the group has %s", m.Groups)
 	}
-	return fmt.Sprintf("the host has %s, the group %s", m.Hosts, m.Groups)
+	return fmt.Sprintf("the host has %s, and the group has %s", m.Hosts, m.Groups)
 }
 
 // Value returns what holds for a key, and whether any policy says it.

@@ -101,7 +101,7 @@ func OneLine(value string) string {
 // line and column.
 func Parse(b []byte) (*Policy, error) {
 	if len(b) > MaxText {
-		return nil, config.Faults{{Message: fmt.Sprintf("a policy has at most %d bytes", MaxText)}}
+		return nil, config.Faults{{Message: fmt.Sprintf("a policy can have at most %d bytes", MaxText)}}
 	}
 	var r reader
 	if err := config.Decode(b, &r.text, r.read); err != nil {
@@ -114,18 +114,18 @@ func Parse(b []byte) (*Policy, error) {
 type reader struct {
 	text
 	policy Policy
-	faults config.Faults
+	config.Faults
 }
 
 func (r *reader) read() config.Faults {
 	r.policy = Policy{Name: r.Name, Description: r.Description, Priority: r.Priority, Match: r.Match, Values: map[string]string{}}
-	r.name("name", "policy", r.Name)
+	r.CheckName("name", "policy", r.Name)
 	r.take(config.CheckLabels("match.hosts", r.Match.Hosts))
 	r.take(config.CheckLabels("match.groups", r.Match.Groups))
 	r.settings()
 	r.retention()
 	r.checks()
-	return r.faults
+	return r.Faults
 }
 
 func (r *reader) settings() {
@@ -143,10 +143,10 @@ func (r *reader) settings() {
 		}
 	}
 	if (r.Redundancy.Data == nil) != (r.Redundancy.Parity == nil) {
-		r.add("redundancy", "needs both data and parity", "such as {data: 2, parity: 1}")
+		r.Add("redundancy", "needs both data and parity", "such as {data: 2, parity: 1}")
 	}
 	if clients, said := values["nbd.clients"]; said && clients == "" {
-		r.add("nbd.clients", "is empty, which would turn TLS off", "name a client, or leave it out")
+		r.Add("nbd.clients", "is empty, which would turn TLS off", "name a client, or remove the key")
 	}
 }
 
@@ -156,9 +156,9 @@ func (r *reader) retention() {
 	}
 	keep, err := timeline.ParsePolicy(*r.Retention)
 	if e, ok := errors.AsType[*redoubt.Error](err); ok {
-		r.add(KeyRetention, e.Err.Error(), e.Hint)
+		r.Add(KeyRetention, e.Err.Error(), e.Hint)
 	} else if err != nil {
-		r.add(KeyRetention, err.Error(), "")
+		r.Add(KeyRetention, err.Error(), "")
 	}
 	r.policy.Values[KeyRetention] = keep.String()
 }
@@ -168,43 +168,31 @@ func (r *reader) checks() {
 		return
 	}
 	if len(r.Checks) > maxChecks {
-		r.add(KeyChecks, fmt.Sprintf("there are %d", len(r.Checks)), fmt.Sprintf("at most %d", maxChecks))
+		r.Add(KeyChecks, fmt.Sprintf("the policy has %d checks", len(r.Checks)), fmt.Sprintf("at most %d", maxChecks))
 	}
 	var all []string
 	for i, t := range r.Checks {
 		key := fmt.Sprintf("checks[%d]", i)
 		c := Check{Script: t.Script, At: or(t.At, "latest"), Every: or(t.Every, config.Duration(timeline.Day)).Std(), Hash: or(t.Hash, true)}
-		r.name(key+".script", "script", c.Script)
+		r.CheckName(key+".script", "script", c.Script)
 		if slices.ContainsFunc(r.policy.Checks, func(other Check) bool { return other.Script == c.Script }) {
-			r.add(key+".script", strconv.Quote(c.Script)+" is used twice", "")
+			r.Add(key+".script", strconv.Quote(c.Script)+" is used twice", "")
 		}
 		if c.At != "latest" && c.At != "latest-app" {
-			r.add(key+".at", strconv.Quote(c.At)+" is not valid", "one of latest, latest-app")
+			r.Add(key+".at", strconv.Quote(c.At)+" is not valid", "one of latest, latest-app")
 		}
 		if c.Every < time.Minute || c.Every > 365*timeline.Day {
-			r.add(key+".every", c.Every.String()+" is out of range", "1m to 365d")
+			r.Add(key+".every", c.Every.String()+" is out of range", "1m to 365d")
 		}
 		r.policy.Checks, all = append(r.policy.Checks, c), append(all, c.String())
 	}
 	r.policy.Values[KeyChecks] = strings.Join(all, ", ")
 }
 
-func (r *reader) name(key, what, s string) {
-	if s == "" {
-		r.add(key, "is missing", "")
-	} else if err := redoubt.ValidName(what, s); err != nil {
-		r.add(key, strconv.Quote(s)+" is not valid", redoubt.Hint(err))
-	}
-}
-
-func (r *reader) add(key, message, hint string) {
-	r.faults = append(r.faults, config.Fault{Key: key, Message: message, Hint: hint})
-}
-
 // take adds what a check of package config has found.
 func (r *reader) take(err error) {
 	faults, _ := errors.AsType[config.Faults](err)
-	r.faults = append(r.faults, faults...)
+	r.Faults = append(r.Faults, faults...)
 }
 
 func or[T any](said *T, otherwise T) T {

@@ -11,20 +11,20 @@ import (
 func (k *checker) source(c *Config) {
 	s := c.Source
 	if len(s.Targets) == 0 {
-		k.add("source.targets", "is missing", "list master targets: [t1:7700, t2:7700, t3:7700]")
+		k.Add("source.targets", "is missing", "list the secondary nodes: [t1:7700, t2:7700, t3:7700]")
 	}
 	k.sourceTargets(s.Targets)
 	names, dirs, paths := map[string]string{}, map[string]string{}, map[string]string{}
 	for i, g := range s.Groups {
 		key := fmt.Sprintf("source.groups[%d]", i)
-		k.name(key+".name", "group", g.Name)
-		k.unique(names, g.Name, key+".name")
+		k.CheckName(key+".name", "group", g.Name)
+		k.CheckUnique(names, g.Name, key+".name")
 		if s := c.NBDSocket(g.Name); s == c.AdminSocket() || "unix:"+s == c.Metrics.Listen {
-			k.add(key+".name", strconv.Quote(g.Name)+" is the name of one of the daemon's own sockets", "choose another name")
+			k.Add(key+".name", strconv.Quote(g.Name)+" is the name of one of the daemon's own sockets", "choose another name")
 		}
 		k.settings(key, g)
 		k.labels(key+".labels", g.Labels)
-		k.unique(dirs, clean(g.Journal.Dir), key+".journal.dir")
+		k.CheckUnique(dirs, clean(g.Journal.Dir), key+".journal.dir")
 		k.disks(key+".disks", g.Disks, paths)
 	}
 }
@@ -59,19 +59,19 @@ func (k *checker) nbd(key string, n NBD) {
 	seen := map[string]string{}
 	for i, name := range n.Clients {
 		at := fmt.Sprintf("%s.clients[%d]", key, i)
-		k.name(at, "client", name)
-		k.unique(seen, name, at)
+		k.CheckName(at, "client", name)
+		k.CheckUnique(seen, name, at)
 	}
 	if n.Listen == "" {
 		if len(n.Clients) > 0 {
-			k.add(key+".listen", "is missing", "clients are for NBD over TCP, such as on 0.0.0.0:10809")
+			k.Add(key+".listen", "is missing", "nbd.clients needs a TCP address, such as 0.0.0.0:10809")
 		}
 		return
 	}
 	host, _, err := net.SplitHostPort(n.Listen)
 	if ip := net.ParseIP(host); len(n.Clients) == 0 && err == nil && (ip == nil || !ip.IsLoopback()) {
-		k.add(key+".listen", strconv.Quote(n.Listen)+" is no loopback address",
-			"without TLS the disks are served to this host alone, such as on 127.0.0.1:10809; with clients: [NAME] they are served to the holders of these certificates")
+		k.Add(key+".listen", strconv.Quote(n.Listen)+" is not a loopback address",
+			"without TLS, use a loopback address such as 127.0.0.1:10809; to serve other hosts over TLS, list their certificate names in clients: [NAME]")
 		return
 	}
 	k.hostPort(key+".listen", n.Listen, false)
@@ -82,9 +82,9 @@ func (k *checker) hooks(key string, h Hooks) {
 	for i, m := range h.Mounts {
 		at := fmt.Sprintf("%s.mounts[%d]", key, i)
 		k.path(at, m)
-		k.unique(seen, clean(m), at)
+		k.CheckUnique(seen, clean(m), at)
 		if clean(m) == "/" {
-			k.add(at, "the file system that holds / is never frozen", "the daemon could not go on")
+			k.Add(at, "the root file system cannot be frozen", "freezing it would block the daemon")
 		}
 	}
 	if h.Scripts != "" {
@@ -101,7 +101,7 @@ func (k *checker) journal(key string, j Journal) {
 	k.size(key+".segment", j.Segment, MiB, GiB)
 	k.size(key+".max", j.Max, 4*MiB, 64*TiB)
 	if j.Max < 4*j.Segment {
-		k.add(key+".max", fmt.Sprintf("%s holds fewer than four segments of %s", j.Max, j.Segment), "raise max or lower segment")
+		k.Add(key+".max", fmt.Sprintf("%s holds fewer than four segments of %s", j.Max, j.Segment), "raise max or lower segment")
 	}
 	k.oneOf(key+".on_full", j.OnFull, "track", "block")
 	k.duration(key+".full_wait", j.FullWait, 0, Duration(time.Hour))
@@ -109,26 +109,26 @@ func (k *checker) journal(key string, j Journal) {
 
 func (k *checker) redundancy(key string, r Redundancy) {
 	if r.Data < 1 || r.Data > 16 {
-		k.add(key+".data", strconv.Itoa(r.Data)+" is out of range", "1 to 16 data shards")
+		k.Add(key+".data", strconv.Itoa(r.Data)+" is out of range", "1 to 16 data shards")
 	}
 	if r.Parity < 1 || r.Parity > 8 {
-		k.add(key+".parity", strconv.Itoa(r.Parity)+" is out of range", "1 to 8 parity shards: so many nodes may be lost")
+		k.Add(key+".parity", strconv.Itoa(r.Parity)+" is out of range", "1 to 8 parity shards; the data survives the loss of that many nodes")
 	}
 }
 
 func (k *checker) disks(key string, disks []Disk, paths map[string]string) {
 	if len(disks) == 0 {
-		k.add(key, "is missing", "a group has at least one disk: [{name: root, path: /srv/root.img}]")
+		k.Add(key, "is missing", "a group needs at least one disk: [{name: root, path: /srv/root.img}]")
 	}
 	names := map[string]string{}
 	for i, d := range disks {
 		at := fmt.Sprintf("%s[%d]", key, i)
-		k.name(at+".name", "disk", d.Name)
-		k.unique(names, d.Name, at+".name")
+		k.CheckName(at+".name", "disk", d.Name)
+		k.CheckUnique(names, d.Name, at+".name")
 		k.path(at+".path", d.Path)
-		k.unique(paths, clean(d.Path), at+".path")
+		k.CheckUnique(paths, clean(d.Path), at+".path")
 		if d.Format != "" && d.Format != "raw" {
-			k.add(at+".format", strconv.Quote(d.Format)+" is not served", "raw, or leave it out; make a raw image of others with: qemu-img convert -O raw")
+			k.Add(at+".format", strconv.Quote(d.Format)+" is not supported", "use raw or remove the key; convert other formats with: qemu-img convert -O raw")
 		}
 	}
 }

@@ -18,10 +18,10 @@ func (k *checker) sourceTargets(list []string) {
 		case !marked:
 			k.hostPort(key, t, true)
 		case name == "":
-			k.add(key, strconv.Quote(t)+" is not relay/NAME@HOST:PORT", "NAME is the key name in the relay's configuration")
+			k.Add(key, strconv.Quote(t)+" is not relay/NAME@HOST:PORT", "NAME is the value of name in the relay's configuration")
 		default:
-			k.name(key, "relay", name)
-			k.unique(relays, name, key)
+			k.CheckName(key, "relay", name)
+			k.CheckUnique(relays, name, key)
 			k.hostPort(key, addr, true)
 		}
 	}

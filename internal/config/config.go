@@ -8,17 +8,20 @@ import (
 
 // Config is the configuration of one redoubtd. A nil Source or Target means
 // that the daemon does not have that role.
+//
+// docs/reference/configuration.md is generated from the comments on the fields of Config and of the
+// types in it. After changing one, run go generate ./internal/config.
 type Config struct {
-	Name      string  `yaml:"name"`      // node name; equals the name in the certificate
-	DataDir   string  `yaml:"data_dir"`  // journals, shard logs, catalog
-	RunDir    string  `yaml:"run_dir"`   // sockets
-	Listen    string  `yaml:"listen"`    // HOST:PORT of the one TLS port
-	Advertise string  `yaml:"advertise"` // HOST:PORT under which others reach it
-	Identity  string  `yaml:"identity"`  // folder with node.crt, node.key, ca.crt
+	Name      string  `yaml:"name"`      // Name of this host or node. It must match the name in its certificate.
+	DataDir   string  `yaml:"data_dir"`  // Directory for journals, shards and the catalog.
+	RunDir    string  `yaml:"run_dir"`   // Directory for Unix sockets. The path of a socket can have at most 107 bytes.
+	Listen    string  `yaml:"listen"`    // HOST:PORT of the TLS port for replication, cluster traffic and the admin API.
+	Advertise string  `yaml:"advertise"` // HOST:PORT at which other nodes and hosts reach this daemon. The default uses the port of `listen`.
+	Identity  string  `yaml:"identity"`  // Directory with node.crt, node.key and ca.crt. Replaced files are reloaded within seconds.
 	Log       Log     `yaml:"log"`
 	Metrics   Metrics `yaml:"metrics"`
 	Libvirt   Libvirt `yaml:"libvirt"`
-	Scripts   string  `yaml:"scripts"` // folder of the scripts that recovery plans may run here; empty: none
+	Scripts   string  `yaml:"scripts"` // Directory of the scripts that recovery plans may run here. Only root may own or write it and its scripts.
 	Source    *Source `yaml:"source"`
 	Target    *Target `yaml:"target"`
 	Runner    *Runner `yaml:"runner"`
@@ -29,145 +32,138 @@ type Config struct {
 
 // Log says what is logged and how.
 type Log struct {
-	Level  string `yaml:"level"`  // debug, info, warn, error
-	Format string `yaml:"format"` // text, json
+	Level  string `yaml:"level"`  // `debug`, `info`, `warn` or `error`.
+	Format string `yaml:"format"` // `text` or `json`. The log goes to standard error.
 }
 
 // Metrics says where Prometheus metrics, health and profiles are served.
 type Metrics struct {
-	Listen string `yaml:"listen"` // "unix:/PATH", "HOST:PORT" or "off"
+	Listen string `yaml:"listen"` // Where metrics are served: `unix:/PATH`, HOST:PORT or `off`.
 }
 
 // Source makes the daemon protect disks of its host.
 type Source struct {
-	Targets []string `yaml:"targets"` // HOST:PORT of master targets; any one that answers is enough
+	Targets []string `yaml:"targets"` // HOST:PORT of secondary nodes, of which one must be reachable, or relay/NAME@HOST:PORT of a relay.
 	Groups  []Group  `yaml:"groups"`
 }
 
 // Group is a protection group.
 type Group struct {
-	Name       string     `yaml:"name"`
-	Journal    Journal    `yaml:"journal"`
-	Redundancy Redundancy `yaml:"redundancy"`
-	Memory     Size       `yaml:"memory"` // bound on writes held in memory until they are applied
-	NBD        NBD        `yaml:"nbd"`
-	Verify     Verify     `yaml:"verify"`
-	Link       Link       `yaml:"link"`
-	Disks      []Disk     `yaml:"disks"`
-	Hooks      Hooks      `yaml:"hooks"`
-	// BookmarkEvery is the time between two bookmarks that nobody asks for; 0: none.
-	BookmarkEvery Duration `yaml:"bookmark_every"`
-	// Lease is after how long without the secondary the disks take no writes; 0: they do.
-	Lease Duration `yaml:"lease"`
-	// SafeAt says who must have a write before the journal lets it go: "secondary" or "relay".
-	SafeAt      string   `yaml:"safe_at"`
-	RelayCopies int      `yaml:"relay_copies"` // relays that get each write
-	RelayWait   Duration `yaml:"relay_wait"`   // for a silent relay that alone has writes
-	// Labels are what site policies choose the group by.
-	Labels map[string]string `yaml:"labels"`
+	Name          string            `yaml:"name"` // Name of the group, unique at the secondary site. `admin` and `metrics` are reserved.
+	Journal       Journal           `yaml:"journal"`
+	Redundancy    Redundancy        `yaml:"redundancy"`
+	Memory        Size              `yaml:"memory"` // Memory for writes that are not yet in the images, 16MiB to 1TiB.
+	NBD           NBD               `yaml:"nbd"`
+	Verify        Verify            `yaml:"verify"`
+	Link          Link              `yaml:"link"`
+	Disks         []Disk            `yaml:"disks"`
+	Hooks         Hooks             `yaml:"hooks"`
+	BookmarkEvery Duration          `yaml:"bookmark_every"` // Interval of automatic bookmarks, named auto-YYYYMMDDThhmmssZ, 1m to 168h.
+	Lease         Duration          `yaml:"lease"`          // How long the disks accept writes without contact with the secondary site, 15s to 24h.
+	SafeAt        string            `yaml:"safe_at"`        // Where a write must be stored before it leaves a journal that is not full: `secondary` or `relay`.
+	RelayCopies   int               `yaml:"relay_copies"`   // Number of relays that receive each write, 1 or 2. `safe_at: relay` waits for all of them.
+	RelayWait     Duration          `yaml:"relay_wait"`     // Wait for an unreachable relay that holds the only copy of writes, 1s to 8760h. Then they become a gap.
+	Labels        map[string]string `yaml:"labels"`         // Up to 32 labels, such as `{tier: gold}`. Site policies select groups by their labels.
 	// Said are those of GroupKeys that the file names, with their values: no site policy changes them.
 	Said map[string]string `yaml:"-"`
 }
 
 // Hooks says what brings a group's applications to rest for a bookmark.
 type Hooks struct {
-	Mounts  []string `yaml:"mounts"`  // mount points on this host of file systems on the group's disks
-	Scripts string   `yaml:"scripts"` // folder; empty: none
-	Time    Duration `yaml:"time"`    // limit of each script and each mount point
-	Hold    Duration `yaml:"hold"`    // from the first step on; everything is thawed at its end
+	Mounts  []string `yaml:"mounts"`  // Mount points to freeze for bookmarks and planned failovers. Not /, nor one that holds the daemon's files.
+	Scripts string   `yaml:"scripts"` // Directory of the scripts that quiesce applications.
+	Time    Duration `yaml:"time"`    // Time limit for each script and each mount point, 1s to 10m.
+	Hold    Duration `yaml:"hold"`    // Time after the start of a freeze at which everything is thawed, even if a hook hangs; `time` to 1h.
 }
 
 // Journal says where a group's journal lies and what happens when it is full.
 type Journal struct {
-	Dir     string `yaml:"dir"`
-	Max     Size   `yaml:"max"`     // bound on the segment files
-	Segment Size   `yaml:"segment"` // size of one segment file
-	// Preallocate reserves Max on disk when the daemon starts for the first time.
-	Preallocate bool `yaml:"preallocate"`
+	Dir         string `yaml:"dir"`         // Directory of the journal. Every write goes here first, so use a fast, dedicated disk.
+	Max         Size   `yaml:"max"`         // Size limit, at least four segments. It determines how far replication can fall behind.
+	Segment     Size   `yaml:"segment"`     // Size of one journal file, 1MiB to 1GiB. It is fixed when the journal is created.
+	Preallocate bool   `yaml:"preallocate"` // Reserve `max` bytes at the first start, so that no write waits for a new file or finds the disk full.
 
-	OnFull   string   `yaml:"on_full"`   // block
-	FullWait Duration `yaml:"full_wait"` // how long a write waits for room before it fails
+	OnFull   string   `yaml:"on_full"`   // What happens when the journal is full of unreplicated writes: `track` or `block`.
+	FullWait Duration `yaml:"full_wait"` // With `block`: how long a write waits for free space, 0s to 1h.
 }
 
 // Redundancy is the Reed-Solomon policy that the group asks for at its first
 // contact: any Parity nodes of the secondary may be lost.
 type Redundancy struct {
-	Data   int `yaml:"data"`
-	Parity int `yaml:"parity"`
+	Data   int `yaml:"data"`   // Number of data shards in a segment, 1 to 16.
+	Parity int `yaml:"parity"` // Number of parity shards, 1 to 8. The data stays readable if this many nodes fail.
 }
 
 // NBD is the group's NBD service beside its unix socket.
 type NBD struct {
-	Listen  string   `yaml:"listen"`  // HOST:PORT, of the loopback unless there are Clients; empty: the unix socket only
-	Clients []string `yaml:"clients"` // names in client certificates; not empty: TLS only
-	// ReadMemory bounds the buffers of slow reads of all the group's clients, also of those on the unix socket.
-	ReadMemory Size `yaml:"read_memory"`
+	Listen     string   `yaml:"listen"`      // HOST:PORT at which the disks are also served over TCP. Each group needs its own port.
+	Clients    []string `yaml:"clients"`     // Names of the certificates that may use the disks over TCP. They must have the role `client`.
+	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. Further reads are served in pieces.
 }
 
 // Verify says how often and how fast a group's disks are compared with the
 // secondary.
 type Verify struct {
-	Every Duration `yaml:"every"` // the period of background verification; 0: none
-	Rate  Size     `yaml:"rate"`  // bytes a second that are read at most
+	Every Duration `yaml:"every"` // Interval of verification, 1m to 8760h. With 0s it runs only on request, or after a crash or an outside write.
+	Rate  Size     `yaml:"rate"`  // Bytes per second that a verification or resynchronisation may read on the host, 1MiB to 16GiB.
 }
 
 // Disk is one protected disk.
 type Disk struct {
-	Name string `yaml:"name"` // also the NBD export's name
-	Path string `yaml:"path"` // image file or block device
-	// Format is "raw", or empty: raw, unless the content begins like another format.
-	Format string `yaml:"format"`
+	Name   string `yaml:"name"`   // Name of the disk and of its NBD export, unique in the group.
+	Path   string `yaml:"path"`   // Raw image file or block device. No other program may use it.
+	Format string `yaml:"format"` // `raw` accepts a disk whose content starts like a qcow2 file or another image format.
 }
 
 // Target makes the daemon a master target.
 type Target struct {
-	Bootstrap    []Node   `yaml:"bootstrap"`     // all nodes of a new cluster; the same list on each
-	Join         []string `yaml:"join"`          // HOST:PORT of members of the cluster that invited this node; instead of Bootstrap
-	Domain       string   `yaml:"domain"`        // what fails together with this node; may be empty
-	OwnerTimeout Duration `yaml:"owner_timeout"` // a silent owner is replaced after it
-	Cache        Size     `yaml:"cache"`         // bound on the memory for shards and index
-	Retention    string   `yaml:"retention"`     // policy of groups for which nobody chose one, such as every=15m,1s=1d
-	Hydrate      string   `yaml:"hydrate"`       // which exported points are copied to the exporting node: none, failover, all
-	HydrateRate  Size     `yaml:"hydrate_rate"`  // bytes a second of each copy
-	Quota        Size     `yaml:"quota"`         // bytes that one source may have at the secondary; 0: no bound
+	Bootstrap    []Node   `yaml:"bootstrap"`
+	Join         []string `yaml:"join"`          // HOST:PORT of existing nodes, of which one must be reachable. Use it instead of `bootstrap`.
+	Domain       string   `yaml:"domain"`        // Failure domain of this node, such as the name of its rack.
+	OwnerTimeout Duration `yaml:"owner_timeout"` // Time after which another node takes over from an unreachable owner, 500ms to 5m.
+	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Ten sixteenths hold disk blocks, four the index, two shard metadata.
+	Retention    string   `yaml:"retention"`     // Retention policy of groups that have none of their own. Set the same value on all nodes.
+	Hydrate      string   `yaml:"hydrate"`       // Which exports are copied to this node in the background: `none`, `failover` or `all`.
+	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each such copy, 1MiB to 1TiB.
+	Quota        Size     `yaml:"quota"`         // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
 	Scrub        Scrub    `yaml:"scrub"`
 	Repair       Repair   `yaml:"repair"`
-	CompareRate  Size     `yaml:"compare_rate"` // bytes a second that are read at most to be compared with sources
+	CompareRate  Size     `yaml:"compare_rate"` // Bytes per second that all comparisons with hosts may read on this node, 1MiB to 16GiB.
 	Checks       Checks   `yaml:"checks"`
 }
 
 // Checks says how this node checks recovery points.
 type Checks struct {
-	Scripts  string      `yaml:"scripts"` // folder; empty: this node checks nothing
-	Time     Duration    `yaml:"time"`    // limit of a script
+	Scripts  string      `yaml:"scripts"` // Directory of the check scripts. The built-in e2fsck and boot checks do not need it.
+	Time     Duration    `yaml:"time"`    // Time limit for a script, 1s to 24h.
 	Schedule []Scheduled `yaml:"schedule"`
 }
 
 // Scheduled is a check that nobody asks for.
 type Scheduled struct {
-	Group  string   `yaml:"group"`
-	Script string   `yaml:"script"` // name
-	At     string   `yaml:"at"`     // latest or latest-app
-	Every  Duration `yaml:"every"`
-	Hash   bool     `yaml:"hash"` // read all of the disks
+	Group  string   `yaml:"group"`  // Group that this node checks on a schedule.
+	Script string   `yaml:"script"` // Name of a check script, or `boot` to boot the group's VM.
+	At     string   `yaml:"at"`     // Recovery point to check: `latest`, or `latest-app` for the newest application-consistent one.
+	Every  Duration `yaml:"every"`  // The check runs at each multiple of this interval, 1m to 8760h.
+	Hash   bool     `yaml:"hash"`   // Read the whole disks and record their hash in the receipt.
 }
 
 // Scrub says how often and how fast a master target reads all that it stores.
 type Scrub struct {
-	Rate  Size     `yaml:"rate"`  // bytes a second at most; 0: never
-	Every Duration `yaml:"every"` // from the beginning of a pass to that of the next
+	Rate  Size     `yaml:"rate"`  // Bytes per second that a scrub may read, 64KiB to 16GiB. 0 turns scrubbing off.
+	Every Duration `yaml:"every"` // Time from the start of one scrub to the start of the next, 1m to 8760h.
 }
 
 // Repair says how fast a master target rebuilds shards.
 type Repair struct {
-	Rate Size     `yaml:"rate"` // bytes a second at most
-	Lag  Duration `yaml:"lag"`  // how long a delta may wait for its commit before repair gives way
+	Rate Size     `yaml:"rate"` // Bytes per second that this node may rebuild, and may read for other nodes' repairs, 1MiB to 16GiB.
+	Lag  Duration `yaml:"lag"`  // Repair slows down when new writes wait longer than this for their commit on any node, 10ms to 1m.
 }
 
 // Node is a master target in the bootstrap list.
 type Node struct {
-	Name    redoubt.NodeID `yaml:"name"`
-	Address string         `yaml:"address"`
+	Name    redoubt.NodeID `yaml:"name"`    // Name of one of the nodes that create the cluster.
+	Address string         `yaml:"address"` // That node's `advertise` address. It is also used to find the node while there is no leader.
 }
 
 // AdminSocket returns the path of the local admin socket.

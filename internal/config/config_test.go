@@ -116,7 +116,7 @@ func TestFaults(t *testing.T) {
 		{"small size", edit("name: db", "name: db\n      memory: 0"), `7:15: source.groups[0].memory: 0B is out of range (16MiB to 1TiB)`},
 		{"bare duration", edit("name: db", "name: db\n      journal: {full_wait: 30}"), `source.groups[0].journal.full_wait: "30" is not valid (a duration is`},
 		{"not a number", edit("name: db", "name: db\n      redundancy: {data: two}"), `source.groups[0].redundancy.data: "two" is not valid (a whole decimal number)`},
-		{"hooks on the root", edit("name: db", "name: db\n      hooks: {mounts: [/srv, /]}"), `source.groups[0].hooks.mounts[1]: the file system that holds / is never frozen`},
+		{"hooks on the root", edit("name: db", "name: db\n      hooks: {mounts: [/srv, /]}"), `source.groups[0].hooks.mounts[1]: the root file system cannot be frozen`},
 		{"hooks relative", edit("name: db", "name: db\n      hooks: {scripts: hooks}"), `source.groups[0].hooks.scripts: "hooks" is relative`},
 		{"hooks held too short", edit("name: db", "name: db\n      hooks: {time: 2m}"), `source.groups[0].hooks.hold: 1m0s is out of range (2m0s to 1h0m0s)`},
 		{"lease too short", edit("name: db", "name: db\n      lease: 5s"), `source.groups[0].lease: 5s is out of range`},
@@ -124,15 +124,15 @@ func TestFaults(t *testing.T) {
 		{"check without scripts", targets("  bootstrap: [{name: t1, address: \"t1:7700\"}]\n  checks: {schedule: [{group: db, script: e2fsck}]}\n"), `target.checks.scripts: is missing`},
 		{"check of a path", targets("  bootstrap: [{name: t1, address: \"t1:7700\"}]\n  checks: {scripts: /c, schedule: [{group: db, script: ../x}]}\n"), `target.checks.schedule[0].script: "../x" is not valid`},
 		{"no parity", edit("name: db", "name: db\n      redundancy: {parity: 0}"), `source.groups[0].redundancy.parity: 0 is out of range`},
-		{"list for a value", edit("name: host1", "name: [host1]"), `1:7: name: needs a single value, has a list`},
-		{"value for a list", edit("[t1:7700, t2:7700]", "t1:7700"), `4:12: source.targets: needs a list, has a single value`},
-		{"nothing", edit("name: db", "name: db\n      journal:"), `source.groups[0].journal: needs keys below it, has nothing`},
-		{"anchor", edit("name: host1", "name: &x host1"), `name: needs a single value, has an anchor or alias`},
+		{"list for a value", edit("name: host1", "name: [host1]"), `1:7: name: expected a single value, found a list`},
+		{"value for a list", edit("[t1:7700, t2:7700]", "t1:7700"), `4:12: source.targets: expected a list, found a single value`},
+		{"nothing", edit("name: db", "name: db\n      journal:"), `source.groups[0].journal: expected nested keys, found nothing`},
+		{"anchor", edit("name: host1", "name: &x host1"), `name: expected a single value, found an anchor or alias`},
 		{"no name", edit("name: host1\n", ""), `name: is missing`},
 		{"bad name", edit("name: host1", "name: a/b"), `1:7: name: "a/b" is not valid`},
 		{"no port", edit("t2:7700", "t2"), `4:22: source.targets[1]: "t2" is not HOST:PORT`},
 		{"relative", edit("/srv/root.img", "root.img"), `source.groups[0].disks[0].path: "root.img" is relative`},
-		{"another format", edit("path: /dev/sdb", "path: /dev/sdb, format: qcow2"), `source.groups[0].disks[1].format: "qcow2" is not served`},
+		{"another format", edit("path: /dev/sdb", "path: /dev/sdb, format: qcow2"), `source.groups[0].disks[1].format: "qcow2" is not supported`},
 		{"same path", edit("/dev/sdb", "/srv/./root.img"), `source.groups[0].disks[1].path: "/srv/root.img" is used twice (first at source.groups[0].disks[0].path)`},
 		{"same disk", edit(`"007"`, "root"), `source.groups[0].disks[1].name: "root" is used twice`},
 		{"reserved name", edit("name: db", "name: admin"), `6:13: source.groups[0].name: "admin" is the name of one of the daemon's own sockets`},
@@ -140,21 +140,21 @@ func TestFaults(t *testing.T) {
 		{"tiny journal", edit("name: db", "name: db\n      journal: {max: 128MiB}"), `7:22: source.groups[0].journal.max: 128MiB holds fewer than four segments of 64MiB`},
 		{"on_full", edit("name: db", "name: db\n      journal: {on_full: drop}"), `"drop" is not valid (one of track, block)`},
 		{"bool", edit("name: db", "name: db\n      journal: {preallocate: yes}"), `journal.preallocate: "yes" is not valid`},
-		{"nbd", edit("name: db", "name: db\n      nbd: {listen: \"0.0.0.0:10809\"}"), `nbd.listen: "0.0.0.0:10809" is no loopback address`},
+		{"nbd", edit("name: db", "name: db\n      nbd: {listen: \"0.0.0.0:10809\"}"), `nbd.listen: "0.0.0.0:10809" is not a loopback address`},
 		{"nbd client", edit("name: db", "name: db\n      nbd: {listen: \"0.0.0.0:10809\", clients: [vm1, a/b]}"), `nbd.clients[1]: "a/b" is not valid`},
 		{"nbd read memory", edit("name: db", "name: db\n      nbd: {read_memory: 1KiB}"), `nbd.read_memory: 1KiB is out of range (1MiB to 1TiB)`},
 		{"nbd client twice", edit("name: db", "name: db\n      nbd: {listen: \"0.0.0.0:10809\", clients: [vm1, vm1]}"), `nbd.clients[1]: "vm1" is used twice`},
 		{"nbd clients alone", edit("name: db", "name: db\n      nbd: {clients: [vm1]}"), `nbd.listen: is missing`},
 		{"nbd port", edit("name: db", "name: db\n      nbd: {listen: \"0.0.0.0\", clients: [vm1]}"), `nbd.listen: "0.0.0.0" is not HOST:PORT`},
 		{"level", edit("name: host1", "name: host1\nlog: {level: loud}"), `2:14: log.level: "loud" is not valid (one of debug, info, warn, error)`},
-		{"long socket", edit("name: host1", "name: host1\nrun_dir: /"+strings.Repeat("r", 100)), `2:10: run_dir: the socket /rrr`},
+		{"long socket", edit("name: host1", "name: host1\nrun_dir: /"+strings.Repeat("r", 100)), `2:10: run_dir: the socket path /rrr`},
 		{"advertise", edit("name: host1", "name: host1\nadvertise: 0.0.0.0:7700"), `2:12: advertise: "0.0.0.0:7700" names no host`},
-		{"no role", "name: host1\n", `1:1: neither source nor target is given`},
+		{"no role", "name: host1\n", `1:1: the configuration has no role`},
 		{"empty", "# nothing\n", `the file is empty`},
-		{"two documents", sourceYAML + "---\nname: x\n", `a second document`},
-		{"a list", "- a\n", `needs keys below it, has a list`},
+		{"two documents", sourceYAML + "---\nname: x\n", `a second YAML document`},
+		{"a list", "- a\n", `expected nested keys, found a list`},
 		{"no bootstrap", targets("  cache: 64MiB\n"), `3:3: target.bootstrap: is missing`},
-		{"bootstrap and join", targets("  join: [\"t2:7700\"]\n  bootstrap: [{name: t1, address: \"t1:7700\"}]\n"), `3:9: target.join: is given, and target.bootstrap too`},
+		{"bootstrap and join", targets("  join: [\"t2:7700\"]\n  bootstrap: [{name: t1, address: \"t1:7700\"}]\n"), `3:9: target.join: cannot be combined with target.bootstrap`},
 		{"join", targets("  join: [t2]\n"), `3:10: target.join[0]: "t2" is not HOST:PORT`},
 		{"domain", targets("  domain: a/b\n  join: [\"t2:7700\"]\n"), `3:11: target.domain: "a/b" is not valid`},
 		{"not itself", targets("  bootstrap: [{name: t2, address: \"t2:7700\"}]\n"), `3:14: target.bootstrap: does not list this node, "t1"`},
@@ -240,39 +240,4 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 	})
-}
-
-// Every key has a line in the reference.
-func TestEveryKeyIsDocumented(t *testing.T) {
-	doc, err := os.ReadFile("../../docs/reference/configuration.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var walk func(t reflect.Type, key string) []string
-	walk = func(ty reflect.Type, key string) []string {
-		switch ty.Kind() {
-		case reflect.Pointer:
-			return walk(ty.Elem(), key)
-		case reflect.Slice:
-			return walk(ty.Elem(), key+"[]")
-		case reflect.Struct:
-			var out []string
-			for i := range ty.NumField() {
-				if name := ty.Field(i).Tag.Get("yaml"); name != "-" {
-					out = append(out, walk(ty.Field(i).Type, join(key, name))...)
-				}
-			}
-			return out
-		}
-		return []string{key}
-	}
-	keys := walk(reflect.TypeFor[Config](), "")
-	if len(keys) < 25 {
-		t.Fatalf("found only %v", keys)
-	}
-	for _, k := range keys {
-		if !strings.Contains(string(doc), "| `"+k+"` |") {
-			t.Errorf("docs/reference/configuration.md has no line for %s", k)
-		}
-	}
 }

@@ -16,26 +16,26 @@ const DefaultSession = Duration(2 * time.Hour)
 
 // Console makes a master target serve the web console.
 type Console struct {
-	Listen      string   `yaml:"listen"`      // HOST:PORT
-	URL         string   `yaml:"url"`         // the one address under which browsers reach it
-	Certificate string   `yaml:"certificate"` // PEM file; empty: the node's own
-	Key         string   `yaml:"key"`         // PEM file
-	Session     Duration `yaml:"session"`     // from the sign-in to its end
-	Roaming     bool     `yaml:"roaming"`     // a session is not bound to the browser's IP address
+	Listen      string   `yaml:"listen"`      // HOST:PORT of the console. It serves HTTPS, except on a loopback address without `certificate`.
+	URL         string   `yaml:"url"`         // URL that browsers open, without a path. The default follows `listen`, or `advertise` for 0.0.0.0.
+	Certificate string   `yaml:"certificate"` // PEM file with the certificate chain, reloaded when it changes. If unset, the node's own is used.
+	Key         string   `yaml:"key"`         // PEM file with the key of `certificate`.
+	Session     Duration `yaml:"session"`     // Time after sign-in at which a session expires, 1m to 24h.
+	Roaming     bool     `yaml:"roaming"`     // Keep a session valid when the browser's IP address changes.
 	OIDC        *OIDC    `yaml:"oidc"`
 }
 
 // OIDC names an OpenID Connect provider, and which of its groups have which role.
 type OIDC struct {
-	Issuer           string   `yaml:"issuer"`
-	ClientID         string   `yaml:"client_id"`
-	ClientSecretFile string   `yaml:"client_secret_file"` // empty: a public client
-	Scopes           []string `yaml:"scopes"`             // beside openid, profile and email
-	NameClaim        string   `yaml:"name_claim"`
-	GroupsClaim      string   `yaml:"groups_claim"`
-	Operators        []string `yaml:"operators"`
-	Keepers          []string `yaml:"keepers"`
-	Viewers          []string `yaml:"viewers"`
+	Issuer           string   `yaml:"issuer"`             // URL of the OpenID Connect provider.
+	ClientID         string   `yaml:"client_id"`          // The console's client ID at the provider.
+	ClientSecretFile string   `yaml:"client_secret_file"` // File with the client secret, read at each sign-in. Leave it out for a public client.
+	Scopes           []string `yaml:"scopes"`             // Scopes to request in addition to openid, profile and email.
+	NameClaim        string   `yaml:"name_claim"`         // Claim with the user name under which actions are recorded.
+	GroupsClaim      string   `yaml:"groups_claim"`       // Claim that lists a user's groups. Use dots for nested claims: realm_access.roles.
+	Operators        []string `yaml:"operators"`          // Provider groups whose members get the role `operator`.
+	Keepers          []string `yaml:"keepers"`            // Provider groups whose members get the role `keeper`, unless they are operators.
+	Viewers          []string `yaml:"viewers"`            // Provider groups whose members get the role `viewer`, unless they have another role.
 }
 
 func (c *Console) preset() { c.Session = DefaultSession }
@@ -82,7 +82,7 @@ func ParseOrigin(s string) (*url.URL, error) {
 	u, err := url.Parse(strings.ToLower(s))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
 		!strings.EqualFold(strings.TrimSuffix(s, "/"), u.Scheme+"://"+u.Host) {
-		return nil, fmt.Errorf("not https://HOST[:PORT]: %w", redoubt.ErrInvalid)
+		return nil, fmt.Errorf("the URL is not of the form https://HOST[:PORT]: %w", redoubt.ErrInvalid)
 	}
 	usual := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]
 	return &url.URL{Scheme: u.Scheme, Host: strings.TrimSuffix(u.Host, usual)}, nil
@@ -96,18 +96,18 @@ func private(u *url.URL) bool {
 func (k *checker) console(cfg *Config) {
 	c := cfg.Console
 	if cfg.Target == nil {
-		k.add("console", "is given, and this node is no master target", "the nodes of the secondary site serve the console")
+		k.Add("console", "needs a target section", "only secondary nodes can serve the console")
 	}
 	k.hostPort("console.listen", c.Listen, false)
 	if c.Listen == cfg.Listen || strings.HasSuffix(c.Listen, ":0") {
-		k.add("console.listen", "needs a fixed port of its own", "such as 0.0.0.0:7443")
+		k.Add("console.listen", "needs a fixed port of its own", "such as 0.0.0.0:7443")
 	}
 	switch u, err := ParseOrigin(c.URL); {
 	case c.URL == "": // it follows from listen
 	case err != nil:
-		k.add("console.url", strconv.Quote(c.URL)+" is not https://HOST[:PORT]", "the console has a host or a port of its own, and no path")
+		k.Add("console.url", strconv.Quote(c.URL)+" is not https://HOST[:PORT]", "give the console its own host name or port; the URL cannot have a path")
 	case !private(u) || u.Scheme == "http" && c.TLS():
-		k.add("console.url", strconv.Quote(c.URL)+" is not https", "plain HTTP is for a loopback address without a certificate")
+		k.Add("console.url", strconv.Quote(c.URL)+" is not https", "plain HTTP is allowed only on a loopback address without a certificate")
 	}
 	if c.Certificate != "" || c.Key != "" {
 		k.path("console.certificate", c.Certificate)
@@ -121,15 +121,15 @@ func (k *checker) console(cfg *Config) {
 
 func (k *checker) oidc(o *OIDC) {
 	if u, err := url.Parse(o.Issuer); err != nil || !private(u) {
-		k.add("console.oidc.issuer", strconv.Quote(o.Issuer)+" is no https address", "as the provider's /.well-known/openid-configuration has it")
+		k.Add("console.oidc.issuer", strconv.Quote(o.Issuer)+" is not an https URL", "use the issuer from the provider's /.well-known/openid-configuration")
 	}
 	if o.ClientID == "" {
-		k.add("console.oidc.client_id", "is missing", "register the console at the provider: docs/guides/console.md")
+		k.Add("console.oidc.client_id", "is missing", "register the console with the provider; see docs/guides/console.md")
 	}
 	if o.ClientSecretFile != "" {
 		k.path("console.oidc.client_secret_file", o.ClientSecretFile)
 	}
 	if len(o.Operators)+len(o.Keepers)+len(o.Viewers) == 0 {
-		k.add("console.oidc", "gives no group a role", "list groups of the provider under operators, keepers or viewers")
+		k.Add("console.oidc", "does not assign a role to any group", "list groups of the provider under operators, keepers or viewers")
 	}
 }

@@ -15,11 +15,11 @@ func TestConsole(t *testing.T) {
 		`session: 1h`:                                        "console.listen: is missing",
 		`listen: "0.0.0.0:7700"`:                             "port of its own",
 		`listen: ":7443", url: "http://t1:7443"`:             "is not https",
-		`listen: ":7443", url: "https://t1/redoubt"`:         "no path",
+		`listen: ":7443", url: "https://t1/redoubt"`:         "cannot have a path",
 		`listen: ":7443", certificate: /c`:                   "console.key: is missing",
 		`listen: ":7443", session: 7d`:                       "out of range",
-		`listen: ":7443", oidc: {issuer: "http://id.test"}`:  "no https address",
-		`listen: ":7443", oidc: {issuer: "https://id.test"}`: "gives no group a role",
+		`listen: ":7443", oidc: {issuer: "http://id.test"}`:  "not an https URL",
+		`listen: ":7443", oidc: {issuer: "https://id.test"}`: "does not assign a role to any group",
 	} {
 		c, err := Parse([]byte("name: t1\ntarget: {join: [\"t2:7700\"]}\nconsole: {" + section + "}\n"))
 		got := fmt.Sprint(err)

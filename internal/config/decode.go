@@ -39,7 +39,7 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 	}
 	defer func() { d.faults = blameSpaces(b, d.faults, d.usable) }()
 	if tk := tooDeep(b); tk != nil {
-		f := Fault{Message: "values are nested too deeply", Hint: "what belongs here has a few levels, and no anchors or tags"}
+		f := Fault{Message: "values are nested too deeply", Hint: "a valid file has only a few levels, and no YAML anchors or tags"}
 		if tk.Position != nil {
 			f.Line, f.Column = tk.Position.Line, tk.Position.Column
 		}
@@ -66,7 +66,7 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 			continue
 		}
 		if body != nil {
-			d.faultAt(doc.Body, "", "a second document", "one file, one document")
+			d.faultAt(doc.Body, "", "the file has a second YAML document", "a file can hold only one document")
 			return
 		}
 		body = doc.Body
@@ -131,7 +131,7 @@ func setScalar(v reflect.Value, s string) error {
 		}
 		return nil
 	}
-	panic("config: no way to read a " + v.Type().String()) // a field's type that nobody taught us
+	panic("config: cannot decode type " + v.Type().String()) // a field's type that nobody taught us
 }
 
 func number(err error) error {
@@ -149,7 +149,7 @@ func (d *decoder) pairs(n ast.Node, key string) []*ast.MappingValueNode {
 	case *ast.MappingValueNode:
 		return []*ast.MappingValueNode{m}
 	}
-	d.faultAt(n, key, "needs keys below it, has "+describe(n), "")
+	d.faultAt(n, key, "expected nested keys, found "+describe(n), "")
 	return nil
 }
 
@@ -190,7 +190,7 @@ func (d *decoder) mapping(n ast.Node, key string, v reflect.Value) {
 func (d *decoder) sequence(n ast.Node, key string, v reflect.Value) {
 	s, ok := n.(*ast.SequenceNode)
 	if !ok {
-		d.faultAt(n, key, "needs a list, has "+describe(n), "write [a, b] or lines that begin with -")
+		d.faultAt(n, key, "expected a list, found "+describe(n), "write [a, b] or lines that begin with -")
 		return
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(s.Values), len(s.Values)))
@@ -211,11 +211,11 @@ func (d *decoder) scalar(n ast.Node, key string, set func(string) error) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		text = n.GetToken().Value
 	default:
-		d.faultAt(n, key, "needs a single value, has "+describe(n), "")
+		d.faultAt(n, key, "expected a single value, found "+describe(n), "")
 		return
 	}
 	if d.broken && strings.ContainsRune(text, utf8.RuneError) {
-		d.faultAt(n, key, "has letters that are not UTF-8", "save the file as UTF-8; if it is Windows text, iconv -f CP1252 -t UTF-8 does it")
+		d.faultAt(n, key, "has characters that are not UTF-8", "save the file as UTF-8; to convert Windows text, use iconv -f CP1252 -t UTF-8")
 		return
 	}
 	if err := set(text); err != nil {
@@ -252,7 +252,7 @@ func (d *decoder) nearest(key string) position {
 }
 
 func (d *decoder) syntax(err error) {
-	f := Fault{Message: err.Error(), Hint: "indent with spaces, two a level"}
+	f := Fault{Message: err.Error(), Hint: "indent with two spaces per level"}
 	var ye yamlError
 	if errors.As(err, &ye) {
 		f.Message = ye.GetMessage()

@@ -15,8 +15,8 @@ const DefaultPath = "/etc/redoubt/redoubtd.yaml"
 const DefaultPort = "7700"
 
 // preset fills a value before the file is read over it, so that an explicit
-// zero is a zero and is judged as one. Every default stands in this file and in
-// docs/reference/configuration.md.
+// zero is a zero and is judged as one. docs/reference/configuration.md is generated
+// from these defaults.
 func (c *Config) preset() {
 	c.DataDir = "/var/lib/redoubt"
 	c.RunDir = "/run/redoubt"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -37,6 +38,29 @@ func (f Fault) String() string {
 // an error it wraps redoubt.ErrInvalid.
 type Faults []Fault
 
+// Add appends a fault without a position.
+func (fs *Faults) Add(key, message, hint string) {
+	*fs = append(*fs, Fault{Key: key, Message: message, Hint: hint})
+}
+
+// CheckName adds a fault unless s is a valid name. what is the kind of thing that s names.
+func (fs *Faults) CheckName(key, what, s string) {
+	if s == "" {
+		fs.Add(key, "is missing", "")
+	} else if err := redoubt.ValidName(what, s); err != nil {
+		fs.Add(key, strconv.Quote(s)+" is not valid", redoubt.Hint(err))
+	}
+}
+
+// CheckUnique records in seen that key has the value, and adds a fault if another key has it too.
+func (fs *Faults) CheckUnique(seen map[string]string, value, key string) {
+	if first, ok := seen[value]; ok && value != "" {
+		fs.Add(key, strconv.Quote(value)+" is used twice", "first at "+first)
+		return
+	}
+	seen[value] = key
+}
+
 // Error returns one fault a line.
 func (fs Faults) Error() string {
 	lines := make([]string, len(fs))
@@ -46,7 +70,7 @@ func (fs Faults) Error() string {
 	if len(lines) == 1 {
 		return lines[0]
 	}
-	return fmt.Sprintf("%d faults\n  %s", len(fs), strings.Join(lines, "\n  "))
+	return fmt.Sprintf("%d problems\n  %s", len(fs), strings.Join(lines, "\n  "))
 }
 
 // Unwrap returns redoubt.ErrInvalid.

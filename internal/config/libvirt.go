@@ -8,10 +8,10 @@ import (
 // Libvirt says how the daemon deals with the virtual machines of its host. Its zero value
 // suits libvirt as distributions install it.
 type Libvirt struct {
-	Socket   string   `yaml:"socket"` // empty: that of libvirtd or virtqemud, at its usual place
-	Group    string   `yaml:"group"`  // name or number of a group that QEMU runs in; empty: the distribution's
-	TPM      string   `yaml:"tpm_dir"`
-	Shutdown Duration `yaml:"shutdown_timeout"`
+	Socket   string   `yaml:"socket"`           // Unix socket of libvirt. If unset, the usual socket of libvirtd or virtqemud is used.
+	Group    string   `yaml:"group"`            // Unix group of QEMU, which may use the VMs' disk sockets. If unset: libvirt-qemu or qemu.
+	TPM      string   `yaml:"tpm_dir"`          // Directory in which libvirt keeps the state of emulated TPMs.
+	Shutdown Duration `yaml:"shutdown_timeout"` // Time a VM gets to shut down in a planned failover or failback, 1s to 9m; 0s means the default.
 }
 
 // TPMDir returns where libvirt keeps the state of emulated TPMs.
@@ -28,6 +28,6 @@ func (k *checker) libvirt(l Libvirt) {
 	}
 	k.path("libvirt.tpm_dir", l.TPMDir())
 	if t := l.ShutdownTimeout(); t < time.Second || t > 9*time.Minute {
-		k.add("libvirt.shutdown_timeout", "is not between 1s and 9m", "a planned failover waits ten minutes for its source: shut a slower guest down before")
+		k.Add("libvirt.shutdown_timeout", "is not between 1s and 9m", "a planned failover waits only ten minutes for the host; shut down a slower VM before the failover")
 	}
 }

@@ -15,21 +15,20 @@ import (
 
 // Link says how a group uses the link to the secondary site.
 type Link struct {
-	Limit     string `yaml:"limit"`      // see ParseLimit; empty: none
-	FirstCopy string `yaml:"first_copy"` // see ParseFirstCopy; empty: now
-	// CoalesceAfter is the lag from which overwritten blocks may be left out; 0: never.
-	CoalesceAfter Duration `yaml:"coalesce_after"`
+	Limit         string   `yaml:"limit"`          // Bandwidth limit per second, such as `10MiB` or `mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin`.
+	FirstCopy     string   `yaml:"first_copy"`     // When the first copy starts: `now`, a time such as `2027-01-09T22:00+01:00`, or after a `seed`.
+	CoalesceAfter Duration `yaml:"coalesce_after"` // Replication lag above which overwritten blocks may be skipped, leaving a gap; 1s to 8760h.
 }
 
 func (k *checker) link(key string, l Link) {
 	if _, err := parseLimit(l.Limit); err != nil {
-		k.add(key+".limit", err.Error(), limitHint)
+		k.Add(key+".limit", err.Error(), limitHint)
 	}
 	if l.CoalesceAfter != 0 {
 		k.duration(key+".coalesce_after", l.CoalesceAfter, Duration(time.Second), Duration(365*24*time.Hour))
 	}
 	if _, _, err := ParseFirstCopy(l.FirstCopy); err != nil {
-		k.add(key+".first_copy", strconv.Quote(l.FirstCopy)+" is not understood", redoubt.Hint(err))
+		k.Add(key+".first_copy", strconv.Quote(l.FirstCopy)+" is not valid", redoubt.Hint(err))
 	}
 }
 
@@ -43,12 +42,12 @@ func ParseFirstCopy(s string) (at time.Time, seed bool, err error) {
 			return at.UTC(), false, nil
 		}
 	}
-	return at, false, &redoubt.Error{Op: "parse first copy", Object: strconv.Quote(s), Err: redoubt.ErrInvalid,
-		Hint: "now, seed, or a time with its date and zone, such as 2027-01-09T22:00+01:00"}
+	return at, false, &redoubt.Error{Op: "parse the start of the first copy", Object: strconv.Quote(s), Err: redoubt.ErrInvalid,
+		Hint: "use now, seed, or a time with its date and zone, such as 2027-01-09T22:00+01:00"}
 }
 
 const (
-	limitHint  = `a limit is bytes a second, such as 10MiB, or rules such as "mon-fri 08:00-18:00 2MiB, sat-sun unlimited, 20MiB, Europe/Berlin"`
+	limitHint  = `a limit is bytes per second, such as 10MiB, or rules such as "mon-fri 08:00-18:00 2MiB, sat-sun unlimited, 20MiB, Europe/Berlin"`
 	leastLimit = 16 * KiB
 	maxRules   = 7 * 24
 	dayMinutes = 24 * 60
@@ -59,7 +58,7 @@ const (
 func ParseLimit(s string) (throttle.Schedule, error) {
 	out, err := parseLimit(s)
 	if err != nil {
-		return throttle.Schedule{}, &redoubt.Error{Op: "parse limit", Err: fmt.Errorf("%w: %w", err, redoubt.ErrInvalid), Hint: limitHint}
+		return throttle.Schedule{}, &redoubt.Error{Op: "parse the bandwidth limit", Err: fmt.Errorf("%w: %w", err, redoubt.ErrInvalid), Hint: limitHint}
 	}
 	return out, nil
 }
@@ -78,15 +77,15 @@ func parseLimit(s string) (out throttle.Schedule, err error) {
 			}
 			out.Zone = zone
 		case len(out.Rules) == maxRules:
-			return out, fmt.Errorf("more than %d rules", maxRules)
+			return out, fmt.Errorf("the limit has more than %d rules", maxRules)
 		case shadowed(r, out.Rules):
-			return out, fmt.Errorf("%q never holds: the rules before it take all its hours", part)
+			return out, fmt.Errorf("the rule %q never applies, because earlier rules cover all of its hours", part)
 		default:
 			out.Rules = append(out.Rules, r)
 		}
 	}
 	if s != "" && len(out.Rules) == 0 {
-		return out, fmt.Errorf("%q names no rate", s)
+		return out, fmt.Errorf("%q does not contain a rate", s)
 	}
 	return out, nil
 }
@@ -110,7 +109,7 @@ func parseRule(words []string) (r throttle.Rule, err error) {
 	}
 	if from, to, ok := strings.Cut(words[0], "-"); ok && len(words) > 1 {
 		if r.From, r.To = minuteOf(from), minuteOf(to); r.From < 0 || r.To < 0 || r.From == r.To || r.From == dayMinutes {
-			return r, fmt.Errorf("%s is neither days nor hours", words[0])
+			return r, fmt.Errorf("%s is not a range of days or hours", words[0])
 		}
 		words = words[1:]
 	}
@@ -121,9 +120,9 @@ func parseRule(words []string) (r throttle.Rule, err error) {
 	n, err := ParseSize(rate)
 	switch {
 	case err != nil:
-		return r, errors.New("no rate in KiB, MiB or GiB, and not the one time zone")
+		return r, errors.New("expected a rate in KiB, MiB or GiB, or a single time zone")
 	case n < leastLimit:
-		return r, fmt.Errorf("less than %s a second (to ship nothing, pause the group)", leastLimit)
+		return r, fmt.Errorf("the rate is below %s per second (to stop replication, pause the group)", leastLimit)
 	}
 	r.Rate = int64(n)
 	return r, nil

@@ -37,8 +37,8 @@ func TestLimitByHoursOfTheWeek(t *testing.T) {
 
 func TestLimitRefusals(t *testing.T) {
 	for limit, want := range map[string]string{
-		"0": "pause the group", "10MB": "no rate", "mon-fri": "no rate", "mon 8-25 1MiB": "8-25 is neither", "8-8 1MiB": "neither",
-		"mo-fr 1MiB": "neither", "1MiB, mon 2MiB": "never holds", "1MiB, Mars/Olympus": "time zone", "UTC": "names no rate", "1,5MiB": "less than",
+		"0": "pause the group", "10MB": "expected a rate", "mon-fri": "expected a rate", "mon 8-25 1MiB": "8-25 is not a range", "8-8 1MiB": "not a range",
+		"mo-fr 1MiB": "not a range", "1MiB, mon 2MiB": "never applies", "1MiB, Mars/Olympus": "time zone", "UTC": "does not contain a rate", "1,5MiB": "is below",
 	} {
 		if _, err := ParseLimit(limit); !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", limit, err, want)

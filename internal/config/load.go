@@ -17,11 +17,11 @@ const maxFile = 1 << 20
 // with its content is returned as Faults inside a *redoubt.Error.
 func Load(path string) (*Config, error) {
 	fail := func(err error, hint string) (*Config, error) {
-		return nil, &redoubt.Error{Op: "read config", Object: path, Err: err, Hint: hint}
+		return nil, &redoubt.Error{Op: "read the configuration", Object: path, Err: err, Hint: hint}
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fail(redoubt.ErrNotFound, "redoubtd --config FILE takes another one; examples are in packaging/examples")
+		return fail(redoubt.ErrNotFound, "use redoubtd --config FILE to read a different file; examples are in packaging/examples")
 	}
 	if err != nil {
 		return fail(err, "")
@@ -32,7 +32,7 @@ func Load(path string) (*Config, error) {
 	case err != nil:
 		return fail(err, "")
 	case len(b) > maxFile:
-		return fail(fmt.Errorf("larger than %s: %w", Size(maxFile), redoubt.ErrInvalid), "")
+		return fail(fmt.Errorf("the file is larger than %s: %w", Size(maxFile), redoubt.ErrInvalid), "")
 	}
 	c, err := Parse(b)
 	if err != nil {

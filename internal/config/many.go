@@ -21,7 +21,7 @@ func (fs Faults) limited() Faults {
 	if len(fs) <= maxFaults {
 		return fs
 	}
-	return append(fs[:maxFaults:maxFaults], Fault{Message: fmt.Sprintf("%d more faults are not listed", len(fs)-maxFaults), Hint: "fix these first"})
+	return append(fs[:maxFaults:maxFaults], Fault{Message: fmt.Sprintf("%d more problems are not listed", len(fs)-maxFaults), Hint: "fix the listed problems first"})
 }
 
 // tooManyKeys returns a fault if a block mapping has more than maxKeys keys.
@@ -42,7 +42,7 @@ func tooManyKeys(b []byte) *Fault {
 			at := tk.Prev.Position
 			closeBeyond(at.Column)
 			if keys[at.Column]++; keys[at.Column] > maxKeys {
-				return &Fault{Line: at.Line, Column: at.Column, Message: "too many keys", Hint: fmt.Sprintf("a mapping has at most %d", maxKeys)}
+				return &Fault{Line: at.Line, Column: at.Column, Message: "too many keys", Hint: fmt.Sprintf("a YAML mapping can have at most %d keys", maxKeys)}
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestFaultsAreLimited(t *testing.T) {
-	for keys, want := range map[int]string{150: "50 more faults are not listed", 7000: "too many keys"} {
+	for keys, want := range map[int]string{150: "50 more problems are not listed", 7000: "too many keys"} {
 		var text strings.Builder
 		for i := range keys {
 			fmt.Fprintf(&text, "k%d: 1\n", i)

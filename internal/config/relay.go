@@ -10,9 +10,9 @@ import (
 
 // Relay makes the daemon store and forward what the hosts of its site ship.
 type Relay struct {
-	Targets []string `yaml:"targets"` // HOST:PORT of master targets; any one that answers is enough
-	Room    Size     `yaml:"room"`    // bound on the spools of all groups; 0: the file system's
-	Limit   string   `yaml:"limit"`   // see ParseLimit; empty: none
+	Targets []string `yaml:"targets"` // HOST:PORT of secondary nodes, of which one must be reachable.
+	Room    Size     `yaml:"room"`    // Size limit of all spools in DATA_DIR/relay, at least 1MiB. If unset, they can fill the file system.
+	Limit   string   `yaml:"limit"`   // Bandwidth limit for all of the relay's hosts together, in the form of `link.limit`.
 }
 
 // RelayDir returns the folder of a relay's spools.
@@ -20,11 +20,11 @@ func (c *Config) RelayDir() string { return filepath.Join(c.DataDir, "relay") }
 
 func (k *checker) relay(r *Relay) {
 	if len(r.Targets) == 0 {
-		k.add("relay.targets", "is missing", "HOST:PORT of master targets")
+		k.Add("relay.targets", "is missing", "list the secondary nodes as HOST:PORT")
 	}
 	for i, addr := range r.Targets {
 		if key := fmt.Sprintf("relay.targets[%d]", i); strings.HasPrefix(addr, netmux.RelayPrefix) {
-			k.add(key, "names a relay", "a relay delivers to master targets only")
+			k.Add(key, "names a relay", "a relay can forward only to secondary nodes")
 		} else {
 			k.hostPort(key, addr, true)
 		}
@@ -33,6 +33,6 @@ func (k *checker) relay(r *Relay) {
 		k.size("relay.room", r.Room, MiB, 1<<20*GiB)
 	}
 	if _, err := parseLimit(r.Limit); err != nil {
-		k.add("relay.limit", err.Error(), limitHint)
+		k.Add("relay.limit", err.Error(), limitHint)
 	}
 }

@@ -4,15 +4,15 @@ import "fmt"
 
 // Runner makes the daemon start machines for a secondary site of which it is no node.
 type Runner struct {
-	Targets []string `yaml:"targets"` // HOST:PORT of master targets; any one that answers is enough
+	Targets []string `yaml:"targets"` // HOST:PORT of secondary nodes, of which one must be reachable.
 }
 
 func (k *checker) runner(c *Config) {
 	if c.Source != nil || c.Target != nil {
-		k.add("runner", "is given with another role", "a master target that has libvirt is a runner without it; a source needs a second daemon")
+		k.Add("runner", "cannot be combined with source or target", "a secondary node with libvirt is a runner without this section; on a protected host, run a second daemon")
 	}
 	if len(c.Runner.Targets) == 0 {
-		k.add("runner.targets", "is missing", "HOST:PORT of master targets")
+		k.Add("runner.targets", "is missing", "list the secondary nodes as HOST:PORT")
 	}
 	for i, addr := range c.Runner.Targets {
 		k.hostPort(fmt.Sprintf("runner.targets[%d]", i), addr, true)

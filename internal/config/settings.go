@@ -108,13 +108,13 @@ func CheckSettings(settings map[string]string) error {
 	k := &checker{}
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		if HostOnly(key) {
-			k.add(key, "only the host itself says this", "there: redoubt group set GROUP "+key+"=VALUE")
+			k.Add(key, "can be set only on the host", "on the host, run: redoubt group set GROUP "+key+"=VALUE")
 			continue
 		}
-		k.faults = append(k.faults, g.set(key, settings[key])...)
+		k.Faults = append(k.Faults, g.set(key, settings[key])...)
 	}
 	k.settings("", g)
-	return k.faults.below("").orNil()
+	return k.Faults.below("").orNil()
 }
 
 // CheckGroup returns what would be wrong with g as the only group of the source c.
@@ -125,7 +125,7 @@ func (c *Config) CheckGroup(g Group) error {
 	k := &checker{}
 	k.sockets(&alone)
 	k.source(&alone)
-	return k.faults.below("source.groups[0]").orNil()
+	return k.Faults.below("source.groups[0]").orNil()
 }
 
 // noteSaid fills Said of each group, from the keys that were seen in the file.

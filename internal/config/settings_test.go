@@ -29,7 +29,7 @@ func TestCheckSettings(t *testing.T) {
 		"name=other":         "name: unknown key",
 		"memory=8GB":         `memory: "8GB" is not valid`,
 		"lease=1s":           "lease: 1s is out of range",
-		"hooks.scripts=/tmp": "hooks.scripts: only the host itself says this",
+		"hooks.scripts=/tmp": "hooks.scripts: can be set only on the host",
 	} {
 		key, value, _ := strings.Cut(setting, "=")
 		err := CheckSettings(map[string]string{key: value})

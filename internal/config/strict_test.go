@@ -12,7 +12,7 @@ func TestBlocksOfLines(t *testing.T) {
 		t.Errorf("%+v, %v", v, err)
 	}
 	err := Decode([]byte("text: >\n  folded\n  lines\nm: 3\n"), &v, func() Faults { return Faults{{Key: "text", Message: "is wrong"}} })
-	if err == nil || err.Error() != "2 faults\n  1:7: text: is wrong\n  4:1: m: unknown key (did you mean n?)" {
+	if err == nil || err.Error() != "2 problems\n  1:7: text: is wrong\n  4:1: m: unknown key (did you mean n?)" {
 		t.Errorf("%v", err)
 	}
 }

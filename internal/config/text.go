@@ -18,7 +18,7 @@ var byteOrderMark = []byte("\ufeff")
 // that it is in an encoding of which nothing can be read.
 func text(b []byte) ([]byte, *Fault) {
 	if bytes.IndexByte(b, 0) >= 0 || bytes.HasPrefix(b, []byte{0xFF, 0xFE}) || bytes.HasPrefix(b, []byte{0xFE, 0xFF}) {
-		return nil, &Fault{Message: "the file is UTF-16 text", Hint: "save it as UTF-8; iconv -f UTF-16 -t UTF-8 does it"}
+		return nil, &Fault{Message: "the file is UTF-16 text", Hint: "convert it to UTF-8 with iconv -f UTF-16 -t UTF-8"}
 	}
 	return bytes.TrimPrefix(b, byteOrderMark), nil
 }
@@ -42,7 +42,7 @@ func blameSpaces(b []byte, faults Faults, understood bool) Faults {
 		r, _ := utf8.DecodeRuneInString(line[m[2]:])
 		odd[i+1] = Fault{
 			Line: i + 1, Column: 1 + utf8.RuneCountInString(line[:m[2]]),
-			Message: fmt.Sprintf("the space %U is not one that YAML knows", r), Hint: "type an ordinary space there",
+			Message: fmt.Sprintf("YAML does not accept the character %U as a space", r), Hint: "replace it with an ordinary space",
 		}
 		if !understood {
 			return Faults{odd[i+1]}
@@ -57,7 +57,7 @@ func blameSpaces(b []byte, faults Faults, understood bool) Faults {
 }
 
 // singleQuotes is what to do about a \ that stands for itself.
-const singleQuotes = `in single quotes a \ is a \`
+const singleQuotes = `use single quotes for a literal backslash`
 
 // badEscape returns the first escape in double quotes whose digits are none: the
 // YAML library takes them for a character.

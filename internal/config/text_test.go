@@ -31,19 +31,19 @@ func TestTextThatIsNotYAML(t *testing.T) {
 		return string(b)
 	}
 	for in, want := range map[string]string{
-		wide("\ufeffs: a\n", 0, 1):             "the file is UTF-16 text (save it as UTF-8; iconv -f UTF-16 -t UTF-8 does it)",
-		wide("\ufeffs: a\n", 1, 0):             "the file is UTF-16 text (save it as UTF-8; iconv -f UTF-16 -t UTF-8 does it)",
-		wide("s: a\n", 1, 0):                   "the file is UTF-16 text (save it as UTF-8; iconv -f UTF-16 -t UTF-8 does it)",
-		"s: a\nt: f\xfcr\n":                    "2:4: t: has letters that are not UTF-8 (save the file as UTF-8; if it is Windows text, iconv -f CP1252 -t UTF-8 does it)",
-		"s:\u00a0a\nt: b\n":                    "1:3: the space U+00A0 is not one that YAML knows (type an ordinary space there)",
-		"s: a\n\u00a0t: b\n":                   "2:1: the space U+00A0 is not one that YAML knows (type an ordinary space there)",
+		wide("\ufeffs: a\n", 0, 1):             "the file is UTF-16 text (convert it to UTF-8 with iconv -f UTF-16 -t UTF-8)",
+		wide("\ufeffs: a\n", 1, 0):             "the file is UTF-16 text (convert it to UTF-8 with iconv -f UTF-16 -t UTF-8)",
+		wide("s: a\n", 1, 0):                   "the file is UTF-16 text (convert it to UTF-8 with iconv -f UTF-16 -t UTF-8)",
+		"s: a\nt: f\xfcr\n":                    "2:4: t: has characters that are not UTF-8 (save the file as UTF-8; to convert Windows text, use iconv -f CP1252 -t UTF-8)",
+		"s:\u00a0a\nt: b\n":                    "1:3: YAML does not accept the character U+00A0 as a space (replace it with an ordinary space)",
+		"s: a\n\u00a0t: b\n":                   "2:1: YAML does not accept the character U+00A0 as a space (replace it with an ordinary space)",
 		"s: a\nu: b\nt: \"x:\u00a0y\"\n":       "2:1: u: unknown key (did you mean s?)",
-		"s: \"C:\\x\"\nt: b\n":                 `1:7: \x in double quotes needs 2 hexadecimal digits (in single quotes a \ is a \)`,
-		"t: b\ns: \"\u00fc\\\\ \\u12g4\"\n":    `2:9: \u in double quotes needs 4 hexadecimal digits (in single quotes a \ is a \)`,
-		"s: \"C:\\data\"\n":                    `1:8: found unknown escape character 'd' (in single quotes a \ is a \)`,
-		"s: [\"\\x41\", 'C:\\x']\n":            "1:4: s: needs a single value, has a list",
+		"s: \"C:\\x\"\nt: b\n":                 `1:7: \x in double quotes needs 2 hexadecimal digits (use single quotes for a literal backslash)`,
+		"t: b\ns: \"\u00fc\\\\ \\u12g4\"\n":    `2:9: \u in double quotes needs 4 hexadecimal digits (use single quotes for a literal backslash)`,
+		"s: \"C:\\data\"\n":                    `1:8: found unknown escape character 'd' (use single quotes for a literal backslash)`,
+		"s: [\"\\x41\", 'C:\\x']\n":            "1:4: s: expected a single value, found a list",
 		"i: .inf\n":                            `1:4: i: ".inf" is not valid (a whole decimal number)`,
-		"s: a\nt:\n  - # c \"\\x\"\n  - \"a\"": "3:3: t: needs a single value, has a list",
+		"s: a\nt:\n  - # c \"\\x\"\n  - \"a\"": "3:3: t: expected a single value, found a list",
 	} {
 		var v struct {
 			S string `yaml:"s"`

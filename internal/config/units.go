@@ -23,15 +23,10 @@ const (
 )
 
 // sizeUnits are in the order in which String tries them.
-func sizeUnits() []struct {
+var sizeUnits = []struct {
 	name string
 	size Size
-} {
-	return []struct {
-		name string
-		size Size
-	}{{"TiB", TiB}, {"GiB", GiB}, {"MiB", MiB}, {"KiB", KiB}, {"B", 1}}
-}
+}{{"TiB", TiB}, {"GiB", GiB}, {"MiB", MiB}, {"KiB", KiB}, {"B", 1}}
 
 // ParseSize reads "4GiB", "1.5 GiB", "512KiB" or a bare number of bytes. Units
 // are B, KiB, MiB, GiB and TiB; a decimal unit such as GB is refused, because
@@ -42,7 +37,7 @@ func ParseSize(s string) (Size, error) {
 			Hint: "a size is a number with one of B, KiB, MiB, GiB, TiB, such as 64MiB"}
 	}
 	num, unit := strings.TrimSpace(s), Size(1)
-	for _, u := range sizeUnits() {
+	for _, u := range sizeUnits {
 		if n, ok := strings.CutSuffix(num, u.name); ok {
 			num, unit = strings.TrimRight(n, " "), u.size
 			break
@@ -50,18 +45,18 @@ func ParseSize(s string) (Size, error) {
 	}
 	if n, err := strconv.ParseUint(num, 10, 64); err == nil {
 		if n > math.MaxInt64/uint64(unit) {
-			return fail("too large")
+			return fail("the size is too large")
 		}
 		return Size(n) * unit, nil
 	}
 	f, err := strconv.ParseFloat(num, 64)
 	switch {
 	case err != nil || strings.ContainsAny(num, "eExXpPnN_+-"):
-		return fail("not a size")
+		return fail("the value is not a size")
 	case f*float64(unit) >= math.MaxInt64:
-		return fail("too large")
+		return fail("the size is too large")
 	case f*float64(unit) != math.Trunc(f*float64(unit)):
-		return fail("not a whole number of bytes")
+		return fail("the size is not a whole number of bytes")
 	}
 	return Size(f * float64(unit)), nil
 }
@@ -69,7 +64,7 @@ func ParseSize(s string) (Size, error) {
 // String returns the size in the largest unit that divides it, such as
 // "64MiB"; ParseSize reads it.
 func (s Size) String() string {
-	for _, u := range sizeUnits() {
+	for _, u := range sizeUnits {
 		if s != 0 && s%u.size == 0 {
 			return strconv.FormatUint(uint64(s/u.size), 10) + u.name
 		}

@@ -16,18 +16,18 @@ func (c *Config) Warnings() (out []string) {
 		return out
 	}
 	if c.Target != nil {
-		out = append(out, "source, target: a certificate has one role, and the secondary takes the disks of a source only: give the source a redoubtd of its own, with another configuration, name, certificate, data_dir and run_dir")
+		out = append(out, "source, target: a certificate has only one role, and the secondary site accepts disks only from the role source: run a second redoubtd for the source section, with its own configuration, name, certificate, data_dir and run_dir")
 	}
 	for i, g := range c.Source.Groups {
 		for k, d := range g.Disks {
 			if !passing.MatchString(d.Path) {
 				continue
 			}
-			stays := "a name in /dev/disk/by-id, or by-path if it has none there"
+			stays := "a name in /dev/disk/by-id, or in /dev/disk/by-path if the disk has no ID"
 			if alias := aliasOf("/dev/disk", d.Path); alias != "" {
 				stays = alias
 			}
-			out = append(out, fmt.Sprintf("source.groups[%d].disks[%d].path: %s may be another disk after the next start of the host: use %s", i, k, d.Path, stays))
+			out = append(out, fmt.Sprintf("source.groups[%d].disks[%d].path: %s may be another disk after a reboot: use %s", i, k, d.Path, stays))
 		}
 	}
 	return out

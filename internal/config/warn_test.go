@@ -24,7 +24,7 @@ func TestNamesThatPassAreWarnedOf(t *testing.T) {
 // A disk without a name of its own is known by its place on the bus.
 func TestBothRolesAreWarnedOf(t *testing.T) {
 	c := &Config{Source: &Source{}, Target: &Target{}}
-	if got := c.Warnings(); len(got) != 1 || !strings.Contains(got[0], "a redoubtd of its own") {
+	if got := c.Warnings(); len(got) != 1 || !strings.Contains(got[0], "a second redoubtd") {
 		t.Errorf("%q", got)
 	}
 }

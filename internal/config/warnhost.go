@@ -17,7 +17,7 @@ func (c *Config) missingFolders() (out []string) {
 			return
 		}
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			out = append(out, fmt.Sprintf("%s: there is no %s", key, path))
+			out = append(out, fmt.Sprintf("%s: %s does not exist", key, path))
 		}
 	}
 	look("scripts", c.Scripts)
@@ -47,9 +47,9 @@ func (c *Config) largeJournals() (out []string) {
 		if all := sum[device]; all > room {
 			with := ""
 			if all > g.Journal.Max {
-				with = fmt.Sprintf(", %s with the groups before it,", roughly(all))
+				with = fmt.Sprintf(", or %s together with the earlier groups,", roughly(all))
 			}
-			out = append(out, fmt.Sprintf("source.groups[%d].journal.max: %s%s is more than the whole file system of %s has: %s", i, g.Journal.Max, with, g.Journal.Dir, roughly(room)))
+			out = append(out, fmt.Sprintf("source.groups[%d].journal.max: %s%s exceeds the size of the file system that holds %s: %s", i, g.Journal.Max, with, g.Journal.Dir, roughly(room)))
 		}
 	}
 	return out
