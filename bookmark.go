@@ -31,7 +31,7 @@ func (s SetID) String() string { return hex.EncodeToString(s[:]) }
 func ParseSetID(s string) (id SetID, err error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(id) {
-		return SetID{}, &Error{Op: "parse set of bookmarks", Object: s, Err: ErrInvalid}
+		return SetID{}, &Error{Op: "parse the bookmark set ID", Object: s, Err: ErrInvalid}
 	}
 	return SetID(b), nil
 }
@@ -77,27 +77,27 @@ func ParseBookmark(data []byte) (Bookmark, error) {
 		return Bookmark{}, &Error{Op: "read bookmark", Err: fmt.Errorf("%s: %w", what, cause)}
 	}
 	if err := ValidName("bookmark", b.Name); err != nil {
-		return fail("its name", ErrCorrupt)
+		return fail("the bookmark's name is invalid", ErrCorrupt)
 	}
 	if !more {
 		return b, nil
 	}
 	if len(rest) == 0 || rest[0] == 0 {
-		return fail("no flags", ErrCorrupt)
+		return fail("the bookmark's flags are missing", ErrCorrupt)
 	}
 	flags, rest := rest[0], rest[1:]
 	if flags&^(bookmarkApp|bookmarkSet) != 0 {
-		return fail(fmt.Sprintf("flags %#x", flags), ErrVersion)
+		return fail(fmt.Sprintf("the bookmark has unknown flags %#x", flags), ErrVersion)
 	}
 	b.App = flags&bookmarkApp != 0
 	if flags&bookmarkSet != 0 {
 		if len(rest) != len(b.Set) || SetID(rest).IsZero() {
-			return fail("its set", ErrCorrupt)
+			return fail("the bookmark's set ID is invalid", ErrCorrupt)
 		}
 		b.Set, rest = SetID(rest), nil
 	}
 	if len(rest) != 0 {
-		return fail("bytes left over", ErrCorrupt)
+		return fail("the bookmark record has extra bytes at its end", ErrCorrupt)
 	}
 	return b, nil
 }

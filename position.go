@@ -104,12 +104,12 @@ func (l Lineage) Validate() error {
 	for i, f := range l {
 		switch {
 		case i > 0 && f.Epoch <= l[i-1].Epoch:
-			return &Error{Op: "check lineage", Object: f.Epoch.String(), Err: fmt.Errorf("epochs do not rise: %w", ErrInvalid)}
+			return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the epochs are not in ascending order: %w", ErrInvalid)}
 		case i == 0 && (f.Parent != 0 || f.At != 0 || f.Epoch == 0):
-			return &Error{Op: "check lineage", Object: f.Epoch.String(), Err: fmt.Errorf("the first epoch has a parent: %w", ErrInvalid)}
+			return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the first epoch has a parent: %w", ErrInvalid)}
 		case i > 0:
 			if _, ok := l[:i].Find(f.Parent); !ok {
-				return &Error{Op: "check lineage", Object: f.Epoch.String(), Err: fmt.Errorf("unknown parent %d: %w", f.Parent, ErrInvalid)}
+				return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the parent epoch %d is unknown: %w", f.Parent, ErrInvalid)}
 			}
 		}
 	}

@@ -214,7 +214,7 @@ func TestTLSRefuses(t *testing.T) {
 	if len(got) < 20 || binary.BigEndian.Uint32(got[12:]) != protocol.NEGOTIATION_TYPE_REPLY_ACK || bytes.Contains(got[20:], reply(7, protocol.NEGOTIATION_TYPE_REPLY_ACK)) {
 		t.Errorf("injected option: %x", got)
 	}
-	if !sv.log.has("the peer does not speak TLS") {
+	if !sv.log.has("the peer does not use TLS") {
 		t.Error("the log does not say what was wrong with the injected option")
 	}
 	if h := redoubt.Hint(pki.Explain(tls.RecordHeaderError{})); h == "" || !sv.log.has(h[:20]) {

@@ -19,7 +19,7 @@ import (
 // another identity, so that they are refused. What was in the node's log counts as
 // committed. No node may run in the folder; a crash on the way leaves it as it was, or done.
 func Alone(dir string, log *slog.Logger) error {
-	const op = "go on alone with node"
+	const op = "form a single-node cluster from node"
 	c, err := ReadCatalog(dir)
 	if err != nil {
 		return err
@@ -27,9 +27,9 @@ func Alone(dir string, log *slog.Logger) error {
 	me, ok := c.Catalog.Node(c.ID)
 	switch {
 	case c.Damage != nil:
-		return fail(op, string(c.ID), c.Damage, "`redoubt rescue` takes disks out of the folder as it is")
+		return fail(op, string(c.ID), c.Damage, "run `redoubt rescue` to extract the disks from the data directory without changing it")
 	case !ok || !me.State.Member():
-		return fail(op, string(c.ID), fmt.Errorf("it is no member: %w", redoubt.ErrState), "")
+		return fail(op, string(c.ID), fmt.Errorf("the node is not a member of the cluster: %w", redoubt.ErrState), "")
 	}
 	s, err := openStore(dir, log, newWatchdog(time.Minute, func(error) {}), func([]*raft.Log) {}, func(error) {})
 	if err != nil {

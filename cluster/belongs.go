@@ -22,7 +22,7 @@ import (
 // command it. ErrDenied if it was never let in, has not come yet, or was removed;
 // ErrUnavailable if that cannot be known now.
 func (n *Node) Belongs(ctx context.Context, name string) error {
-	const op = "obey node"
+	const op = "authorise node"
 	id := redoubt.NodeID(name)
 	if known, err := n.belongs(id); known {
 		return err
@@ -31,12 +31,12 @@ func (n *Node) Belongs(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	if err := n.Barrier(ctx); err != nil {
-		return fail(op, name, fmt.Errorf("it is not known here yet: %w", errors.Join(redoubt.ErrUnavailable, err)), "are most of the nodes up?")
+		return fail(op, name, fmt.Errorf("the calling node is not yet in this node's catalog: %w", errors.Join(redoubt.ErrUnavailable, err)), quorumHint)
 	}
 	if known, err := n.belongs(id); known {
 		return err
 	}
-	return fail(op, name, fmt.Errorf("it is no member of this cluster: %w", redoubt.ErrDenied), "to let it in: redoubt node add "+name)
+	return fail(op, name, fmt.Errorf("the node is not a member of this cluster: %w", redoubt.ErrDenied), "to add the node, run: redoubt node add "+name)
 }
 
 func (n *Node) belongs(id redoubt.NodeID) (known bool, err error) {
@@ -44,9 +44,9 @@ func (n *Node) belongs(id redoubt.NodeID) (known bool, err error) {
 	case ok && m.State.Member():
 		return true, nil
 	case ok && m.State == catalog.NodeRemoved:
-		return true, fail("obey node", string(id), fmt.Errorf("it was removed from this cluster: %w", redoubt.ErrDenied), "a node comes back with an empty data_dir under a new name: redoubt node add NAME")
+		return true, fail("authorise node", string(id), fmt.Errorf("the node was removed from this cluster: %w", redoubt.ErrDenied), rejoinHint)
 	case ok:
-		return true, fail("obey node", string(id), fmt.Errorf("it was invited, and has not come yet: %w", redoubt.ErrDenied), "start redoubtd on it, with target.join")
+		return true, fail("authorise node", string(id), fmt.Errorf("the node was added, but has not joined yet: %w", redoubt.ErrDenied), "set target.join on that node and start redoubtd")
 	}
 	servers, _, _ := n.servers() // none while the node starts or closes
 	return inRaft(servers, id), nil

@@ -97,7 +97,7 @@ func (n *Node) divergesAt(req *raft.AppendEntriesRequest) uint64 {
 }
 
 func divergenceError(self redoubt.NodeID, leader string, index uint64) error {
-	return fail("follow the leader", leader, fmt.Errorf("its catalog has another history than this node's, at entry %d: %w", index, redoubt.ErrCorrupt),
-		fmt.Sprintf("some nodes were restored from a backup and went on without the others. If most nodes still run: redoubt node replace %[2]s NEW. "+
+	return fail("follow the leader", leader, fmt.Errorf("the leader's catalog differs from this node's at Raft entry %d: %w", index, redoubt.ErrCorrupt),
+		fmt.Sprintf("some nodes were restored from a backup and continued without the others. If a quorum of nodes is still running, run: redoubt node replace %[2]s NEW. "+
 			"Otherwise stop redoubtd on %[1]s, start the other nodes, and replace %[1]s", leader, self))
 }

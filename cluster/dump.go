@@ -155,10 +155,10 @@ func Verify(dir string) (Report, error) {
 	}
 	err = eachEntry(dir, func(l *raft.Log) error {
 		if r.Entries > 0 && l.Index != r.LastIndex+1 {
-			return fail("verify raft log", dir, fmt.Errorf("entry %d after %d: %w", l.Index, r.LastIndex, redoubt.ErrCorrupt), "")
+			return fail("verify raft log", dir, fmt.Errorf("log entry %d follows entry %d: %w", l.Index, r.LastIndex, redoubt.ErrCorrupt), "")
 		}
 		if e := describe(l); e.Error != "" {
-			return fail("verify raft log", dir, fmt.Errorf("entry %d: %s: %w", l.Index, e.Error, redoubt.ErrCorrupt), "")
+			return fail("verify raft log", dir, fmt.Errorf("log entry %d cannot be decoded: %s: %w", l.Index, e.Error, redoubt.ErrCorrupt), "")
 		}
 		if r.Entries == 0 {
 			r.FirstIndex = l.Index
@@ -177,10 +177,10 @@ func Verify(dir string) (Report, error) {
 		return r, err
 	}
 	if err := named.check(who); err != nil {
-		return r, fail("verify node identity", filepath.Join(dir, identityFile), err, "the folder is another node's, or corrupt: replace the node, redoubt node replace")
+		return r, fail("verify node identity", filepath.Join(dir, identityFile), err, "the directory is corrupt or belongs to another node; run `redoubt node replace` to replace this node")
 	}
 	if meta, err = readMeta(dir); err == nil && term > meta.Term { // read again: a node may have gone on
-		err = fail("verify raft meta database", dir, damaged("term %d, while the log has entries of term %d", meta.Term, term), "")
+		err = fail("verify raft meta database", dir, damaged("the stored Raft term is %d, but the log has entries from term %d", meta.Term, term), "")
 	}
 	return r, err
 }
@@ -189,7 +189,7 @@ func Verify(dir string) (Report, error) {
 func eachEntry(dir string, fn func(*raft.Log) error) error {
 	path := filepath.Join(dir, walDir)
 	if _, err := os.Stat(path); err != nil {
-		return fail("read raft log", path, err, "is this the cluster folder of a target node?")
+		return fail("read raft log", path, err, "check that the path is the cluster directory of a secondary node")
 	}
 	codec := &wal.BinaryCodec{}
 	err := segment.NewFiler(path, walfs.New()).DumpLogs(0, 0, func(info types.SegmentInfo, e types.LogEntry) (bool, error) {
@@ -198,7 +198,7 @@ func eachEntry(dir string, fn func(*raft.Log) error) error {
 		}
 		var l raft.Log
 		if err := codec.Decode(e.Data, &l); err != nil {
-			return false, fail("read raft log", path, fmt.Errorf("entry %d: %w: %w", e.Index, err, redoubt.ErrCorrupt), "")
+			return false, fail("read raft log", path, fmt.Errorf("log entry %d cannot be decoded: %w: %w", e.Index, err, redoubt.ErrCorrupt), "")
 		}
 		if err := fn(&l); err != nil {
 			return false, err

@@ -57,10 +57,10 @@ func (n *Node) replaceOwners() {
 			ctx, cancel := context.WithTimeout(n.ctx, n.o.Timeouts.Attempt)
 			defer cancel()
 			if _, err := n.Propose(ctx, c); err != nil {
-				n.o.Logger.Warn("owner not changed", "group", c.Group, "node", c.Node, "error", err)
+				n.o.Logger.Warn("cannot change the group's owner node", "group", c.Group, "node", c.Node, "error", err)
 				return
 			}
-			n.o.Logger.Info("owner changed", "group", c.Group, "node", c.Node)
+			n.o.Logger.Info("the group has a new owner node", "group", c.Group, "node", c.Node)
 		})
 	}
 	wg.Wait()

@@ -57,7 +57,7 @@ func (n *Node) founders() (c raft.Configuration, err error) {
 		if p.ID == n.o.ID {
 			founds = true
 			if p.Addr != n.o.Advertise {
-				return c, invalid("found cluster", string(n.o.ID), fmt.Sprintf("it is listed at %s but says %s", p.Addr, n.o.Advertise))
+				return c, invalid("create the cluster on node", string(n.o.ID), fmt.Sprintf("target.bootstrap lists this node at %s, but its advertise address is %s", p.Addr, n.o.Advertise))
 			}
 		}
 	}
@@ -78,10 +78,10 @@ func (n *Node) foundCluster(members raft.Configuration) {
 				n.noteCluster(id)
 				n.waits.Store(nil)
 				n.gate.Store(true)
-				n.o.Logger.Info("cluster founded", "cluster", id, "founders", len(members.Servers))
+				n.o.Logger.Info("cluster created", "cluster", id, "founders", len(members.Servers))
 				return
 			}
-			err = fail("found cluster", string(n.o.ID), errors.Join(err, redoubt.ErrInvalid), "check the list of founding members")
+			err = fail("create the cluster on node", string(n.o.ID), errors.Join(err, redoubt.ErrInvalid), "check the list of nodes in target.bootstrap")
 		}
 		if n.ctx.Err() != nil {
 			return
@@ -93,8 +93,8 @@ func (n *Node) foundCluster(members raft.Configuration) {
 		text := strings.Join(waits, "; ")
 		n.waits.Store(&text)
 		if now := n.o.Now(); len(waits) != told || now.Sub(said) > time.Minute {
-			n.o.Logger.Warn("waiting to found the cluster until all founders answer", "for", text,
-				"hint", "if there is a cluster already: is data_dir the right one, and mounted? to found one without a founder take it out of target.bootstrap on the others")
+			n.o.Logger.Warn("waiting for all nodes in target.bootstrap before creating the cluster", "for", text,
+				"hint", "if the cluster already exists, check that data_dir is correct and mounted; to create the cluster without a node, remove that node from target.bootstrap on the others")
 			told, said = len(waits), now
 		}
 		n.sleep(n.o.Timeouts.Ping)
@@ -154,7 +154,7 @@ func mayFound(me greeting, others []founder) (id string, waits []string, err err
 	for _, f := range others {
 		switch {
 		case errors.Is(f.err, redoubt.ErrNotFound):
-			waits = append(waits, fmt.Sprintf("%s is starting, or of an older version", f.Peer.ID))
+			waits = append(waits, fmt.Sprintf("%s is starting, or runs an older version", f.Peer.ID))
 		case f.err != nil:
 			waits = append(waits, fmt.Sprintf("%s does not answer (%v)", f.Peer.ID, f.err))
 		case f.You == standsMember:
@@ -173,13 +173,13 @@ func mayFound(me greeting, others []founder) (id string, waits []string, err err
 	case old >= 0 && blank > (len(others)+1)/2: // nobody can be elected who could say more
 		return "", nil, errWiped(me.ID, others[old].Peer.Addr)
 	case old >= 0:
-		return "", []string{fmt.Sprintf("%s has a log, and no leader yet", others[old].Peer.ID)}, nil
+		return "", []string{fmt.Sprintf("%s already has a Raft log, but knows no leader yet", others[old].Peer.ID)}, nil
 	}
 	id = clusterOf(me, others)
 	for _, f := range others {
 		if f.Cluster != "" && f.Cluster != id {
-			return "", nil, fail("found cluster", string(me.ID), fmt.Errorf("%s founded it with other folders than those that are there now: %w", f.Peer.ID, redoubt.ErrExists),
-				"begin again with an empty data_dir on all founders")
+			return "", nil, fail("create the cluster on node", string(me.ID), fmt.Errorf("%s created the cluster when the nodes had different data directories: %w", f.Peer.ID, redoubt.ErrExists),
+				"start again with an empty data_dir on all nodes in target.bootstrap")
 		}
 	}
 	return id, nil, nil
@@ -208,8 +208,8 @@ func (n *Node) moved(ctx context.Context, from string) error {
 	if err != nil && !errors.Is(err, redoubt.ErrNotFound) || err == nil && g.Run == n.life {
 		return nil // it has moved, or can be reached by both addresses
 	}
-	return fail("take part in the cluster", string(n.o.ID), fmt.Errorf("another machine speaks as %s at %s: %w", n.o.ID, from, redoubt.ErrExists),
-		"one is a copy of the other: stop the copy; it can join with a certificate and name of its own, and an empty data_dir")
+	return fail("run cluster node", string(n.o.ID), fmt.Errorf("another server uses the node identity %s at %s: %w", n.o.ID, from, redoubt.ErrExists),
+		"one server is a clone of the other; stop the clone, which can join only with its own name and certificate and an empty data_dir")
 }
 
 // comeIn prepares the node to take part, before Raft starts: a node without a log must
@@ -226,8 +226,8 @@ func (n *Node) comeIn() (raft.Configuration, error) {
 		return none, nil
 	}
 	if n.self.Cluster != "" {
-		return none, fail("start cluster node", string(n.o.ID), fmt.Errorf("it was in a cluster, and its log is gone: %w", redoubt.ErrCorrupt),
-			"bring the folder wal back, or have the node come back under a new name, with an empty data_dir: redoubt node replace "+string(n.o.ID)+" NEW")
+		return none, fail("start cluster node", string(n.o.ID), fmt.Errorf("the node belongs to a cluster, but its Raft log is missing: %w", redoubt.ErrCorrupt),
+			"restore the wal directory, or give the node a new name and an empty data_dir and run: redoubt node replace "+string(n.o.ID)+" NEW")
 	}
 	if err := n.askIfKnown(); err != nil {
 		return none, err

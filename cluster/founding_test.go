@@ -55,7 +55,7 @@ func TestEmptyFoldersFoundNothing(t *testing.T) {
 			h.start()
 		}
 		for _, h := range empty {
-			h.says("waiting to found the cluster")
+			h.says("waiting for all nodes in target.bootstrap")
 			h.log.reset()
 		}
 		for _, h := range empty {
@@ -84,11 +84,11 @@ func TestFoundersComeOneByOne(t *testing.T) {
 	s := newFounders(t, 3, quick())
 	for _, h := range s.nodes[:2] {
 		h.open()
-		h.says("waiting to found the cluster")
+		h.says("waiting for all nodes in target.bootstrap")
 	}
 	s.nodes[1].kill()
 	s.nodes[2].open()
-	s.nodes[2].says("waiting to found the cluster")
+	s.nodes[2].says("waiting for all nodes in target.bootstrap")
 	s.nodes[1].start()
 	s.eventually(func() bool { return len(s.nodes[2].node.Catalog().Nodes()) == 3 }, "registration")
 	id := s.nodes[0].node.clusterID()

@@ -29,7 +29,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	v, err := catalog.DecodeEnvelope(l.Data)
 	if err != nil {
-		f.failed = fail("apply log entry", fmt.Sprint(l.Index), err, "if the format is newer: run the same version on all nodes")
+		f.failed = fail("apply log entry", fmt.Sprint(l.Index), err, "if a newer version wrote the entry, upgrade this node to that version")
 		f.fatal(f.failed)
 		return f.failed
 	}

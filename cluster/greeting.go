@@ -46,7 +46,7 @@ func (n *Node) greet(ctx context.Context, addr string) (greeting, error) {
 	defer cancel()
 	raw, err := json.Marshal(n.introduce())
 	if err != nil {
-		return greeting{}, fail("greet node", addr, err, "")
+		return greeting{}, fail("contact node", addr, err, "")
 	}
 	if raw, err = n.o.Pool.Call(ctx, addr, methodGreet, raw); err != nil {
 		return greeting{}, err
@@ -56,7 +56,7 @@ func (n *Node) greet(ctx context.Context, addr string) (greeting, error) {
 
 func readGreeting(raw []byte) (g greeting, err error) {
 	if err := json.Unmarshal(raw, &g); err != nil || redoubt.ValidName("node", string(g.ID)) != nil {
-		return greeting{}, fail("read greeting", fmt.Sprintf("%.60q", raw), redoubt.ErrCorrupt, "")
+		return greeting{}, fail("decode a node's greeting", fmt.Sprintf("%.60q", raw), redoubt.ErrCorrupt, "")
 	}
 	return g, nil
 }
@@ -80,7 +80,7 @@ func (n *Node) greeted(ctx context.Context, peer pki.Identity, raw []byte) ([]by
 		return nil, err
 	}
 	if peer.Name != string(g.ID) {
-		return nil, fail("greet node", string(g.ID), fmt.Errorf("%s speaks for it: %w", peer, redoubt.ErrDenied), "a node's name is that of its certificate")
+		return nil, fail("contact node", string(g.ID), fmt.Errorf("the request came with the certificate of %s: %w", peer, redoubt.ErrDenied), "a node's name must match the name in its certificate")
 	}
 	n.book.note(g.ID, g.Addr)
 	a := n.introduce()

@@ -40,8 +40,8 @@ func loadIdentity(dir string, id redoubt.NodeID) (identity, error) {
 	case err != nil:
 		return identity{}, fail("read node identity", path, err, "")
 	case v.ID != id:
-		return identity{}, fail("read node identity", path, fmt.Errorf("the folder belongs to node %s: %w", v.ID, redoubt.ErrInvalid),
-			"set the node's id to "+string(v.ID)+" or give it an empty folder")
+		return identity{}, fail("read node identity", path, fmt.Errorf("the data directory belongs to node %s: %w", v.ID, redoubt.ErrInvalid),
+			"set name in the configuration to "+string(v.ID)+", or use an empty data_dir")
 	}
 	return v, nil
 }

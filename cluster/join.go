@@ -12,8 +12,10 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // register tells the catalog where this node is, again and again until it is
@@ -21,7 +23,7 @@ import (
 // address than the leader thinks), through any member that it can reach.
 func (n *Node) register() {
 	me := catalog.NodeInfo{ID: n.o.ID, Addr: n.o.Advertise, Instance: n.self.Instance}
-	pause := n.o.Timeouts.Ping
+	delay := backoff.Delay{Min: n.o.Timeouts.Ping, Max: 2 * time.Second}
 	for n.ctx.Err() == nil {
 		err := n.registerOnce(me)
 		switch {
@@ -31,12 +33,11 @@ func (n *Node) register() {
 			n.fatal(err)
 			return
 		case errors.Is(err, redoubt.ErrNotFound) && len(n.o.Join) > 0:
-			n.o.Logger.Warn("waiting to be let in", "error", err, "hint", redoubt.Hint(err))
+			n.o.Logger.Warn("waiting for an operator to add this node to the cluster", "error", err, "hint", redoubt.Hint(err))
 		default:
-			n.o.Logger.Debug("not registered yet", "error", err)
+			n.o.Logger.Debug("this node is not registered in the catalog yet", "error", err)
 		}
-		n.sleep(pause)
-		pause = min(2*pause, 2*time.Second)
+		n.sleep(delay.Next())
 	}
 }
 
@@ -65,7 +66,7 @@ func (n *Node) registerOnce(me catalog.NodeInfo) error {
 		return err
 	}
 	body := catalog.EncodeAnnounce(announce)
-	last := fail("register node", string(me.ID), fmt.Errorf("no member answers: %w", redoubt.ErrUnavailable), "")
+	last := fail("register node", string(me.ID), fmt.Errorf("no node of the cluster is reachable: %w", redoubt.ErrUnavailable), "")
 	for _, addr := range n.contacts() {
 		if g, err := n.greet(ctx, addr); err == nil {
 			if err := n.moved(ctx, g.YouAddr); err != nil {
@@ -147,14 +148,7 @@ func (n *Node) contacts() []string {
 	return slices.DeleteFunc(slices.Compact(out), func(a string) bool { return a == n.o.Advertise })
 }
 
-func (n *Node) sleep(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-n.ctx.Done():
-	}
-}
+func (n *Node) sleep(d time.Duration) { _ = uptime.Sleep(n.ctx, d) } // callers check n.ctx
 
 // announce answers a node that says where it is. It speaks for itself only:
 // the name is that of its certificate.
@@ -164,7 +158,7 @@ func (n *Node) announce(ctx context.Context, peer pki.Identity, body []byte) ([]
 		return nil, err
 	}
 	if peer.Name != string(c.Node.ID) {
-		return nil, fail("register node", string(c.Node.ID), fmt.Errorf("%s speaks for it: %w", peer, redoubt.ErrDenied), "a node's name is that of its certificate")
+		return nil, fail("register node", string(c.Node.ID), fmt.Errorf("the request came with the certificate of %s: %w", peer, redoubt.ErrDenied), "a node's name must match the name in its certificate")
 	}
 	if err := n.free(ctx, c.Node); err != nil {
 		return nil, err
@@ -180,8 +174,8 @@ func (n *Node) free(ctx context.Context, me catalog.NodeInfo) error {
 			continue
 		}
 		if _, err := n.greet(ctx, netmux.At(m.ID, m.Addr)); err == nil || errors.Is(err, redoubt.ErrNotFound) {
-			return fail("register node", string(me.ID), fmt.Errorf("%s answers at %s: %w", m.ID, m.Addr, redoubt.ErrExists),
-				"is advertise in its configuration its own address?")
+			return fail("register node", string(me.ID), fmt.Errorf("a node named %s is already running at %s: %w", m.ID, m.Addr, redoubt.ErrExists),
+				"check that advertise in the node's configuration is the node's own address")
 		}
 	}
 	return nil
@@ -227,14 +221,14 @@ func (n *Node) askKnown(addr string) byte {
 
 func errWiped(id redoubt.NodeID, at string) error {
 	return fail("start cluster node", string(id),
-		fmt.Errorf("it has no log, but the node at %s knows it: %w", at, redoubt.ErrExists),
-		"is data_dir the right one, and mounted? a node whose folder is lost comes back under a new name: redoubt node replace "+string(id)+" NEW")
+		fmt.Errorf("this node has no Raft log, but the node at %s lists it as a member: %w", at, redoubt.ErrExists),
+		"check that data_dir is correct and mounted; if the directory is lost, give the node a new name and run: redoubt node replace "+string(id)+" NEW")
 }
 
 func errStranger(id redoubt.NodeID, at string) error {
-	return fail("found cluster", string(id),
-		fmt.Errorf("the node at %s belongs to one already: %w", at, redoubt.ErrInvalid),
-		"to join it: redoubt node add "+string(id)+" there, and target.join instead of target.bootstrap here")
+	return fail("create the cluster on node", string(id),
+		fmt.Errorf("the node at %s already belongs to a cluster: %w", at, redoubt.ErrInvalid),
+		"to join that cluster, run `redoubt node add "+string(id)+"` on one of its nodes, and replace target.bootstrap with target.join on this node")
 }
 
 // known answers askIfKnown of another node.

@@ -88,7 +88,7 @@ func TestNodeJoins(t *testing.T) {
 	}
 	h := s.newcomer("n4")
 	h.open()
-	s.eventually(func() bool { return strings.Contains(h.log.String(), "waiting to be let in") }, "being told to wait")
+	s.eventually(func() bool { return strings.Contains(h.log.String(), "waiting for an operator to add this node") }, "being told to wait")
 	s.operate("invite", func(ctx context.Context) error { return s.follower().node.Invite(ctx, "n4") })
 	s.eventually(func() bool { return s.state(l, "n4") == catalog.NodeActive }, "n4 active")
 	if v := l.voters(); v != 4 {

@@ -122,8 +122,8 @@ func (n *Node) memberDuty() {
 			return
 		}
 		if me, ok := n.catalog.Node(n.o.ID); ok && me.State == catalog.NodeRemoved && me.Instance == n.self.Instance && !n.IsLeader() {
-			n.fatal(fail("take part in the cluster", string(n.o.ID), fmt.Errorf("it was removed: %w", redoubt.ErrState),
-				"to come back it needs an empty data_dir and a new name: redoubt node add NAME"))
+			n.fatal(fail("run cluster node", string(n.o.ID), fmt.Errorf("this node was removed from the cluster: %w", redoubt.ErrState),
+				rejoinHint))
 		}
 		if !n.IsLeader() {
 			continue
@@ -134,7 +134,7 @@ func (n *Node) memberDuty() {
 		}
 		if c := nextChange(n.catalog.Members(), servers, n.view()); c.what != stepNone {
 			if err := n.take(c, index); err != nil && n.ctx.Err() == nil {
-				n.o.Logger.Warn("membership not changed; tried again", "node", c.id, "error", err)
+				n.o.Logger.Warn("cannot change the cluster membership; will retry", "node", c.id, "error", err)
 			}
 		}
 		n.leaveWhenDrained()
@@ -152,11 +152,11 @@ func (n *Node) view() view {
 func (n *Node) servers() ([]raft.Server, uint64, error) {
 	r := n.started.Load()
 	if r == nil {
-		return nil, 0, fail("read membership", string(n.o.ID), fmt.Errorf("it is starting: %w", redoubt.ErrUnavailable), "")
+		return nil, 0, fail("read the cluster membership on node", string(n.o.ID), fmt.Errorf("the node is still starting: %w", redoubt.ErrUnavailable), "")
 	}
 	f := r.GetConfiguration()
 	if err := f.Error(); err != nil {
-		return nil, 0, fail("read membership", string(n.o.ID), err, "")
+		return nil, 0, fail("read the cluster membership on node", string(n.o.ID), err, "")
 	}
 	return f.Configuration().Servers, f.Index(), nil
 }
@@ -181,7 +181,7 @@ func (n *Node) take(c change, prev uint64) error {
 		_, err = n.Propose(ctx, catalog.ActivateNode{ID: c.id})
 	}
 	if err == nil {
-		n.o.Logger.Info("membership changed", "node", c.id, "step", c.what.String(), "address", c.addr)
+		n.o.Logger.Info("cluster membership changed", "node", c.id, "step", c.what.String(), "address", c.addr)
 	}
 	return err
 }
@@ -200,7 +200,7 @@ func (n *Node) leaveWhenDrained() {
 		err := n.Remove(ctx, m.ID, false)
 		cancel()
 		if err != nil && n.ctx.Err() == nil {
-			n.o.Logger.Warn("drained node not removed; tried again", "node", m.ID, "error", err)
+			n.o.Logger.Warn("cannot remove the drained node; will retry", "node", m.ID, "error", err)
 		}
 	}
 }

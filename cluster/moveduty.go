@@ -30,7 +30,7 @@ func (n *Node) moveDuty() {
 		_, err := n.Propose(ctx, plan)
 		cancel()
 		if err != nil && n.ctx.Err() == nil {
-			n.o.Logger.Warn("moves not planned; tried again", "plan", catalog.Name(plan), "error", err)
+			n.o.Logger.Warn("cannot plan shard moves; will retry", "plan", catalog.Name(plan), "error", err)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 )
 
@@ -39,7 +40,8 @@ func (n *Node) clusterID() string {
 
 // nameDuty gives the cluster its identity, while this node leads, and notes it.
 func (n *Node) nameDuty() {
-	pause := n.o.Timeouts.Ping
+	delay := backoff.Delay{Min: n.o.Timeouts.Ping, Max: 5 * time.Second}
+	pause := delay.Next()
 	for n.ctx.Err() == nil {
 		if id := n.catalog.Cluster(); id != "" {
 			n.noteCluster(id)
@@ -47,8 +49,8 @@ func (n *Node) nameDuty() {
 		}
 		if n.IsLeader() {
 			if err := n.nameCluster(); err != nil {
-				n.o.Logger.Debug("the cluster has no identity yet", "error", err)
-				pause = min(2*pause, 5*time.Second)
+				n.o.Logger.Debug("cannot assign the cluster ID yet", "error", err)
+				pause = delay.Next()
 			}
 		}
 		n.sleep(pause)
@@ -61,8 +63,8 @@ func (n *Node) noteCluster(id string) {
 	case id == "" || known == id:
 		return
 	case known != "":
-		n.fatal(fail("take part in the cluster", string(n.o.ID), fmt.Errorf("the log is of cluster %s, node.json of %s: %w", id, known, redoubt.ErrCorrupt),
-			"the folder was put together from two nodes: bring it back whole"))
+		n.fatal(fail("run cluster node", string(n.o.ID), fmt.Errorf("the Raft log belongs to cluster %s, but node.json belongs to cluster %s: %w", id, known, redoubt.ErrCorrupt),
+			"the directory mixes files from two nodes; restore the whole directory from one node"))
 		return
 	}
 	v := n.self

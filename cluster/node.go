@@ -152,7 +152,7 @@ func (n *Node) run(f func()) {
 // fatal tells the program once that this node must end.
 func (n *Node) fatal(err error) {
 	n.fatalOnce.Do(func() {
-		n.o.Logger.Error("the node must end", "error", err, "hint", redoubt.Hint(err))
+		n.o.Logger.Error("fatal error, shutting down", "error", err, "hint", redoubt.Hint(err))
 		go n.o.OnFatal(err)
 	})
 }
@@ -179,7 +179,7 @@ func (n *Node) Leader() (Peer, bool) {
 func (n *Node) Snapshot() error {
 	err := n.raft.Snapshot().Error()
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return fail("snapshot catalog", string(n.o.ID), err, "")
+		return fail("take a catalog snapshot on node", string(n.o.ID), err, "")
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func (n *Node) stop() error {
 	if n.raft != nil {
 		if !n.patiently(func() error { err = n.raft.Shutdown().Error(); return err }, n.o.Timeouts.Hang) {
 			// The disk hangs. What Raft still holds must not be closed under it.
-			return fail("close cluster node", string(n.o.ID), fmt.Errorf("raft did not stop: %w", redoubt.ErrFailed), "end the program")
+			return fail("close cluster node", string(n.o.ID), fmt.Errorf("raft did not stop: %w", redoubt.ErrFailed), "stop the redoubtd process")
 		}
 		n.leader.close()
 	}

@@ -47,7 +47,7 @@ func ReadCatalog(dir string) (*Copy, error) {
 			case l.Index <= at:
 				return nil
 			case l.Index != at+1:
-				return fail("read raft log", dir, damaged("entry %d follows %d", l.Index, at), "")
+				return fail("read raft log", dir, damaged("Raft log entry %d follows entry %d", l.Index, at), "")
 			}
 			at = l.Index
 			if l.Type != raft.LogCommand {
@@ -106,7 +106,7 @@ func eachLive(dir string, s *types.SegmentInfo, fn func(*raft.Log) error) error 
 		}
 		var l raft.Log
 		if err := codec.Decode(e.Data, &l); err != nil {
-			return false, fmt.Errorf("entry %d: %w: %w", e.Index, err, redoubt.ErrCorrupt)
+			return false, fmt.Errorf("log entry %d cannot be decoded: %w: %w", e.Index, err, redoubt.ErrCorrupt)
 		}
 		return true, fn(&l)
 	})

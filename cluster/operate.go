@@ -43,11 +43,11 @@ func (n *Node) Remove(ctx context.Context, id redoubt.NodeID, force bool) error 
 	if force {
 		m, ok := n.catalog.Node(id)
 		if ok && m.State != catalog.NodeInvited && m.State != catalog.NodeRemoved && n.Alive(id) {
-			return fail(op, string(id), fmt.Errorf("it is alive: %w", redoubt.ErrState), "redoubt node drain "+string(id)+" first; --force is for dead nodes")
+			return fail(op, string(id), fmt.Errorf("the node is still running: %w", redoubt.ErrState), "run `redoubt node drain "+string(id)+"` first; --force is only for nodes that have failed")
 		}
 		if lost := n.catalog.LostWithout(id, n.Alive); lost > 0 {
-			return fail(op, string(id), fmt.Errorf("%d segments could not be rebuilt without it: %w", lost, redoubt.ErrState),
-				"bring it or other dead nodes back, or wait until the live ones have repaired what they lack")
+			return fail(op, string(id), fmt.Errorf("%d segments could not be rebuilt without this node: %w", lost, redoubt.ErrState),
+				"start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards")
 		}
 	}
 	_, err := n.Propose(ctx, catalog.RemoveNode{ID: id, Force: force})
@@ -66,7 +66,7 @@ func (n *Node) keepsMajority(ctx context.Context, op string, id redoubt.NodeID) 
 	}
 	for _, s := range servers {
 		if redoubt.NodeID(s.ID) == id && !majority(servers, id, n.Alive) {
-			return fail(op, string(id), fmt.Errorf("most of the other nodes are not there: %w", redoubt.ErrState), "bring nodes back first: redoubt node list")
+			return fail(op, string(id), fmt.Errorf("too few of the other nodes are running to keep a quorum: %w", redoubt.ErrState), "start the stopped nodes first; `redoubt node list` shows them")
 		}
 	}
 	return nil

@@ -76,7 +76,7 @@ func (o *Options) defaults() error {
 		return err
 	}
 	if o.Advertise == "" || o.Dir == "" || o.Dial == nil || o.RaftListener == nil || o.RPC == nil || o.Pool == nil {
-		return invalid("open cluster node", string(o.ID), "an option is missing")
+		return invalid("open cluster node", string(o.ID), "a required option is missing")
 	}
 	if o.Domain != "" {
 		if err := redoubt.ValidName("domain", o.Domain); err != nil {

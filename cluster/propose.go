@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 )
@@ -27,11 +28,11 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 		return nil, err
 	}
 	if catalog.Waits(cmd) && n.catalog.Cluster() == "" {
-		return nil, fail("propose", catalog.Name(cmd), fmt.Errorf("a node may be of a version that does not know it: %w", redoubt.ErrUnavailable),
-			"upgrade all nodes of the secondary, and start or remove those that are away")
+		return nil, fail("submit the catalog command", catalog.Name(cmd), fmt.Errorf("some nodes may run an older version that does not support the command: %w", redoubt.ErrUnavailable),
+			"upgrade all secondary nodes, and start or remove the nodes that are down")
 	}
 	if err := n.requireCommandSet(ctx, catalog.CommandSet(cmd)); err != nil {
-		return nil, fail("propose", catalog.Name(cmd), err, "upgrade all nodes of the secondary, and start or remove those that are away")
+		return nil, fail("submit the catalog command", catalog.Name(cmd), err, "upgrade all secondary nodes, and start or remove the nodes that are down")
 	}
 	serial, floor, err := n.session.begin(ctx)
 	if err != nil {
@@ -40,7 +41,7 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 	defer n.session.end(serial)
 	raw := catalog.EncodeEnvelope(catalog.Envelope{Client: n.session.client, Serial: serial, Floor: floor, Cmd: cmd})
 	if len(raw) > catalog.MaxCommand {
-		return nil, invalid("propose", catalog.Name(cmd), "too large; use smaller batches")
+		return nil, invalid("submit the catalog command", catalog.Name(cmd), "the command is too large for the Raft log")
 	}
 	index, out, err := retry(ctx, n, func(ctx context.Context) (uint64, []byte, error) {
 		if n.IsLeader() {
@@ -77,7 +78,7 @@ func (n *Node) barrier(ctx context.Context) error {
 		err = n.waitIndex(ctx, index)
 	}
 	if err != nil {
-		return fail("wait for the catalog", string(n.o.ID), err, "are most of the nodes up?")
+		return fail("get the current catalog on node", string(n.o.ID), err, quorumHint)
 	}
 	return nil
 }
@@ -88,15 +89,15 @@ func (n *Node) gaveUp(cmd catalog.Command, ctxErr, last error) error {
 	}
 	cause := fmt.Errorf("%w: %w", ctxErr, redoubt.ErrUnavailable)
 	if last != nil {
-		cause = fmt.Errorf("%w: %w (last: %w)", ctxErr, redoubt.ErrUnavailable, last)
+		cause = fmt.Errorf("%w: %w (last error: %w)", ctxErr, redoubt.ErrUnavailable, last)
 	}
-	return fail("propose", catalog.Name(cmd), cause, "it may have taken effect or not; are most of the nodes up?")
+	return fail("submit the catalog command", catalog.Name(cmd), cause, "the change may or may not have taken effect; "+quorumHint)
 }
 
 // retry calls try until it gives an answer or a verdict, or ctx is done. Each
 // attempt is bounded, and ends early when the leader changes.
 func retry(ctx context.Context, n *Node, try func(context.Context) (uint64, []byte, error)) (uint64, []byte, error) {
-	pause := 5 * time.Millisecond
+	delay := backoff.Delay{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}
 	var last error
 	for {
 		changed := n.leader.next()
@@ -130,7 +131,7 @@ func retry(ctx context.Context, n *Node, try func(context.Context) (uint64, []by
 		if final(err) || ctx.Err() != nil {
 			return 0, nil, last
 		}
-		t := time.NewTimer(pause)
+		t := time.NewTimer(delay.Next())
 		select {
 		case <-t.C:
 		case <-n.leader.next():
@@ -138,7 +139,6 @@ func retry(ctx context.Context, n *Node, try func(context.Context) (uint64, []by
 		case <-n.ctx.Done():
 		}
 		t.Stop()
-		pause = min(2*pause, 200*time.Millisecond)
 	}
 }
 
@@ -157,7 +157,7 @@ func final(err error) bool {
 func (n *Node) ask(ctx context.Context, method string, body ...[]byte) (uint64, []byte, error) {
 	leader, ok := n.Leader()
 	if !ok || leader.ID == n.o.ID {
-		return 0, nil, fail("reach the leader", "", fmt.Errorf("there is none: %w", redoubt.ErrUnavailable), "are most of the nodes up?")
+		return 0, nil, fail("reach the leader", "", fmt.Errorf("the cluster has no leader: %w", redoubt.ErrUnavailable), quorumHint)
 	}
 	b, err := n.o.Pool.Call(ctx, netmux.At(leader.ID, leader.Addr), method, body...)
 	if err != nil {

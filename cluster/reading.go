@@ -52,8 +52,8 @@ func (n *Node) readBarrier(ctx context.Context, r *Read) error {
 // it is committed.
 func (n *Node) readAlone(r *Read) error {
 	if n.raft.CommitIndex() == 0 && n.catalog.Index() < n.raft.LastIndex() {
-		return fail("read the catalog", string(n.o.ID), fmt.Errorf("there was no leader since this node was started: %w", redoubt.ErrUnavailable),
-			"start most of the nodes. If they are lost: `redoubt rescue` takes disks out of this node's data_dir, `redoubt node alone` goes on with it alone")
+		return fail("read the catalog on node", string(n.o.ID), fmt.Errorf("the cluster has had no leader since this node started: %w", redoubt.ErrUnavailable),
+			"start more than half of the nodes. If they cannot be recovered, `redoubt rescue` extracts disks from this node's data_dir, and `redoubt node alone` makes this node a cluster by itself")
 	}
 	r.noLeader.Store(true)
 	return nil

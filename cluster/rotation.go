@@ -66,7 +66,7 @@ func checkMetaLength(path string) error {
 	if err == nil {
 		err = errors.Join(db.View(func(tx *bbolt.Tx) error {
 			if tx.Size() > info.Size() {
-				return fmt.Errorf("it has %d of %d bytes", info.Size(), tx.Size())
+				return fmt.Errorf("the file is truncated to %d of %d bytes", info.Size(), tx.Size())
 			}
 			return nil
 		}), db.Close())
@@ -112,7 +112,7 @@ func sealed(path string, s *types.SegmentInfo) (bool, error) {
 		return false, nil
 	}
 	if laterBatch(raw, end) {
-		return false, damaged("%s: batch at %d", filepath.Base(path), end)
+		return false, damaged("%s: the batch of entries at offset %d is damaged", filepath.Base(path), end)
 	}
 	return false, clearFrom(path, int64(index), len(raw)-index)
 }

@@ -25,10 +25,10 @@ const (
 func (n *Node) handle(method string, f func(ctx context.Context, peer pki.Identity, body []byte) ([]byte, error)) {
 	n.o.RPC.Handle(method, func(ctx context.Context, peer pki.Identity, body []byte) ([]byte, error) {
 		if peer.Role != pki.RoleTarget {
-			return nil, fail("serve "+method+" to", peer.String(), redoubt.ErrDenied, "only target nodes may")
+			return nil, fail("serve "+method+" to", peer.String(), redoubt.ErrDenied, "only secondary nodes may make this call")
 		}
 		if n.ctx.Err() != nil {
-			return nil, fail("serve", method, fmt.Errorf("the node is closing: %w", redoubt.ErrUnavailable), "")
+			return nil, fail("serve", method, fmt.Errorf("the node is shutting down: %w", redoubt.ErrUnavailable), "")
 		}
 		return f(ctx, peer, body)
 	})
@@ -41,7 +41,7 @@ func (n *Node) serve() {
 	}
 	lead := func(ctx context.Context, do func(context.Context) (uint64, []byte, error)) ([]byte, error) {
 		if !n.IsLeader() {
-			return nil, fail("lead", string(n.o.ID), fmt.Errorf("not the leader: %w", redoubt.ErrUnavailable), "")
+			return nil, fail("handle a request for the leader on node", string(n.o.ID), fmt.Errorf("this node is not the cluster's leader: %w", redoubt.ErrUnavailable), "")
 		}
 		index, out, err := do(ctx)
 		if err != nil {

@@ -16,23 +16,23 @@ func (s *store) start(cfg *raft.Config, f raft.FSM, trans raft.Transport, log *s
 	r, err := newRaft(cfg, f, s, trans)
 	if first, ferr := s.log.FirstIndex(); err != nil && ferr == nil && first == 1 { // the log has all: no snapshot is needed
 		if dropped, derr := s.snapshots.dropNewer(0); derr == nil && len(dropped) > 0 {
-			log.Warn("no catalog snapshot could be read; the log takes its place", "removed", dropped, "error", err)
+			log.Warn("no catalog snapshot is readable; rebuilding the catalog from the Raft log", "removed", dropped, "error", err)
 			r, err = newRaft(cfg, f, s, trans)
 		}
 	}
 	if err != nil {
-		return nil, fail("start raft", string(cfg.LocalID), err,
-			"`redoubt catalog verify` of this folder says which file it is; while other nodes have the catalog: redoubt node replace "+string(cfg.LocalID)+" NEW")
+		return nil, fail("start Raft on node", string(cfg.LocalID), err,
+			"run `redoubt catalog verify` on the cluster directory to find the damaged file; if other nodes still have the catalog, run: redoubt node replace "+string(cfg.LocalID)+" NEW")
 	}
 	used, err := strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64)
 	if err == nil {
 		var dropped []string
 		if dropped, err = s.snapshots.dropNewer(used); len(dropped) > 0 {
-			log.Warn("a catalog snapshot could not be read; the one before it and the log took its place", "removed", dropped)
+			log.Warn("a catalog snapshot is unreadable; rebuilt the catalog from the previous snapshot and the Raft log", "removed", dropped)
 		}
 	}
 	if err != nil {
-		return nil, fail("start raft", string(cfg.LocalID), errors.Join(err, r.Shutdown().Error()), "")
+		return nil, fail("start Raft on node", string(cfg.LocalID), errors.Join(err, r.Shutdown().Error()), "")
 	}
 	return r, nil
 }

@@ -58,7 +58,7 @@ func openStore(dir string, log *slog.Logger, dog *watchdog, appended func([]*raf
 	}
 	w, err := openRaftLog(filepath.Join(dir, walDir), raftLogger)
 	if err != nil {
-		return nil, fail("open raft log", dir, err, "`redoubt catalog verify` of this folder checks it; a node that lost its log comes back under a new name")
+		return nil, fail("open raft log", dir, err, "run `redoubt catalog verify` on this directory; a node that has lost its Raft log must join again under a new name")
 	}
 	s.checked = newCheckedLog(coveredLog{w, s.snapshots}, reporter(log, lying))
 	s.stable = watchedStable{w, dog}
@@ -82,11 +82,11 @@ func (s *store) close() {
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fail("lock folder", dir, err, "")
+		return nil, fail("lock directory", dir, err, "")
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close()
-		return nil, fail("lock folder", dir, fmt.Errorf("%w: %w", err, redoubt.ErrUnavailable), "another redoubtd runs in it")
+		return nil, fail("lock directory", dir, fmt.Errorf("%w: %w", err, redoubt.ErrUnavailable), "another redoubtd is using this directory")
 	}
 	return f, nil
 }

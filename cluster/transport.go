@@ -47,7 +47,7 @@ func (s *streams) Accept() (net.Conn, error) {
 		if who.Role == pki.RoleTarget && s.may(redoubt.NodeID(who.Name)) {
 			return memberConn{c, redoubt.NodeID(who.Name), s.gone}, nil
 		}
-		s.refused.Warn(s.log, time.Now(), who.String(), "refused a raft connection: the peer is no member", "peer", who.String(), "addr", c.RemoteAddr().String())
+		s.refused.Warn(s.log, time.Now(), who.String(), "refused a Raft connection from a peer that is not a cluster member", "peer", who.String(), "addr", c.RemoteAddr().String())
 		_ = c.Close()
 	}
 }
@@ -63,7 +63,7 @@ type memberConn struct {
 func (c memberConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.gone(c.id) {
-		return 0, fail("listen to node", string(c.id), fmt.Errorf("it was removed from this cluster: %w", redoubt.ErrDenied), "")
+		return 0, fail("accept Raft messages from node", string(c.id), fmt.Errorf("the node was removed from this cluster: %w", redoubt.ErrDenied), "")
 	}
 	return n, err
 }
@@ -71,7 +71,7 @@ func (c memberConn) Read(p []byte) (int, error) {
 // Dial connects to the node of this name: see byName.
 func (s *streams) Dial(name raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if !s.gate.Load() {
-		return nil, fail("connect to", string(name), fmt.Errorf("this node takes no part yet: %w", redoubt.ErrUnavailable), "")
+		return nil, fail("connect to", string(name), fmt.Errorf("this node has not joined the cluster yet: %w", redoubt.ErrUnavailable), "")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

@@ -3,25 +3,24 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/document"
 )
 
 // A node stops at a command that it does not know. So a command of a later command set (see
 // catalog.CommandSet) is proposed only when every member has that set. Members state their set in
 // their greeting. Once all have stated it, a document records the fact, so that it stays known
 // while a member is away.
-const (
-	commandSetKind = "cluster"
-	commandSetName = "command-set"
-)
+var commandSetTable = document.Plain[int]("cluster")
+
+const commandSetName = "command-set"
 
 // recordedCommandSet returns the command set that all members are known to have.
 func recordedCommandSet(c *catalog.Catalog) int {
-	set, _ := strconv.Atoi(string(c.Document(commandSetKind, commandSetName).Body)) // if it is unknown, the members are asked
+	set, _ := commandSetTable.Value(c, commandSetName) // if it is unknown, the members are asked
 	return set
 }
 
@@ -52,13 +51,12 @@ func (n *Node) RecordUpgrade(ctx context.Context) error {
 	if !n.IsLeader() || recordedCommandSet(n.catalog) >= catalog.NewestCommandSet {
 		return nil
 	}
-	doc := n.catalog.Document(commandSetKind, commandSetName)
 	if err := n.requireCommandSet(ctx, catalog.NewestCommandSet); err != nil {
 		return err
 	}
-	doc.Body = []byte(strconv.Itoa(catalog.NewestCommandSet))
-	_, err := n.Propose(ctx, catalog.PutDocuments{Documents: []catalog.Document{doc}})
-	return err
+	return n.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		return commandSetTable.Put(c, commandSetName, new(max(recordedCommandSet(c), catalog.NewestCommandSet)))
+	})
 }
 
 // otherMembers returns the addresses of the other nodes that receive the log.

@@ -47,7 +47,7 @@ func verifyFrames(dir string) (torn int, err error) {
 			continue
 		}
 		if err == nil && st.Size() > walFileMax {
-			err = fmt.Errorf("%d bytes: %w", st.Size(), redoubt.ErrCorrupt)
+			err = fmt.Errorf("the log file is too large (%d bytes): %w", st.Size(), redoubt.ErrCorrupt)
 		}
 		var raw []byte
 		if err == nil {
@@ -80,9 +80,9 @@ func verifyFile(name string, raw []byte, last bool) (torn int, err error) {
 	left := len(bytes.TrimRight(raw[end:], "\x00"))
 	switch {
 	case sealed && left > 0:
-		return 0, fmt.Errorf("%d bytes behind the end of a sealed file: %w", left, redoubt.ErrCorrupt)
+		return 0, fmt.Errorf("a completed log file has %d extra bytes at its end: %w", left, redoubt.ErrCorrupt)
 	case !sealed && (!last || laterBatch(raw, end)):
-		return 0, fmt.Errorf("batch at %d: its checksum does not match: %w", end, redoubt.ErrCorrupt)
+		return 0, fmt.Errorf("the batch of entries at offset %d has a wrong checksum: %w", end, redoubt.ErrCorrupt)
 	}
 	return left, nil
 }
@@ -90,14 +90,14 @@ func verifyFile(name string, raw []byte, last bool) (torn int, err error) {
 // checkHeader compares a header whose checksum is right with the file's name.
 func checkHeader(name string, raw []byte) error {
 	if binary.LittleEndian.Uint32(raw) != walMagic {
-		return fmt.Errorf("not a log of raft-wal: %w", redoubt.ErrCorrupt)
+		return fmt.Errorf("the file is not a Raft log file: %w", redoubt.ErrCorrupt)
 	}
 	if raw[7] != 0 {
-		return fmt.Errorf("version %d: %w", raw[7], redoubt.ErrVersion)
+		return fmt.Errorf("the log file has format %d: %w", raw[7], redoubt.ErrVersion)
 	}
 	want := fmt.Sprintf("%020d-%016x.wal", binary.LittleEndian.Uint64(raw[8:]), binary.LittleEndian.Uint64(raw[16:]))
 	if name != want {
-		return fmt.Errorf("it holds what belongs into %s: %w", want, redoubt.ErrCorrupt)
+		return fmt.Errorf("the file's header belongs to a file named %s: %w", want, redoubt.ErrCorrupt)
 	}
 	return nil
 }

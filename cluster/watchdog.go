@@ -56,8 +56,8 @@ func (w *watchdog) look() error {
 	defer w.mu.Unlock()
 	for _, op := range w.open {
 		if op.looks++; op.looks > looks {
-			return fail("watch the disk of the Raft log", op.name, fmt.Errorf("no answer for %v: %w", w.limit, redoubt.ErrFailed),
-				"the disk hangs; the node ends so that others take over")
+			return fail("use the Raft log's disk to", op.name, fmt.Errorf("the disk has not responded for %v: %w", w.limit, redoubt.ErrFailed),
+				"check this node's disk; the node shuts down so that other nodes can take over")
 		}
 	}
 	return nil

@@ -18,11 +18,11 @@ func readIdentity(dir string) (v identity, err error) {
 	path := filepath.Join(dir, identityFile)
 	b, err := readUpTo(path, maxIdentity)
 	if err != nil {
-		return v, fail("read node identity", path, err, "is this the cluster folder of a target node?")
+		return v, fail("read node identity", path, err, "check that the path is the cluster directory of a secondary node")
 	}
 	if v, err = decodeIdentity(b); err == nil {
 		if again, merr := json.Marshal(v); merr != nil || !bytes.Equal(again, b) {
-			err = damaged("not as it was written: %.60q", b)
+			err = damaged("the stored JSON has been altered: %.60q", b)
 		}
 	}
 	if err != nil {
@@ -68,11 +68,11 @@ func (n *names) command(c catalog.Command) {
 // A node of which it says nothing has not come in yet.
 func (n *names) check(v identity) error {
 	if v.Cluster != "" && v.Cluster != n.cluster {
-		return damaged("of cluster %s, while the catalog is of cluster %q", v.Cluster, n.cluster)
+		return damaged("node.json belongs to cluster %s, but the catalog belongs to cluster %q", v.Cluster, n.cluster)
 	}
 	for id, instances := range n.nodes {
 		if instances[v.Instance] != (id == v.ID) {
-			return damaged("node %s with instance %s, while the catalog has others: node %s", v.ID, v.Instance, id)
+			return damaged("node.json has node %s with instance ID %s, which conflicts with the catalog's record of node %s", v.ID, v.Instance, id)
 		}
 	}
 	return nil

@@ -49,7 +49,7 @@ func (b *Broker) atLeader(ctx context.Context, c claim, forward bool) (g grant, 
 	}
 	leader, ok := b.Node.Leader()
 	if !ok || !forward {
-		return g, fmt.Errorf("no leader: %w", redoubt.ErrUnavailable)
+		return g, fmt.Errorf("the cluster has no leader: %w", redoubt.ErrUnavailable)
 	}
 	there := rpc.Any{Pool: b.Pool, Addrs: func() []string { return []string{leader.Addr} }, Patience: Patience}
 	err = there.Call(ctx, methodClaim, c, &g)

@@ -67,8 +67,8 @@ func Set(ctx context.Context, n *cluster.Node, l Limit) error {
 	}
 	return amend(ctx, n, l.Name, func(others []Limit, _ bool) ([]Limit, error) {
 		if i := slices.IndexFunc(others, func(o Limit) bool { return maps.Equal(o.Labels, l.Labels) }); i >= 0 {
-			return nil, &redoubt.Error{Op: "set link", Object: l.Name, Err: fmt.Errorf("link %s has the same hosts: %w", others[i].Name, redoubt.ErrExists),
-				Hint: "change that one, or choose other hosts with --label"}
+			return nil, &redoubt.Error{Op: "set link", Object: l.Name, Err: fmt.Errorf("link %s already selects the same hosts: %w", others[i].Name, redoubt.ErrExists),
+				Hint: "change the existing link, or select other hosts with --label"}
 		}
 		return append(others, l), nil
 	})
@@ -78,7 +78,7 @@ func Set(ctx context.Context, n *cluster.Node, l Limit) error {
 func Delete(ctx context.Context, n *cluster.Node, name string) error {
 	return amend(ctx, n, name, func(others []Limit, found bool) ([]Limit, error) {
 		if !found {
-			return nil, &redoubt.Error{Op: "delete link", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt link list names them"}
+			return nil, &redoubt.Error{Op: "delete link", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt link list` to list the links"}
 		}
 		return others, nil
 	})

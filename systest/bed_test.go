@@ -159,7 +159,8 @@ func (b *bed) fell() (lines []string) {
 			b.Errorf("%s: data race:%s", filepath.Base(filepath.Dir(p)), report)
 		}
 		for line := range strings.Lines(string(text)) {
-			fatal := strings.Contains(line, `msg="the node must end"`) && !strings.Contains(line, "was removed") && (b.ends == "" || !strings.Contains(line, b.ends))
+			ended := strings.Contains(line, `msg="fatal error, shutting down"`) || strings.Contains(line, `msg="the node must end"`) // as the released version logs it
+			fatal := ended && !strings.Contains(line, "was removed") && (b.ends == "" || !strings.Contains(line, b.ends))
 			if fatal || strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") {
 				lines = append(lines, filepath.Base(filepath.Dir(p))+": "+strings.TrimSpace(line))
 			}

@@ -139,7 +139,7 @@ func TestAuthorityUnderLoad(t *testing.T) {
 	b := newBed(t)
 	t1, host := b.site.Targets[0], b.site.Source
 	b.until(func() bool { return b.site.Call(b.ctx, t1, nil, "host", "revoke", "operator/gone") == nil })
-	b.failsWith("no root")("", b.site.Call(b.ctx, t1, nil, "site", "rotate"))
+	b.failsWith("not signed by any root")("", b.site.Call(b.ctx, t1, nil, "site", "rotate"))
 	clients := b.clients()
 	for i := range 2 {
 		file := fmt.Sprint(b.dir, "/site", i)

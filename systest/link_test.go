@@ -126,8 +126,8 @@ func TestLimitOfASite(t *testing.T) {
 	b.startTargets()
 	b.link("set", "wan", "512KiB")
 	b.link("set", "elsewhere", "1GiB", "--label", "site=elsewhere")
-	b.refusal(b.site.Targets[0], "wan has the same hosts", "link", "set", "twin", "1MiB")
-	b.refusal(b.site.Targets[0], "no rate", "link", "set", "wan", "10Mbit")
+	b.refusal(b.site.Targets[0], "wan already selects the same hosts", "link", "set", "twin", "1MiB")
+	b.refusal(b.site.Targets[0], "expected a rate", "link", "set", "wan", "10Mbit")
 	b.fromStart("three hosts", func() {
 		for _, n := range []*site.Node{b.site.Source, busy, idle} {
 			b.must(n.Start())

@@ -141,7 +141,7 @@ func (b *tlsBed) refused(t *testing.T, vm1 string) {
 func (b *tlsBed) renewed(t *testing.T, vm1 string) {
 	id := filepath.Join(b.site.Source.Dir, "id")
 	b.must(os.WriteFile(filepath.Join(id, "node.crt"), []byte("half a certificate"), 0o600))
-	b.said(t, "the old one stays in use")
+	b.said(t, "keeping the previous certificate")
 	tool(b.bed, "nbdinfo", "--size", b.with(vm1))
 	fresh := b.identity("source", "s1")
 	for _, f := range []string{"node.key", "node.crt"} {

@@ -76,7 +76,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	t4 := b.add(t1)
 	at := b.head().LSN
 	b.committed(at + 100)
-	b.refused(t1, "it is alive", "node", "remove", "t2", "--force")
+	b.refused(t1, "the node is still running", "node", "remove", "t2", "--force")
 
 	t2.Kill()
 	b.seenDead(t1, t2)
@@ -113,7 +113,7 @@ func TestNodesComeAndGo(t *testing.T) {
 
 	b.must(t3.Start()) // a removed node does not come back
 	b.until(func() bool { return !t3.Alive() })
-	if log := t3.LogTail(5); !strings.Contains(log, "it was removed") {
+	if log := t3.LogTail(5); !strings.Contains(log, "was removed from") {
 		t.Errorf("what the removed node says: %s", log)
 	}
 }

@@ -26,7 +26,7 @@ func TestSiteYear(t *testing.T) {
 		t.Run(fmt.Sprintf("year %d", i+1), func(t *testing.T) {
 			o := site.Options{JournalDir: filepath.Join(t.TempDir(), "journal")}
 			y := &year{cycle: &cycle{bed: newBedOf(t, o), epoch: 1}}
-			y.ends = "is data_dir the right one, and mounted?"
+			y.ends = "check that data_dir is correct and mounted"
 			days := append([]day(nil), ordinaryDays...)
 			y.rng.Shuffle(len(days), func(i, j int) { days[i], days[j] = days[j], days[i] })
 			if *judgeRounds == 0 {

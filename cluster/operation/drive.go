@@ -53,12 +53,12 @@ func (dr *drive) claim(ctx context.Context) bool {
 	defer cancel()
 	if _, err := d.o.Cluster.Propose(bounded, d.o.Kind.Claim(&now, d.o.ID, d.o.Now())); err != nil {
 		if ctx.Err() == nil && !errors.Is(err, redoubt.ErrFenced) && !errors.Is(err, redoubt.ErrState) {
-			log.Warn("an operation could not be claimed; tried again", "err", err, "hint", redoubt.Hint(err))
+			log.Warn("cannot take over a job or plan run; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 		_ = uptime.Sleep(ctx, d.o.Look)
 		return false
 	}
-	log.Info("an operation is carried out here")
+	log.Info("this node is executing a job or plan run")
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	dr.op.Holder, dr.op.Term = d.o.ID, now.Term+1

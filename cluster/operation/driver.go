@@ -33,10 +33,10 @@ import (
 // Causes of the context of a step that is given up.
 var (
 	ErrCancelled = errors.New("the run was cancelled")
-	ErrMoved     = errors.New("another node carries the run out")
-	ErrAlone     = fmt.Errorf("most of the nodes do not answer: %w", redoubt.ErrUnavailable)
+	ErrMoved     = errors.New("another node has taken over the run")
+	ErrAlone     = fmt.Errorf("this node cannot reach a quorum of nodes: %w", redoubt.ErrUnavailable)
 
-	errReserved = errors.New("a client's request does the steps itself")
+	errReserved = errors.New("a client request has taken over the job's steps")
 )
 
 // Options are what a Driver needs. All but Logger, Now and Look are required.
@@ -78,7 +78,7 @@ func Open(ctx context.Context, o Options) *Driver {
 	d := &Driver{o: o, ctx: ctx, mine: map[string]uint64{}, drives: map[string]*drive{}, silent: map[string]time.Time{}, reserved: map[string]int{}, contact: o.Now(),
 		carrier: Carrier{Cluster: o.Cluster, Pause: func(ctx context.Context) error { return uptime.Sleep(ctx, o.Look) },
 			Warn: func(id, step string, err error) {
-				causes.Warn(o.Logger, o.Now(), id+step+err.Error(), "an operation does not go on; tried again", "operation", id, "step", step, "err", err, "hint", redoubt.Hint(err))
+				causes.Warn(o.Logger, o.Now(), id+step+err.Error(), "a job or plan run cannot continue; will retry", "operation", id, "step", step, "err", err, "hint", redoubt.Hint(err))
 			}}}
 	d.wg.Go(d.look)
 	if o.Kind.Majority {

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -72,7 +73,7 @@ func (t Table[T]) Decode(d catalog.Document) (*T, error) {
 	}
 	if n := formatOf(d.Body); n > format {
 		return nil, &redoubt.Error{Op: "read catalog document", Object: d.Kind + "/" + d.Name,
-			Err: fmt.Errorf("format %d: %w", n, redoubt.ErrVersion), Hint: "upgrade this node to the version that the other nodes run"}
+			Err: fmt.Errorf("the document has format %d: %w", n, redoubt.ErrVersion), Hint: "upgrade this node to the version that the other nodes run"}
 	}
 	e := envelope[T]{Format: format}
 	var into any = &e.Value
@@ -83,7 +84,7 @@ func (t Table[T]) Decode(d catalog.Document) (*T, error) {
 	switch {
 	case err != nil:
 	case e.Format != format, t.wrapped && e.Value == nil:
-		err = errors.New("the format or the value is missing")
+		err = errors.New("the document lacks its format or value field")
 	case e.Value == nil: // an empty list or map is stored as null
 		return new(T), nil
 	default:
@@ -146,6 +147,54 @@ func (t Table[T]) Orphans(c *catalog.Catalog) (deletions []catalog.Document) {
 		}
 	}
 	return deletions
+}
+
+// An Entry is the decoded value of one version of a document. Its zero value stands for no document.
+type Entry[T any] struct {
+	Version uint64
+	Value   T // shared: do not modify it
+}
+
+// Refresh returns the entry for d. It decodes d only if its version is not that of old.
+func (t Table[T]) Refresh(old Entry[T], d catalog.Document) (Entry[T], error) {
+	if old.Version == d.Version {
+		return old, nil
+	}
+	v, err := t.Decode(d)
+	if v == nil {
+		return Entry[T]{}, err
+	}
+	return Entry[T]{d.Version, *v}, nil
+}
+
+// A Cache holds the entries of a table by name. It is replaced and never modified, so readers can share it.
+type Cache[T any] map[string]Entry[T]
+
+// Load replaces the cache by one with the catalog's current documents.
+func (t Table[T]) Load(c *catalog.Catalog, cache *Cache[T]) (err error) {
+	next := Cache[T]{}
+	for _, d := range c.Documents(t.Kind) {
+		if next[d.Name], err = t.Refresh((*cache)[d.Name], d); err != nil {
+			return err
+		}
+	}
+	*cache = next
+	return nil
+}
+
+// Replace returns the document that replaces the cached version by v. T must always be encodable.
+func (t Table[T]) Replace(cache Cache[T], name string, v *T) catalog.Document {
+	body, _ := t.Encode(v)
+	return catalog.Document{Kind: t.Kind, Name: name, Version: cache[name].Version, Body: body}
+}
+
+// Stage is like Replace, and also replaces the cache by one that has v, to preview the change.
+func (t Table[T]) Stage(cache *Cache[T], name string, v T) []catalog.Document {
+	d, next := t.Replace(*cache, name, &v), Cache[T]{}
+	maps.Copy(next, *cache)
+	next[name] = Entry[T]{d.Version, v}
+	*cache = next
+	return []catalog.Document{d}
 }
 
 // checks holds a func(catalog.Document) error for each kind that has a table.

@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
-const joinAgain = "at a node: redoubt token create --role ROLE --name NAME; then here: redoubt join --replace TOKEN"
+const joinAgain = "run `redoubt token create --role ROLE --name NAME` on a secondary node, then `redoubt join --replace TOKEN` here"
 
 // apply judges an application. It is all that the site issues without an operator.
 func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err error) {
@@ -23,14 +23,14 @@ func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err er
 			return err
 		}
 		if a.Fixed && a.Name != h.Name {
-			return refuse("join as", a.Name, redoubt.ErrDenied, "is this the right machine? else change name in its configuration", "the token or an operator has named it %s", h.Name)
+			return refuse("join as", a.Name, redoubt.ErrDenied, "check that this is the right host; if it is, change name in its configuration", "the token or an operator has named this host %s", h.Name)
 		}
 		// The book may be from a backup, and the trust not.
 		if key, revoked := b.site.Revoked[h.ID().String()]; revoked && key != h.Key && h.State == Approved {
 			h.State = Revoked
 		}
 		if h.State != Approved && h.State != Pending {
-			return refuse("certify", h.ID().String(), redoubt.ErrDenied, joinAgain, "an operator has %s it", h.State)
+			return refuse("issue a certificate to", h.ID().String(), redoubt.ErrDenied, joinAgain, "an operator has %s this host", h.State)
 		}
 		h.note(a, b.site.Trust)
 		b.putHost(h)
@@ -74,9 +74,9 @@ func (r *Registrar) recognise(b *book, a application) (Host, error) {
 	byHand := ca != nil && !pki.OfSite(ca) && b.now.Before(a.shown.NotAfter) && id.Role.RunsDaemon()
 	pinned := ca != nil && pki.OfSite(ca) && b.site.Revoked[id.String()] == key // and the book is from a backup
 	if founder := a.shown.Equal(r.cred.Certificate().Leaf); !byHand && !pinned && !founder {
-		return Host{}, refuse("certify", id.String(), redoubt.ErrDenied, joinAgain, "the site does not know its key")
+		return Host{}, refuse("issue a certificate to", id.String(), redoubt.ErrDenied, joinAgain, "the secondary site does not know this host's key")
 	}
-	h, _ := get[Host](b, kindHost, id.String())
+	h, _ := get(b, hostTable, id.String())
 	h.Role, h.Name, h.Key, h.State, h.Hosts = id.Role, id.Name, key, Approved, hostsOf(a.shown)
 	return h, nil
 }
@@ -91,7 +91,7 @@ func (b *book) reconsider(h Host, a application) (Host, error) {
 		return h, err
 	}
 	if g.Name != "" && g.Name != h.Name {
-		return h, refuse("join as", g.Name, redoubt.ErrExists, "at a node: redoubt host remove "+h.Name, "this key has asked for the name %s", h.Name)
+		return h, refuse("join as", g.Name, redoubt.ErrExists, "on a secondary node, run: redoubt host remove "+h.Name, "this host's key has already requested the name %s", h.Name)
 	}
 	if h.Token = g.ID(); g.Name != "" || g.Approved && h.State == Pending {
 		b.approve(&h)
@@ -109,13 +109,13 @@ func (r *Registrar) newcomer(b *book, a application) (Host, error) {
 	}
 	h := Host{Role: g.Role, Name: cmp.Or(g.Name, a.Name), Key: pki.KeyOf(a.shown), State: Pending, Hosts: a.Hosts, From: a.from, Token: g.ID(), InvitedBy: g.By, Labels: g.Labels}
 	if len(h.Hosts) > 8 || slices.ContainsFunc(h.Hosts, func(s string) bool { return !hostName.MatchString(s) }) {
-		return h, refuse("join", "", redoubt.ErrInvalid, "see --advertise", "%q are not up to 8 host names or addresses", h.Hosts)
+		return h, refuse("join", "", redoubt.ErrInvalid, "check the value of --advertise", "%q is not a list of at most 8 host names or addresses", h.Hosts)
 	}
 	if err := r.mayGiveName(b, g.By, h.ID()); err != nil {
 		return h, err
 	}
 	if g.Name == "" && isPerson(h.Role) && b.wasRevoked(h.ID()) {
-		return h, refuse("give the name", h.ID().String(), redoubt.ErrExists, namedTokenHint(h.ID()), "it was in use before")
+		return h, refuse("assign the name", h.ID().String(), redoubt.ErrExists, namedTokenHint(h.ID()), "the name has been used before")
 	}
 	if old, err := b.find(h.ID().String()); err == nil && g.Name != "" { // it takes that one's place, and labels
 		h.Name, h.Alias, h.Labels = old.Name, old.Alias, nil
@@ -136,7 +136,7 @@ func (r *Registrar) welcomeNode(ctx context.Context, h Host, t pki.Trust) (signe
 	case !known && h.Token != "":
 		err = r.node.Invite(ctx, id)
 	case !known || n.State == catalog.NodeRemoved:
-		err = refuse("certify", h.ID().String(), redoubt.ErrDenied, "`redoubt node list` shows the members", "it is no member of the cluster")
+		err = refuse("issue a certificate to", h.ID().String(), redoubt.ErrDenied, "`redoubt node list` shows the members", "the node is not a member of the cluster")
 	}
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
@@ -79,7 +80,7 @@ func (a *Agent) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if err := a.Credentials.Trust().Lost; err != nil {
-		a.Logger.Error("what the site has revoked is not known; until it is, only nodes may connect", "err", err, "hint", redoubt.Hint(err))
+		a.Logger.Error("the list of revoked certificates cannot be read; only secondary nodes may connect until it is restored", "err", err, "hint", redoubt.Hint(err))
 	}
 	wg.Go(func() { a.keepRenewed(ctx) })
 	for ctx.Err() == nil {
@@ -141,6 +142,7 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 	var done uint64    // the serial at which all was well
 	var next time.Time // when to look again without news, by the certificates' clock
 	said := ""
+	retry := backoff.Delay{Min: 2 * pace, Max: patience}
 	for pause := pace; sleep(ctx, pause); {
 		t := cred.Trust()
 		var early time.Duration
@@ -158,12 +160,13 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 		}
 		if err == nil {
 			done, next, pause, said = t.Serial, began.Add(time.Hour), pace, ""
+			retry.Reset()
 			continue
 		}
 		// Not at once: at a start the cluster is not there yet.
-		if pause = min(2*pause, patience); pause == patience && err.Error() != said && ctx.Err() == nil {
+		if pause = retry.Next(); pause == patience && err.Error() != said && ctx.Err() == nil {
 			said = err.Error()
-			a.Logger.Warn("the certificates of this host are not kept up to date", "err", err, "hint", redoubt.Hint(err))
+			a.Logger.Warn("cannot update this host's certificates; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }

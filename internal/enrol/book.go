@@ -14,21 +14,16 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/document"
 )
 
-// The kinds of documents in the catalog.
-const (
-	kindSite   = "site"   // one, of that name
-	kindHost   = "host"   // by ROLE/NAME
-	kindToken  = "token"  // by ID
-	kindLabels = "labels" // by the name of a source; policies read them
+// The tables of the catalog's documents: see docs/internals/formats/enrol.md.
+var (
+	siteTable  = document.Plain[site](siteDocument)
+	hostTable  = document.Plain[Host]("host")                // by ROLE/NAME
+	tokenTable = document.Plain[Grant]("token")              // by ID
+	labelTable = document.Plain[map[string]string]("labels") // by the name of a host; policies read them
 )
 
-// The tables tell package document what each kind holds.
-var (
-	_ = document.Plain[site](kindSite)
-	_ = document.Plain[Host](kindHost)
-	_ = document.Plain[Grant](kindToken)
-	_ = document.Plain[map[string]string](kindLabels)
-)
+// siteDocument is the kind and the name of the one document in siteTable.
+const siteDocument = "site"
 
 // site is what the catalog has of the site as a whole.
 type site struct {
@@ -50,15 +45,15 @@ type book struct {
 }
 
 func openBook(c *catalog.Catalog, now time.Time) *book {
-	b := &book{catalog: c, now: now, read: c.Document(kindSite, kindSite)}
-	b.site, _ = decode[site](b, b.read)
+	b := &book{catalog: c, now: now, read: c.Document(siteTable.Kind, siteDocument)}
+	b.site, _ = decode(b, siteTable, b.read)
 	return b
 }
 
 // close returns what has changed. The site's document is always a part of that, and was
 // read first: so of two books that were open at once only one takes effect.
 func (b *book) close() ([]catalog.Document, error) {
-	before, _ := decode[site](b, b.read)
+	before, _ := decode(b, siteTable, b.read)
 	if !bytes.Equal(encode(before), encode(b.site)) {
 		// By the clock too: a catalog that comes back from a backup must outbid what hosts have.
 		b.site.Serial = max(b.site.Serial+1, uint64(max(b.now.UnixMilli(), 0)))
@@ -69,36 +64,33 @@ func (b *book) close() ([]catalog.Document, error) {
 	return append(b.changes, b.read), b.err
 }
 
-func get[T any](b *book, kind, name string) (T, bool) {
-	return decode[T](b, b.catalog.Document(kind, name))
+// get returns the value of a document, and whether it exists. Like all and put, it leaves an
+// error in the book for close to return.
+func get[T any](b *book, t document.Table[T], name string) (T, bool) {
+	return decode(b, t, b.catalog.Document(t.Kind, name))
 }
 
-func all[T any](b *book, kind string) (out []T) {
-	for _, d := range b.catalog.Documents(kind) {
-		if v, ok := decode[T](b, d); ok {
+func all[T any](b *book, t document.Table[T]) (out []T) {
+	for _, d := range b.catalog.Documents(t.Kind) {
+		if v, ok := decode(b, t, d); ok {
 			out = append(out, v)
 		}
 	}
 	return out
 }
 
-func (b *book) put(kind, name string, v any) { b.write(kind, name, encode(v)) }
-func (b *book) delete(kind, name string)     { b.write(kind, name, nil) }
-
-func (b *book) write(kind, name string, body []byte) {
-	if d := b.catalog.Document(kind, name); !bytes.Equal(d.Body, body) {
-		b.err = cmp.Or(b.err, document.Check(d))
-		d.Body = body
-		b.changes = append(b.changes, d)
-	}
+// put adds a change to the book. A nil v deletes the document.
+func put[T any](b *book, t document.Table[T], name string, v *T) {
+	docs, err := t.Put(b.catalog, name, v)
+	b.changes, b.err = append(b.changes, docs...), cmp.Or(b.err, err)
 }
 
 func (b *book) changed(kind, name string) bool {
 	return slices.ContainsFunc(b.changes, func(d catalog.Document) bool { return d.Kind == kind && d.Name == name })
 }
 
-func decode[T any](b *book, d catalog.Document) (v T, ok bool) {
-	p, err := document.Plain[T](d.Kind).Decode(d)
+func decode[T any](b *book, t document.Table[T], d catalog.Document) (v T, ok bool) {
+	p, err := t.Decode(d)
 	if b.err = cmp.Or(b.err, err); p == nil {
 		return v, false
 	}
@@ -108,6 +100,12 @@ func decode[T any](b *book, d catalog.Document) (v T, ok bool) {
 func encode(v any) []byte {
 	b, _ := json.Marshal(v) // the types of this package have nothing that could fail
 	return b
+}
+
+// StoredTrust returns the trust that a catalog holds. It is empty for a site without a CA.
+func StoredTrust(c *catalog.Catalog) (pki.Trust, error) {
+	s, err := siteTable.Value(c, siteDocument)
+	return s.Trust, err
 }
 
 func refuse(op, object string, is error, hint, why string, v ...any) error {

@@ -59,7 +59,7 @@ func (h *Host) note(a application, t pki.Trust) {
 	}
 }
 
-func (b *book) putHost(h Host) { b.put(kindHost, h.ID().String(), h) }
+func (b *book) putHost(h Host) { put(b, hostTable, h.ID().String(), &h) }
 
 // approve lets the host's key have its name.
 func (b *book) approve(h *Host) {
@@ -67,10 +67,10 @@ func (b *book) approve(h *Host) {
 		b.revoke(h.ID(), h.Key)
 	}
 	if len(h.Labels) > 0 && h.Role == pki.RoleSource {
-		given, _ := get[map[string]string](b, kindLabels, h.Name) // by an operator, while it waited
+		given, _ := get(b, labelTable, h.Name) // by an operator, while it waited
 		labels := maps.Clone(h.Labels)
 		maps.Copy(labels, given)
-		b.put(kindLabels, h.Name, labels)
+		put(b, labelTable, h.Name, &labels)
 	}
 	h.State, h.Labels = Approved, nil
 }
@@ -89,7 +89,7 @@ func (b *book) revoke(id pki.Identity, but pki.Fingerprint) {
 // hand, by role and name. Nodes that were removed and not revoked are among them, as denied.
 func (b *book) hosts() []Host {
 	by := map[pki.Identity]Host{}
-	for _, h := range all[Host](b, kindHost) {
+	for _, h := range all(b, hostTable) {
 		if n, ok := b.catalog.Node(redoubt.NodeID(h.Name)); ok && h.Role == pki.RoleTarget && h.State == Approved && n.State == catalog.NodeRemoved {
 			h.State = Denied
 		}
@@ -120,11 +120,11 @@ func (b *book) find(name string) (Host, error) {
 	})
 	switch len(found) {
 	case 0:
-		return Host{}, refuse("find host", name, redoubt.ErrNotFound, "`redoubt host list` names them; a certificate that was issued by hand is revoked as ROLE/NAME", "there is none")
+		return Host{}, refuse("find host", name, redoubt.ErrNotFound, "run `redoubt host list` to list the hosts; to revoke a certificate that was issued by hand, name it as ROLE/NAME", "no host has this name")
 	case 1:
 		return found[0], nil
 	}
-	return Host{}, refuse("find host", name, redoubt.ErrInvalid, "say which", "there are %s and %s", found[0].ID(), found[1].ID())
+	return Host{}, refuse("find host", name, redoubt.ErrInvalid, "name the host as ROLE/NAME", "the name matches both %s and %s", found[0].ID(), found[1].ID())
 }
 
 // vacant refuses a name that is taken: with it come the groups of its holder.
@@ -134,8 +134,8 @@ func (b *book) vacant(id pki.Identity) error {
 	}
 	n, known := b.catalog.Node(redoubt.NodeID(id.Name))
 	if _, err := b.find(id.String()); err == nil || id.Role == pki.RoleTarget && known && n.State != catalog.NodeInvited {
-		return refuse("give the name", id.String(), redoubt.ErrExists,
-			"choose another one (--name); a machine takes the place of the old one by: redoubt token create --role "+string(id.Role)+" --name "+id.Name, "it is taken")
+		return refuse("assign the name", id.String(), redoubt.ErrExists,
+			"choose another name with --name; to replace the host that has this name, run: redoubt token create --role "+string(id.Role)+" --name "+id.Name, "the name is taken")
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 		waits(v.Name, pki.KeyOf(key.Proof.Leaf))
 		for name := v.Name; err == nil && v.Pending || errors.Is(err, redoubt.ErrUnavailable); v, err = n.apply(ctx, t, key) {
 			if !sleep(ctx, time.Second) {
-				return refuse("join as", name, redoubt.ErrUnavailable, "at a node: redoubt host approve "+name+"; then run this again", "no operator has approved it yet")
+				return refuse("join as", name, redoubt.ErrUnavailable, "run `redoubt host approve "+name+"` on a secondary node, then repeat this command", "no operator has approved this host yet")
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 	}
 	cert, signers, err := v.parse()
 	if err != nil || cert == nil {
-		return refuse("join", "", redoubt.ErrCorrupt, "", "the answer has no certificate (%v)", err)
+		return refuse("join", "", redoubt.ErrCorrupt, "", "the node's response has no certificate (%v)", err)
 	}
 	return key.Settle(cert, v.Trust, signers...)
 }
@@ -70,8 +70,8 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 func (n Newcomer) apply(ctx context.Context, t Token, key *pki.Applicant) (v verdict, err error) {
 	cfg := pki.ApplicantTLS(key.Proof, n.Now(), func(node, ca *x509.Certificate) error {
 		if pki.KeyOf(ca) != t.Authority {
-			return refuse("join at", node.Subject.CommonName, redoubt.ErrDenied, "make one at a node of this site: redoubt token create --role "+string(t.Role),
-				"the token is from another site, or from before this one replaced its authority")
+			return refuse("join at", node.Subject.CommonName, redoubt.ErrDenied, "create a token on a node of this site: redoubt token create --role "+string(t.Role),
+				"the token is from another site, or was created before this site replaced its CA")
 		}
 		return nil
 	})

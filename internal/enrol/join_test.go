@@ -24,8 +24,8 @@ func TestTokensAreRefusedWithTheReason(t *testing.T) {
 		"deleted": func(k *Token, _ *Newcomer) {
 			w.must(w.site().DeleteToken(t.Context(), Grant{Hash: hashSecret(k.Secret)}.ID()))
 		},
-		"it is taken": func(_ *Token, n *Newcomer) { n.Name = "first" },
-		"host names":  func(_ *Token, n *Newcomer) { n.Hosts = []string{"*.example.org"} },
+		"the name is taken": func(_ *Token, n *Newcomer) { n.Name = "first" },
+		"host names":        func(_ *Token, n *Newcomer) { n.Hosts = []string{"*.example.org"} },
 	} {
 		token, n := w.token(Grant{Role: pki.RoleSource, Approved: true}), w.newcomer("h")
 		spoil(&token, &n)
@@ -61,9 +61,9 @@ func TestApproval(t *testing.T) {
 		t.Fatal("it has a certificate without approval")
 	}
 	w.ok(w.site().Rename(t.Context(), "debian", "shop", "uid 0"))
-	w.must(w.site().amend(t.Context(), func(b *book) error { b.put(kindLabels, "shop", map[string]string{"env": "prod"}); return nil }))
+	w.must(w.site().amend(t.Context(), func(b *book) error { put(b, labelTable, "shop", &map[string]string{"env": "prod"}); return nil }))
 	w.ok(w.site().Deny(t.Context(), "shop"))
-	w.refused(w.use(n, token), "has denied it")
+	w.refused(w.use(n, token), "has denied this host")
 	w.ok(w.site().Approve(t.Context(), "shop", nil))
 	w.must(w.use(n, token)) // although it is used up
 	cred := w.load(n.Dir)

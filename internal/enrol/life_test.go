@@ -104,7 +104,7 @@ func TestRevocationCutsStreams(t *testing.T) {
 	w.until("a node is revoked", func() bool { _, err := w.site().Revoke(t.Context(), "t3"); return err == nil })
 	w.until("the host hangs up on it", func() bool { return !toNode() })
 	_, err := w.site().Revoke(t.Context(), "t2")
-	w.refused(err, "no majority")
+	w.refused(err, "not a quorum")
 	if !innocent() {
 		t.Fatal("another stream was cut")
 	}
@@ -144,7 +144,7 @@ func TestRotation(t *testing.T) {
 		}
 	}
 	token.Authority = host.cred.Trust().Signer
-	w.refused(w.use(w.newcomer("t4"), token), "since it was made")
+	w.refused(w.use(w.newcomer("t4"), token), "since the token was created")
 	w.until("the node has seen the new certificate", w.stream(host.cred, w.nodes[1]))
 	if w.patrol(all...); !flows() || stale() {
 		t.Fatalf("the stream of a host that took part flows %v, the other %v", flows(), stale())
@@ -152,7 +152,7 @@ func TestRotation(t *testing.T) {
 	if keys, _ := filepath.Glob(host.dir + "/authority-*"); len(keys) > 0 {
 		t.Errorf("a source has %v", keys)
 	}
-	w.refused(w.renew(off, ""), "unknown authority")
+	w.refused(w.renew(off, ""), "unknown CA")
 	if w.must(w.renew(off, w.token(Grant{Role: pki.RoleSource}).Authority)); !w.reaches(off, host) {
 		t.Fatal("a token does not bring back a host that has missed the rotation")
 	}
@@ -178,7 +178,7 @@ func TestOfflineRootBoundsTheSite(t *testing.T) {
 	w.pass(time.Minute)
 	w.ok(w.site().Revoke(t.Context(), "operator/alice"))
 	_, err = w.site().Approve(t.Context(), "alice", w.load(root+"/alice").Certificate().Leaf)
-	w.refused(err, "after that was revoked")
+	w.refused(err, "after the host was revoked")
 	w.pass(-time.Minute)
 	w.ok(w.site().Revoke(t.Context(), "alice"))
 	w.must(pki.Issue(root, root+"/again", alice, nil, day))
@@ -197,5 +197,5 @@ func TestOfflineRootBoundsTheSite(t *testing.T) {
 	}
 	free, err := pki.NewSigner(w.now())
 	w.must(err)
-	w.refused(host.cred.Install(pki.Trust{Serial: 1 << 62, Authorities: [][]byte{free.Certificate.Raw}}, nil), "no root")
+	w.refused(host.cred.Install(pki.Trust{Serial: 1 << 62, Authorities: [][]byte{free.Certificate.Raw}}, nil), "not signed by any root")
 }

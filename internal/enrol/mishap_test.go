@@ -11,7 +11,7 @@ import (
 func TestTokenOfAnotherMachineHarmsNeither(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	one, two := w.join(pki.RoleSource, "one"), w.join(pki.RoleSource, "two")
-	w.refused(w.use(Newcomer{Dir: one, Name: "one", Fixed: true, Now: w.now}, w.token(Grant{Role: pki.RoleSource, Name: "two"})), "has named it two")
+	w.refused(w.use(Newcomer{Dir: one, Name: "one", Fixed: true, Now: w.now}, w.token(Grant{Role: pki.RoleSource, Name: "two"})), "has named this host two")
 	w.must(w.renew(w.load(one), ""))
 	w.must(w.renew(w.load(two), ""))
 }
@@ -22,7 +22,7 @@ func TestDeniedByMistake(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	w.refused(n.Join(ctx, w.token(Grant{Role: pki.RoleSource}), func(string, pki.Fingerprint) { interrupt() }), "no operator")
 	w.ok(w.site().Deny(t.Context(), "host"))
-	w.refused(w.use(n, w.token(Grant{Role: pki.RoleSource, Approved: true})), "has denied it")
+	w.refused(w.use(n, w.token(Grant{Role: pki.RoleSource, Approved: true})), "has denied this host")
 	w.must(w.use(n, w.token(Grant{Role: pki.RoleSource, Name: "host"})))
 }
 
@@ -48,7 +48,7 @@ func TestMoveToAnotherSite(t *testing.T) {
 	oldKey, err := os.ReadFile(dir + "/node.key")
 	to.must(err)
 	to.must(to.use(Newcomer{Dir: dir, Name: "host", Now: to.now}, to.token(Grant{Role: pki.RoleSource, Approved: true})))
-	to.refused(running.Install(running.Trust(), nil), "another key")
+	to.refused(running.Install(running.Trust(), nil), "has been replaced")
 
 	// As if the power had failed before the last step.
 	to.must(os.Rename(dir+"/node.key", dir+"/joining.key"))

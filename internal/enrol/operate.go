@@ -16,7 +16,7 @@ func (r *Registrar) Hosts(ctx context.Context) (hosts []Host, a Authority, err e
 	err = r.amend(ctx, func(b *book) error {
 		hosts, a = b.hosts(), b.authority()
 		for i, h := range hosts {
-			if labels, ok := get[map[string]string](b, kindLabels, h.Name); ok && h.Role == pki.RoleSource {
+			if labels, ok := get(b, labelTable, h.Name); ok && h.Role == pki.RoleSource {
 				hosts[i].Labels = labels
 			}
 		}
@@ -51,11 +51,11 @@ func (r *Registrar) operate(ctx context.Context, name string, change func(*book,
 // certificate of a new key that was issued by hand.
 func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certificate) (Host, error) {
 	return r.operate(ctx, name, func(b *book, h *Host) error {
-		const op = "approve"
+		const op = "approve host"
 		if cert != nil {
 			id, _ := pki.CertificateIdentity(cert)
 			if _, revoked := b.site.Revoked[id.String()]; id != h.ID() || !revoked || !r.cred.IssuedSince(cert, h.RevokedAt) {
-				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate is of %s; it must be of this host, and issued by hand after that was revoked", id)
+				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate is for %s; it must be for this host, and issued by hand after the host was revoked", id)
 			}
 			// The key is not entered as the host's: it gets in by that certificate, or not at all.
 			*h = Host{Role: h.Role, Name: h.Name, Alias: h.Alias, State: Approved, RevokedAt: h.RevokedAt}
@@ -65,7 +65,7 @@ func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certifi
 		}
 		switch h.State {
 		case Revoked:
-			return refuse(op, name, redoubt.ErrState, "it joins with a new key: redoubt token create --role "+string(h.Role)+" --name "+h.Name+"; or issue one by hand, and give --certificate", "it is revoked")
+			return refuse(op, name, redoubt.ErrState, "the host must join with a new key: redoubt token create --role "+string(h.Role)+" --name "+h.Name+"; or issue a certificate by hand and pass it with --certificate", "the host is revoked")
 		case Pending, Denied:
 			b.approve(h)
 			b.putHost(*h)
@@ -78,7 +78,7 @@ func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certifi
 func (r *Registrar) Deny(ctx context.Context, name string) (Host, error) {
 	return r.operate(ctx, name, func(b *book, h *Host) error {
 		if h.State != Pending && h.State != Denied {
-			return refuse("deny", name, redoubt.ErrState, "to shut it out: redoubt host revoke "+name, "it is %s", h.State)
+			return refuse("deny host", name, redoubt.ErrState, "to block the host, run: redoubt host revoke "+name, "the host is already %s", h.State)
 		}
 		h.State = Denied
 		b.putHost(*h)
@@ -97,7 +97,7 @@ func (r *Registrar) Rename(ctx context.Context, name, to, by string) (Host, erro
 		case err != nil:
 			return err
 		case h.State == Pending:
-			b.delete(kindHost, h.ID().String())
+			put(b, hostTable, h.ID().String(), nil)
 			h.Name = to
 		default:
 			h.Alias = to
@@ -146,7 +146,7 @@ func (r *Registrar) canSpare(b *book, h Host) error {
 		}
 	}
 	if left <= len(nodes)/2 {
-		return refuse("revoke", h.ID().String(), redoubt.ErrState, "first add a node, or start those that are away", "%d of %d nodes would be left, which is no majority", left, len(nodes))
+		return refuse("revoke", h.ID().String(), redoubt.ErrState, "first add a node, or start the nodes that are down", "only %d of %d nodes would be left, which is not a quorum", left, len(nodes))
 	}
 	return nil
 }
@@ -163,16 +163,16 @@ func (r *Registrar) Remove(ctx context.Context, name string) (Host, error) {
 		const op = "remove host"
 		switch {
 		case b.member(*h):
-			return refuse(op, name, redoubt.ErrState, "first: redoubt node remove "+h.Name, "it is a member of the cluster")
+			return refuse(op, name, redoubt.ErrState, "first run: redoubt node remove "+h.Name, "the host is a node of the cluster")
 		case len(h.Groups) > 0:
-			return refuse(op, name, redoubt.ErrState, "`redoubt host revoke` shuts it out and keeps the recovery points; else first `redoubt group forget` each",
-				"the site has %d of its groups, such as %s", len(h.Groups), h.Groups[0])
+			return refuse(op, name, redoubt.ErrState, "run `redoubt group forget` for each group first, or run `redoubt host revoke` to block the host and keep its recovery points",
+				"the secondary site still has %d groups of this host, such as %s", len(h.Groups), h.Groups[0])
 		case h.State == Approved || h.Issuer != "":
 			b.revoke(h.ID(), "")
 		}
-		b.delete(kindHost, h.ID().String())
+		put(b, hostTable, h.ID().String(), nil)
 		if h.Role == pki.RoleSource {
-			b.delete(kindLabels, h.Name)
+			put(b, labelTable, h.Name, nil)
 		}
 		return nil
 	})

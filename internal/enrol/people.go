@@ -28,14 +28,14 @@ func (r *Registrar) mayGiveName(b *book, by string, id pki.Identity) error {
 	}
 	var why string
 	if _, err := b.find(id.String()); err == nil || b.wasRevoked(id) {
-		why = "the site has issued a certificate for it"
+		why = "the site has already issued a certificate with this name"
 	} else if inUse := r.inUse.Load(); inUse != nil {
 		why = (*inUse)(id)
 	}
 	if why == "" {
 		return nil
 	}
-	return refuse("give the name", id.String(), redoubt.ErrDenied, namedTokenHint(id), "%s cannot give out another person's name, and %s", by, why)
+	return refuse("assign the name", id.String(), redoubt.ErrDenied, namedTokenHint(id), "%s cannot assign another person's name, and %s", by, why)
 }
 
 func namedTokenHint(id pki.Identity) string {
@@ -54,10 +54,10 @@ func (b *book) endTokensOf(id pki.Identity) {
 	if !isPerson(id.Role) {
 		return
 	}
-	for _, g := range all[Grant](b, kindToken) {
+	for _, g := range all(b, tokenTable) {
 		theirs := g.By == id.String() || g.Role == id.Role && g.Name == id.Name
-		if theirs && g.usable(b.now) && !b.changed(kindToken, g.ID()) {
-			b.delete(kindToken, g.ID())
+		if theirs && g.usable(b.now) && !b.changed(tokenTable.Kind, g.ID()) {
+			put(b, tokenTable, g.ID(), nil)
 			b.endedTokens++
 		}
 	}
@@ -65,8 +65,8 @@ func (b *book) endTokensOf(id pki.Identity) {
 
 // invitedBy returns the hosts and people who joined with a token that id made, and are not shut out.
 func (b *book) invitedBy(id pki.Identity) []Host {
-	return slices.DeleteFunc(all[Host](b, kindHost), func(h Host) bool {
-		token, _ := get[Grant](b, kindToken, h.Token) // earlier versions did not set InvitedBy
+	return slices.DeleteFunc(all(b, hostTable), func(h Host) bool {
+		token, _ := get(b, tokenTable, h.Token) // earlier versions did not set InvitedBy
 		return cmp.Or(h.InvitedBy, token.By) != id.String() || h.ID() == id || h.State != Approved && h.State != Pending
 	})
 }

@@ -51,7 +51,7 @@ func TestOperatorsCannotTakeNames(t *testing.T) {
 	}
 	w.join(pki.RoleOperator, "dave")
 	w.ok(w.site().Remove(t.Context(), "dave"))
-	w.refused(w.use(w.newcomer("dave"), w.token(Grant{Role: pki.RoleOperator, Approved: true, By: "uid 0"})), "in use before")
+	w.refused(w.use(w.newcomer("dave"), w.token(Grant{Role: pki.RoleOperator, Approved: true, By: "uid 0"})), "been used before")
 
 	w.must(w.use(w.newcomer("erin"), w.token(Grant{Role: pki.RoleOperator, Name: "erin", By: alice})))
 	for _, name := range []string{"bob", "carol", "dave"} {
@@ -59,7 +59,7 @@ func TestOperatorsCannotTakeNames(t *testing.T) {
 		w.refused(err, taken)
 		w.refused(w.use(w.newcomer(name), w.token(Grant{Role: pki.RoleOperator, Approved: true, By: alice})), taken)
 		_, err = w.site().Rename(t.Context(), "erin", name, alice)
-		w.refused(err, "give the name")
+		w.refused(err, "assign the name")
 	}
 
 	// Root on a node replaces a lost certificate.
@@ -76,7 +76,7 @@ func TestTokensAreLimited(t *testing.T) {
 			if i >= maxTokens-1 {
 				g.Used = 1
 			}
-			b.put(kindToken, g.ID(), g)
+			put(b, tokenTable, g.ID(), &g)
 		}
 		return nil
 	}))

@@ -83,7 +83,7 @@ func serve(d desk, log *slog.Logger) func(*tls.Conn) {
 			v, err = d(ctx, a)
 		}
 		if err != nil {
-			refusals.Warn(log, time.Now(), "certificate refused", "peer", c.RemoteAddr().String(), "err", err)
+			refusals.Warn(log, time.Now(), "refused a certificate request", "peer", c.RemoteAddr().String(), "err", err)
 			_ = wire.WriteFrame(c, frameRefusal, wire.EncodeError(err)) // an applicant that hears nothing asks again
 			return
 		}
@@ -111,7 +111,7 @@ func remote(addr string, cfg *tls.Config) desk {
 			}
 		}
 		if _, ours := errors.AsType[*redoubt.Error](err); err != nil && !ours {
-			err = refuse("ask", addr, redoubt.ErrUnavailable, "does a node of the secondary site run there, and is its port open to this host? a relay must reach one", "%v", err)
+			err = refuse("request a certificate from", addr, redoubt.ErrUnavailable, "check that a secondary node runs at this address and that this host can reach its port; a relay must itself be able to reach a node", "%v", err)
 		}
 		return v, err
 	}
@@ -123,9 +123,9 @@ func receive[T any](c net.Conn, want uint8, limit int) (v T, err error) {
 	case err != nil:
 		return v, err
 	case typ == frameRefusal:
-		return v, wire.DecodeError("ask", c.RemoteAddr().String(), body)
+		return v, wire.DecodeError("request a certificate from", c.RemoteAddr().String(), body)
 	case typ != want:
-		return v, wire.BadFrame("of type %d", typ)
+		return v, wire.BadFrame("the node sent a frame of unexpected type %d", typ)
 	default:
 		return wire.DecodeJSON[T](body)
 	}
@@ -134,7 +134,7 @@ func receive[T any](c net.Conn, want uint8, limit int) (v T, err error) {
 // firstOf tries one after another until one succeeds. Of their errors it returns a refusal
 // rather than that a node is away.
 func firstOf[T any](each []T, try func(T) error) error {
-	why := refuse("ask the site", "", redoubt.ErrUnavailable, "", "no address of it is known")
+	why := refuse("contact the secondary site", "", redoubt.ErrUnavailable, "", "no address of a secondary node is known")
 	for _, x := range each {
 		err := try(x)
 		if err == nil {

@@ -51,7 +51,7 @@ func (r *Registrar) amend(ctx context.Context, change func(*book) error) error {
 	case r.turn <- struct{}{}:
 		defer func() { <-r.turn }()
 	case <-ctx.Done():
-		return refuse("ask the cluster", "", redoubt.ErrUnavailable, "are most of the nodes up?", "%v", ctx.Err())
+		return refuse("read or update the site's certificate records", "", redoubt.ErrUnavailable, "check that more than half of the nodes are running", "%v", ctx.Err())
 	}
 	return r.node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		b := openBook(c, r.cred.Now())
@@ -67,7 +67,8 @@ func (r *Registrar) amend(ctx context.Context, change func(*book) error) error {
 // founded, or whose catalog is from a backup, and where the nodes are.
 func (r *Registrar) catchUp(b *book) {
 	if own := r.cred.Trust(); own.Serial > b.site.Serial {
-		b.site.Trust, _ = decode[pki.Trust](b, catalog.Document{Kind: kindSite, Version: 1, Body: encode(own)}) // a copy
+		clone, _ := decode(b, siteTable, catalog.Document{Body: encode(own)})
+		b.site.Trust = clone.Trust
 	}
 	if len(b.site.Authorities) == 0 {
 		return
@@ -93,7 +94,7 @@ func (r *Registrar) Run(ctx context.Context, log *slog.Logger) {
 		}
 		step, cancel := context.WithTimeout(ctx, patience)
 		if err := r.amend(step, func(b *book) error { b.advance(); return nil }); err != nil {
-			log.Debug("the site's trust is not updated yet", "err", err)
+			log.Debug("cannot update the site's CA and revocation records yet", "err", err)
 		}
 		cancel()
 	}
@@ -103,11 +104,11 @@ func (r *Registrar) Run(ctx context.Context, log *slog.Logger) {
 func (r *Registrar) signer(t pki.Trust) (*pki.Signer, error) {
 	const op = "issue certificate"
 	if t.Signer == "" {
-		return nil, refuse(op, "", redoubt.ErrState, "its certificates are made with `redoubt ca issue`; or give it one with `redoubt ca delegate` and `redoubt site rotate --authority`: docs/guides/certificates.md", "this site has no authority of its own")
+		return nil, refuse(op, "", redoubt.ErrState, "issue certificates with `redoubt ca issue`, or give the site a CA with `redoubt ca delegate` and `redoubt site rotate --authority`; see docs/guides/certificates.md", "this site has no CA of its own")
 	}
 	s, err := r.cred.Signer(t.Signer)
 	if errors.Is(err, redoubt.ErrNotFound) {
-		return nil, refuse(op, "", redoubt.ErrUnavailable, "it fetches it from another node; if none has it: redoubt site rotate", "%s lacks the authority's key", r.node.ID())
+		return nil, refuse(op, "", redoubt.ErrUnavailable, "the node will fetch the key from another node; if no node has the key, run: redoubt site rotate", "node %s does not have the CA's key", r.node.ID())
 	}
 	return s, err
 }
@@ -125,7 +126,7 @@ func (r *Registrar) view() *view {
 	c := r.node.Catalog()
 	if revision := c.DocumentRevision(); r.cached == nil || r.cached.revision != revision {
 		b := openBook(c, time.Time{})
-		r.cached = &view{revision, b.site.Trust, all[Host](b, kindHost)}
+		r.cached = &view{revision, b.site.Trust, all(b, hostTable)}
 	}
 	return r.cached
 }

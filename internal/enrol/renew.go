@@ -15,7 +15,7 @@ import (
 func Renew(ctx context.Context, cred *pki.Credentials, nodes []string, authority pki.Fingerprint) error {
 	trusts := func(node, ca *x509.Certificate) error {
 		if pki.KeyOf(ca) != authority && !slices.ContainsFunc(cred.Authorities(), ca.Equal) {
-			return refuse("check node", node.Subject.CommonName, redoubt.ErrDenied, "if the site has replaced its authority meanwhile: redoubt join TOKEN", "it is of an unknown authority")
+			return refuse("check node", node.Subject.CommonName, redoubt.ErrDenied, "if the site has replaced its CA, run: redoubt join TOKEN", "the node's certificate is from an unknown CA")
 		}
 		return cred.Trust().Check(node)
 	}
@@ -52,7 +52,7 @@ func renewAt(ctx context.Context, cred *pki.Credentials, d desk) error {
 			return nil
 		}
 	}
-	return refuse("renew", cred.Identity().String(), redoubt.ErrUnavailable, "if the node that has it is lost: redoubt site rotate", "the node lacks the key of an authority")
+	return refuse("renew the certificate of", cred.Identity().String(), redoubt.ErrUnavailable, "if the node with the key cannot be recovered, run: redoubt site rotate", "the node does not have the key of one of the site's CAs")
 }
 
 // ready returns the next authority if the holder is prepared for it.

@@ -56,9 +56,9 @@ func (r *Registrar) Rotate(ctx context.Context, next *pki.Signer) (a Authority, 
 // RotateWithout has the rotation go on without these hosts. They must join again.
 func (r *Registrar) RotateWithout(ctx context.Context, names []string) (a Authority, err error) {
 	err = r.amend(ctx, func(b *book) error {
-		const op = "rotate without"
+		const op = "finish the CA rotation without"
 		if !b.site.Rotating {
-			return refuse(op, names[0], redoubt.ErrState, "first: redoubt site rotate", "no rotation is under way")
+			return refuse(op, names[0], redoubt.ErrState, "first run: redoubt site rotate", "no CA rotation is in progress")
 		}
 		for _, name := range names {
 			h, err := b.find(name)
@@ -66,7 +66,7 @@ func (r *Registrar) RotateWithout(ctx context.Context, names []string) (a Author
 				return err
 			}
 			if b.member(h) && r.node.Alive(redoubt.NodeID(h.Name)) {
-				return refuse(op, name, redoubt.ErrState, "its log says what holds it up", "it is a node that runs, and would be shut out")
+				return refuse(op, name, redoubt.ErrState, "the node's log shows why it has not switched to the new CA", "the node is running, and would be locked out of the cluster")
 			}
 			b.site.Without = append(b.site.Without, h.ID().String())
 		}

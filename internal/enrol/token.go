@@ -35,7 +35,7 @@ func (t Token) String() string {
 func ParseToken(s string) (Token, error) {
 	m := tokenText.FindStringSubmatch(strings.Trim(strings.Join(strings.Fields(s), ""), "\ufeff'\""))
 	if m == nil {
-		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "copy all of it, from redoubt1/ on; `redoubt token create` at a node makes one", "it is none, or not whole")
+		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "copy the whole token, starting with redoubt1/; to create a token, run `redoubt token create` on a secondary node", "the token is incomplete or malformed")
 	}
 	role, err := pki.ParseRole(m[1])
 	return Token{role, strings.Split(m[2], ","), pki.Fingerprint(m[3]), m[4]}, err
@@ -83,7 +83,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 		g.Approved = true
 	}
 	if g.Uses < 1 || g.Uses > maxUses || g.Name != "" && g.Uses > 1 || life <= 0 || life > Life {
-		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "it has 1 to %d uses, one if it has a name, and lasts up to a year", maxUses)
+		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "a token must have 1 to %d uses (only one if it has a name) and expire within a year", maxUses)
 	}
 	token := Token{Role: g.Role, Secret: rand.Text()[:26]}
 	g.Hash, g.Used, g.Ends = hashSecret(token.Secret), 0, r.cred.Now().Add(life)
@@ -93,7 +93,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 			return err
 		}
 		if token.Nodes, token.Authority = b.site.Nodes, b.site.Signer; len(token.Nodes) == 0 {
-			return refuse(op, "", redoubt.ErrUnavailable, "try again", "the site is being founded")
+			return refuse(op, "", redoubt.ErrUnavailable, "try again", "the secondary site is still being created")
 		}
 		if g.Name != "" {
 			if err := r.mayGiveName(b, g.By, pki.Identity{Role: g.Role, Name: g.Name}); err != nil {
@@ -101,11 +101,11 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 			}
 		}
 		if b.pruneTokens() >= maxTokens {
-			return refuse(op, "", redoubt.ErrState, "delete some (redoubt token list, redoubt token delete ID); with --uses one token serves many hosts",
+			return refuse(op, "", redoubt.ErrState, "delete some tokens (redoubt token list, redoubt token delete ID); with --uses one token serves many hosts",
 				"the site has %d usable tokens, which is the limit", maxTokens)
 		}
 		g.Signer = b.site.Signer
-		b.put(kindToken, g.ID(), g)
+		put(b, tokenTable, g.ID(), &g)
 		return s.MayIssue(g.Role, b.now)
 	})
 	return token, g, err
@@ -113,7 +113,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 
 // pruneTokens forgets old tokens that can no longer be used, and counts those that can.
 func (b *book) pruneTokens() (usable int) {
-	tokens := all[Grant](b, kindToken)
+	tokens := all(b, tokenTable)
 	slices.SortFunc(tokens, func(x, y Grant) int { return y.Ends.Compare(x.Ends) })
 	remembered := 0
 	for _, g := range tokens {
@@ -123,7 +123,7 @@ func (b *book) pruneTokens() (usable int) {
 		case remembered < maxTokens && b.now.Sub(g.Ends) <= keepEnded:
 			remembered++
 		default:
-			b.delete(kindToken, g.ID())
+			put(b, tokenTable, g.ID(), nil)
 		}
 	}
 	return usable
@@ -132,7 +132,7 @@ func (b *book) pruneTokens() (usable int) {
 // Tokens lists them, also those that have ended.
 func (r *Registrar) Tokens(ctx context.Context) (out []Grant, err error) {
 	err = r.amend(ctx, func(b *book) error {
-		out = all[Grant](b, kindToken)
+		out = all(b, tokenTable)
 		return nil
 	})
 	return out, err
@@ -141,10 +141,10 @@ func (r *Registrar) Tokens(ctx context.Context) (out []Grant, err error) {
 // DeleteToken ends a token. Hosts that have joined by it stay.
 func (r *Registrar) DeleteToken(ctx context.Context, id string) error {
 	return r.amend(ctx, func(b *book) error {
-		if _, ok := get[Grant](b, kindToken, id); !ok {
-			return refuse("delete token", id, redoubt.ErrNotFound, "`redoubt token list` shows their IDs", "there is none")
+		if _, ok := get(b, tokenTable, id); !ok {
+			return refuse("delete token", id, redoubt.ErrNotFound, "run `redoubt token list` to see the token IDs", "no token has this ID")
 		}
-		b.delete(kindToken, id)
+		put(b, tokenTable, id, nil)
 		return nil
 	})
 }
@@ -152,26 +152,26 @@ func (r *Registrar) DeleteToken(ctx context.Context, id string) error {
 // redeem uses a token once.
 func (b *book) redeem(secret string, role pki.Role) (Grant, error) {
 	shown := Grant{Hash: hashSecret(secret)}
-	g, ok := get[Grant](b, kindToken, shown.ID())
+	g, ok := get(b, tokenTable, shown.ID())
 	no := func(why string, v ...any) (Grant, error) {
-		return g, refuse("use token", shown.ID(), redoubt.ErrDenied, "make another one at a node: redoubt token create --role "+string(role), why, v...)
+		return g, refuse("use token", shown.ID(), redoubt.ErrDenied, "create a new token on a secondary node: redoubt token create --role "+string(role), why, v...)
 	}
 	makersKey, makerRevoked := b.site.Revoked[g.By]
 	switch {
 	case !ok || subtle.ConstantTimeCompare([]byte(g.Hash), []byte(shown.Hash)) != 1:
-		return no("this site does not know it: it was deleted or mistyped, or its maker was revoked")
+		return no("this site does not know the token: it was deleted or mistyped, or its creator was revoked")
 	case makerRevoked && makersKey == "": // by an earlier version, which left the tokens
-		return no("its maker %s is revoked", g.By)
+		return no("the token's creator %s is revoked", g.By)
 	case g.Signer != b.site.Signer:
-		return no("the site has replaced its authority since it was made")
+		return no("the site has replaced its CA since the token was created")
 	case g.Role != role:
-		return no("it is for the role %s, not %s", g.Role, role)
+		return no("the token is for the role %s, not %s", g.Role, role)
 	case b.now.After(g.Ends):
-		return no("it expired at %s", g.Ends.UTC().Format(time.RFC3339))
+		return no("the token expired at %s", g.Ends.UTC().Format(time.RFC3339))
 	case g.Used >= g.Uses:
-		return no("it is used up (%d of %d)", g.Used, g.Uses)
+		return no("the token is used up (%d of %d uses)", g.Used, g.Uses)
 	}
 	g.Used++
-	b.put(kindToken, g.ID(), g)
+	put(b, tokenTable, g.ID(), &g)
 	return g, nil
 }

@@ -42,19 +42,14 @@ type Site struct {
 	labels  func(host, group string) map[string]string
 
 	mu    sync.Mutex
-	busy  map[string]time.Time // by host: until when its earlier changes count against it
-	cache map[string]cached    // by host
-}
-
-type cached struct {
-	version uint64
-	record
+	busy  map[string]time.Time              // by host: until when its earlier changes count against it
+	cache map[string]document.Entry[record] // by host
 }
 
 // NewSite returns the Site of a node. labels returns the labels of a group whose host was lost
 // before it sent any Spec, as a host of an older version does not.
 func NewSite(c Cluster, labels func(host, group string) map[string]string) *Site {
-	return &Site{cluster: c, labels: labels, busy: map[string]time.Time{}, cache: map[string]cached{}}
+	return &Site{cluster: c, labels: labels, busy: map[string]time.Time{}, cache: map[string]document.Entry[record]{}}
 }
 
 // Serve answers hosts, each about its own groups.
@@ -66,7 +61,7 @@ func (s *Site) Serve(hosts *rpc.Server) {
 func forHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(context.Context, pki.Identity, Q) (A, error) {
 	return func(ctx context.Context, peer pki.Identity, question Q) (none A, _ error) {
 		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget { // a master target may be a host too
-			return none, &redoubt.Error{Op: "answer", Object: peer.String(), Err: fmt.Errorf("it is not a protected host: %w", redoubt.ErrDenied)}
+			return none, &redoubt.Error{Op: "serve group settings to", Object: peer.String(), Err: fmt.Errorf("the caller is not a protected host: %w", redoubt.ErrDenied)}
 		}
 		return h(ctx, peer.Name, question)
 	}
@@ -104,7 +99,7 @@ func (s *Site) Store(ctx context.Context, host string, specs map[string]Spec) (o
 		case err != nil || len(docs) == 0:
 			return nil, err
 		case len(docs[0].Body) > catalog.MaxDocument:
-			return nil, fmt.Errorf("the groups of host %s take %d bytes, and the limit is %d: %w", host, len(docs[0].Body), catalog.MaxDocument, redoubt.ErrInvalid)
+			return nil, fmt.Errorf("the group settings of host %s take %d bytes, but the limit is %d: %w", host, len(docs[0].Body), catalog.MaxDocument, redoubt.ErrInvalid)
 		case !s.admit(host, len(docs[0].Body)):
 			out.Again = true
 			return nil, nil
@@ -181,14 +176,7 @@ func (s *Site) waiting(g catalog.Group, r record) *Waiting {
 func (s *Site) read(host string) (record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d := s.cluster.Catalog().Document(records.Kind, host)
-	if c := s.cache[host]; c.version == d.Version {
-		return c.record, nil
-	}
-	r, err := records.Decode(d)
-	if r == nil {
-		return record{}, err
-	}
-	s.cache[host] = cached{d.Version, *r}
-	return *r, nil
+	entry, err := records.Refresh(s.cache[host], s.cluster.Catalog().Document(records.Kind, host))
+	s.cache[host] = entry
+	return entry.Value, err
 }

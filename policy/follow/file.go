@@ -56,7 +56,7 @@ func seal(line []byte) []byte {
 func decode(b []byte) (e policy.Edition, _ error) {
 	rest, ok := bytes.CutPrefix(b, []byte(magic))
 	if !ok {
-		return e, fmt.Errorf("not of a version that this one reads: %w", redoubt.ErrCorrupt)
+		return e, fmt.Errorf("the file has an unknown format: %w", redoubt.ErrCorrupt)
 	}
 	line, _, _ := bytes.Cut(rest, []byte("\n"))
 	if !bytes.Equal(b, seal(line)) || json.Unmarshal(line, &e) != nil {

@@ -48,7 +48,7 @@ type Follower struct {
 func Open(o Options) *Follower {
 	e, err := Load(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		o.Logger.Error("groups start without their site policies", "err", err, "hint", redoubt.Hint(err))
+		o.Logger.Error("cannot read the saved site policies; starting the groups without them", "err", err, "hint", redoubt.Hint(err))
 	}
 	return &Follower{o: o, edition: e, heard: err == nil, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), fetched: make(chan struct{})}
 }
@@ -97,7 +97,7 @@ func (f *Follower) take(e policy.Edition) {
 	case f.heard && policy.Digest(e) == policy.Digest(before):
 		return
 	case len(before.Policies) > 0 && !e.Used:
-		f.o.Logger.Warn("the secondary site has lost its policies, or is a new one; this host keeps those that it has", "hint", "there: redoubt policy put FILE")
+		f.o.Logger.Warn("the secondary site has lost its policies, or was reinstalled; this host keeps its current policies", "hint", "restore the policies on a secondary node with: redoubt policy put FILE")
 		return
 	}
 	f.keep(e)
@@ -114,7 +114,7 @@ func (f *Follower) take(e policy.Edition) {
 func (f *Follower) keep(e policy.Edition) {
 	err := save(f.o.FS, f.o.Dir, e)
 	if err != nil && !f.unsaved && e.Used {
-		f.o.Logger.Error("site policies are applied, and not kept for the next start; tried again", "err", err)
+		f.o.Logger.Error("site policies are applied, but cannot be saved for the next start; will retry", "err", err)
 	}
 	f.unsaved = err != nil
 }
@@ -157,7 +157,7 @@ func (f *Follower) attempted(err error) {
 	}
 	if f.fetched = nil; err != nil {
 		f.fetched = make(chan struct{})
-		f.o.Logger.Debug("site policies were not fetched", "err", err)
+		f.o.Logger.Debug("cannot fetch the site policies", "err", err)
 	}
 }
 

@@ -34,6 +34,6 @@ func (r *reporter) tell(ctx context.Context, a policy.Answer) {
 	// After any other error the site's next answer shows that it lacks the report.
 	if err := r.o.Call(ctx, policy.MethodReport, report, new(any)); errors.Is(err, redoubt.ErrInvalid) {
 		r.refused = digest
-		r.o.Logger.Warn("the secondary site does not take the labels and settings of this host's groups", "err", err)
+		r.o.Logger.Warn("the secondary site did not accept the labels and settings of this host's groups", "err", err)
 	}
 }

@@ -68,7 +68,7 @@ func (d *documents) void(g *catalog.Group, key string) string {
 		return fmt.Sprintf("%q is set on the host", own)
 	}
 	if said.Gone && policy.HostKey(key) {
-		return "the host has the group no longer"
+		return "the host no longer has the group"
 	}
 	return ""
 }
@@ -81,8 +81,8 @@ func (o Order) guard(op, object string, changes []Change) error {
 	}
 	c, others := shorter[0], ""
 	if len(shorter) > 1 {
-		others = fmt.Sprintf(", and that of %d more", len(shorter)-1)
+		others = fmt.Sprintf(", and the retention of %d more", len(shorter)-1)
 	}
-	return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("it shortens the retention of group %s from %s to %s%s: %w", c.Group, c.From, c.To, others, redoubt.ErrState),
-		Hint: fmt.Sprintf("nothing was changed; --dry-run lists the groups, \"redoubt retention plan %s --policy %s\" the points that go for good; --shorten goes ahead", c.Group, c.To)}
+	return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("the change shortens the retention of group %s from %s to %s%s: %w", c.Group, c.From, c.To, others, redoubt.ErrState),
+		Hint: fmt.Sprintf("nothing was changed; --dry-run lists the affected groups, and \"redoubt retention plan %s --policy %s\" lists the recovery points that would be deleted; add --shorten to proceed", c.Group, c.To)}
 }

@@ -61,7 +61,7 @@ func (s *schedule) run(ctx context.Context, g *catalog.Group, c policy.Check) {
 	key, retry := groupCheck{g.UUID, c}, time.Duration(0)
 	if err := s.o.Check(ctx, g.ID, c); err != nil && ctx.Err() == nil {
 		retry = min(max(4*s.rest[key].retry, firstRetry), lastRetry, c.Every)
-		s.o.Logger.Error("a scheduled recovery check could not be carried out", "group", string(g.ID), "script", c.Script, "err", err, "hint", redoubt.Hint(err))
+		s.o.Logger.Error("cannot run a scheduled recovery check", "group", string(g.ID), "script", c.Script, "err", err, "hint", redoubt.Hint(err))
 	}
 	s.rest[key] = rest{s.o.Now().Add(cmp.Or(retry, c.Every)), retry}
 }

@@ -38,12 +38,12 @@ func (s *Store) Survey(ctx context.Context) (policies []policy.Policy, groups []
 func (s *Store) group(name string) (*catalog.Group, error) {
 	g, ok := s.o.Cluster.Catalog().Group(redoubt.GroupID(name))
 	if !ok {
-		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
+		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to list the groups"}
 	}
 	return &g, nil
 }
 
-const fixedRedundancy = "a group keeps the redundancy of its first contact"
+const fixedRedundancy = "a group's redundancy is fixed when it first connects to the secondary site"
 
 // redundancy returns the keys that no host can change, with their values.
 func redundancy(g *catalog.Group) map[string]string {
@@ -61,7 +61,7 @@ func (s *Store) explain(d *documents, g *catalog.Group) policy.Explanation {
 		case fixed:
 			x.InForce, x.State, x.Note = has, policy.Deviation, fixedRedundancy
 		case !heard:
-			x.Note = "the host has not told of this group: it is away, or needs an upgrade"
+			x.Note = "the host has not reported this group; the host is unreachable or needs an upgrade"
 		}
 	}
 	if r := s.retention(d, g); r.concerned() {
@@ -77,7 +77,7 @@ func (r retention) setting() policy.Setting {
 	x := policy.Setting{Key: policy.KeyRetention, Policy: r.by, Wanted: r.wants.String(), InForce: r.inForce.Policy.String(), State: policy.Pending}
 	switch {
 	case r.held():
-		x.State, x.Note = policy.Held, "points would go sooner; if that is meant: redoubt policy accept "+string(r.g.ID)
+		x.State, x.Note = policy.Held, "recovery points would be deleted sooner; to allow that, run: redoubt policy accept "+string(r.g.ID)
 	case x.InForce == x.Wanted:
 		x.State = policy.Applied
 	case r.inForce.Set:
@@ -91,7 +91,7 @@ func (s *Store) checks(g *catalog.Group, p *policy.Policy) policy.Setting {
 	x := policy.Setting{Key: policy.KeyChecks, Policy: p, Wanted: p.Values[policy.KeyChecks], InForce: p.Values[policy.KeyChecks], State: policy.Applied}
 	for _, c := range p.Checks {
 		if !s.checkedWithin(g, c.Script, 2*c.Every) {
-			x.InForce, x.State, x.Note = "", policy.Pending, fmt.Sprintf("%s is due on node %s; if it stays so, see that node's log", c.Script, g.Owner)
+			x.InForce, x.State, x.Note = "", policy.Pending, fmt.Sprintf("check %s is due on node %s; if it does not run, see that node's log", c.Script, g.Owner)
 		}
 	}
 	return x

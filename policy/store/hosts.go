@@ -54,7 +54,7 @@ func (s *Store) Serve(hosts *rpc.Server) {
 func forHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(context.Context, pki.Identity, Q) (A, error) {
 	return func(ctx context.Context, peer pki.Identity, question Q) (none A, _ error) {
 		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget {
-			return none, &redoubt.Error{Op: "tell policies to", Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only hosts ask this way: redoubt policy list"}
+			return none, &redoubt.Error{Op: "send policies to", Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only protected hosts may make this call; use `redoubt policy list` instead"}
 		}
 		return h(ctx, peer.Name, question)
 	}
@@ -64,7 +64,7 @@ func forHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(cont
 // it has. That nothing has changed is said without.
 func (s *Store) fetch(ctx context.Context, host string, q policy.Question) (policy.Answer, error) {
 	if _, ok := s.o.Cluster.Leader(); !ok {
-		return policy.Answer{}, &redoubt.Error{Op: "tell policies to", Object: host, Err: fmt.Errorf("this node knows no leader: %w", redoubt.ErrUnavailable), Hint: "are most of the nodes up?"}
+		return policy.Answer{}, &redoubt.Error{Op: "send policies to", Object: host, Err: fmt.Errorf("this node cannot find the cluster's leader: %w", redoubt.ErrUnavailable), Hint: "check that more than half of the nodes are running"}
 	}
 	d, err := s.read()
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *Store) fetch(ctx context.Context, host string, q policy.Question) (poli
 
 func (d *documents) answer(host string) policy.Answer {
 	e := policy.Edition{Set: d.set(host).Narrow(), Used: len(d.records) > 0}
-	return policy.Answer{Edition: &e, Digest: policy.Digest(e), Report: d.reports[host].body.Digest}
+	return policy.Answer{Edition: &e, Digest: policy.Digest(e), Report: d.reports[host].Value.Digest}
 }
 
 // report stores what a host says. A group that it leaves out keeps its labels as long as
@@ -93,10 +93,10 @@ func (s *Store) report(ctx context.Context, host string, r policy.Report) error 
 		err = s.admit(host, r)
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "take report of host", Object: host, Err: err}
+		return &redoubt.Error{Op: "store the policy report of host", Object: host, Err: err}
 	}
 	return s.amend(ctx, func(d *documents) ([]catalog.Document, error) {
-		old, next := d.reports[host].body, report{Digest: policy.Digest(r), Groups: r.Groups()}
+		old, next := d.reports[host].Value, report{Digest: policy.Digest(r), Groups: r.Groups()}
 		if old.Digest == next.Digest {
 			return nil, nil
 		}
@@ -111,10 +111,10 @@ func (s *Store) report(ctx context.Context, host string, r policy.Report) error 
 				next.Groups[name] = policy.Group{Labels: was.Labels, Gone: true}
 			}
 			if len(d.records) > 0 && !was.Gone && !maps.Equal(was.Labels, is.Labels) { // the old ones have their say first
-				docs = append(docs, d.allotments.document(kindAllotment, g.UUID, s.retention(d, &g).next()))
+				docs = append(docs, allotmentTable.Replace(d.allotments, g.UUID, new(s.retention(d, &g).next())))
 			}
 		}
-		return append(docs, d.reports.document(kindReport, host, next)), nil
+		return append(docs, reportTable.Replace(d.reports, host, &next)), nil
 	})
 }
 
@@ -123,7 +123,7 @@ func checkReport(r policy.Report) error {
 	n := 0
 	for _, a := range r {
 		if n += len(a.Names); n > maxReported {
-			return fmt.Errorf("more than %d groups: %w", maxReported, redoubt.ErrInvalid)
+			return fmt.Errorf("the report has more than %d groups: %w", maxReported, redoubt.ErrInvalid)
 		}
 		if err := config.CheckLabels("labels", a.Labels); err != nil {
 			return err
@@ -132,7 +132,7 @@ func checkReport(r policy.Report) error {
 			size := 0
 			for key, value := range values {
 				if size += len(key) + len(value); size > policy.MaxText || strings.ContainsFunc(value, unicode.IsControl) {
-					return fmt.Errorf("the value of %.64q is too long, or no text: %w", key, redoubt.ErrInvalid)
+					return fmt.Errorf("the value of %.64q is too long or contains control characters: %w", key, redoubt.ErrInvalid)
 				}
 			}
 		}
@@ -144,13 +144,13 @@ func checkReport(r policy.Report) error {
 func (s *Store) admit(host string, r policy.Report) error {
 	b, _ := json.Marshal(r) // strings
 	if len(b) > catalog.MaxDocument {
-		return fmt.Errorf("%d bytes, at most %d: %w", len(b), catalog.MaxDocument, redoubt.ErrInvalid)
+		return fmt.Errorf("the report has %d bytes, but the limit is %d: %w", len(b), catalog.MaxDocument, redoubt.ErrInvalid)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.o.Now()
 	if now.Before(s.quiet[host]) {
-		return fmt.Errorf("too soon after the last one: %w", redoubt.ErrUnavailable)
+		return fmt.Errorf("the report came too soon after the previous one: %w", redoubt.ErrUnavailable)
 	}
 	s.quiet[host] = now.Add(time.Duration(1+len(b)/reportRate) * time.Second)
 	return nil
@@ -164,23 +164,23 @@ func (s *Store) Label(ctx context.Context, host string, set policy.Labels, remov
 	}
 	changes, err = s.change(ctx, op, host, o, func(d *documents) ([]catalog.Document, error) {
 		labels = policy.Labels{}
-		maps.Copy(labels, d.labels[host].body)
+		maps.Copy(labels, d.labels[host].Value)
 		maps.DeleteFunc(labels, func(name, _ string) bool { return slices.Contains(remove, name) })
 		maps.Copy(labels, set)
-		if maps.Equal(labels, d.labels[host].body) {
+		if maps.Equal(labels, d.labels[host].Value) {
 			return nil, nil
 		}
 		if err := config.CheckLabels("labels", labels); err != nil {
 			return nil, &redoubt.Error{Op: op, Object: host, Err: err}
 		}
-		return d.labels.put(kindLabels, host, labels), nil
+		return labelTable.Stage(&d.labels, host, labels), nil
 	})
 	return labels, changes, err
 }
 
 // Heard reports whether a host has ever told this site of its groups.
 func (s *Store) Heard(host string) bool {
-	return s.o.Cluster.Catalog().Document(kindReport, host).Version != 0
+	return s.o.Cluster.Catalog().Document(reportTable.Kind, host).Version != 0
 }
 
 // GroupLabels returns the labels that a host last reported for one of its groups. Do not change them.
@@ -189,5 +189,5 @@ func (s *Store) GroupLabels(host, group string) map[string]string {
 	if err != nil { // health reports an unreadable document
 		return nil
 	}
-	return d.reports[host].body.Groups[group].Labels
+	return d.reports[host].Value.Groups[group].Labels
 }

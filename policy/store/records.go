@@ -51,24 +51,24 @@ func (r Record) then(p *policy.Policy, v Version) Record {
 // makes none. Unless replaces is 0, it must be the stored version: else ErrExists. A bad
 // text gives an error that wraps config.Faults.
 func (s *Store) Put(ctx context.Context, text []byte, replaces uint64, o Order) (*policy.Policy, []Change, error) {
-	const op = "put policy"
+	const op = "save policy"
 	p, err := policy.Parse(text)
 	if err != nil {
 		return nil, nil, &redoubt.Error{Op: op, Err: err, Hint: "every key is explained in docs/guides/policies.md"}
 	}
 	changes, err := s.change(ctx, op, p.Name, o, func(d *documents) ([]catalog.Document, error) {
-		r := d.records[p.Name].body
+		r := d.records[p.Name].Value
 		p.Version = r.Last().Number
 		switch {
 		case bytes.Equal(r.Last().Text, text):
 			return nil, nil
 		case replaces != 0 && replaces != p.Version:
-			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("its version is %d, not %d: %w", p.Version, replaces, redoubt.ErrExists), Hint: "see what was changed: redoubt policy show " + p.Name}
+			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("the policy is at version %d, not %d: %w", p.Version, replaces, redoubt.ErrExists), Hint: "to review the current version, run: redoubt policy show " + p.Name}
 		case r.Policy == nil && len(d.policies()) >= maxPolicies:
-			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("a site has at most %d: %w", maxPolicies, redoubt.ErrState), Hint: "redoubt policy list shows which match no group"}
+			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("a site can have at most %d policies: %w", maxPolicies, redoubt.ErrState), Hint: "delete a policy; `redoubt policy list` shows the policies that match no group"}
 		}
 		p.Version++
-		return d.records.put(kindPolicy, p.Name, r.then(p, Version{By: o.By, At: s.o.Now(), Text: text})), nil
+		return recordTable.Stage(&d.records, p.Name, r.then(p, Version{By: o.By, At: s.o.Now(), Text: text})), nil
 	})
 	return p, changes, err
 }
@@ -76,11 +76,11 @@ func (s *Store) Put(ctx context.Context, text []byte, replaces uint64, o Order) 
 // Delete ends a policy. Its versions stay, so that one can be put again.
 func (s *Store) Delete(ctx context.Context, name string, o Order) ([]Change, error) {
 	return s.change(ctx, "delete policy", name, o, func(d *documents) ([]catalog.Document, error) {
-		r := d.records[name].body
+		r := d.records[name].Value
 		if r.Policy == nil {
 			return nil, noPolicy(name)
 		}
-		return d.records.put(kindPolicy, name, r.then(nil, Version{By: o.By, At: s.o.Now()})), nil
+		return recordTable.Stage(&d.records, name, r.then(nil, Version{By: o.By, At: s.o.Now()})), nil
 	})
 }
 
@@ -94,9 +94,9 @@ func (s *Store) Record(ctx context.Context, name string) (Record, error) {
 	if !ok {
 		return Record{}, noPolicy(name)
 	}
-	return r.body, nil
+	return r.Value, nil
 }
 
 func noPolicy(name string) error {
-	return &redoubt.Error{Op: "find policy", Object: name, Err: redoubt.ErrNotFound, Hint: "redoubt policy list names the policies"}
+	return &redoubt.Error{Op: "find policy", Object: name, Err: redoubt.ErrNotFound, Hint: "run `redoubt policy list` to list the policies"}
 }

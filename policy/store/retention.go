@@ -15,7 +15,7 @@ import (
 // youth is how long after a group's first contact its first labels may choose any retention.
 const youth = 10 * time.Minute
 
-const chosenRetention = "chosen by redoubt retention set"
+const chosenRetention = "set with redoubt retention set"
 
 // allotment is the retention that policies have given a group. By itself it only grows.
 type allotment struct {
@@ -56,7 +56,7 @@ type retention struct {
 }
 
 func (s *Store) retention(d *documents, g *catalog.Group) retention {
-	r := retention{d: d, g: g, allotted: d.allotments[g.UUID].body, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.decide(g).By[policy.KeyRetention]}
+	r := retention{d: d, g: g, allotted: d.allotments[g.UUID].Value, inForce: s.o.Cluster.Catalog().Retention(g.ID), by: d.decide(g).By[policy.KeyRetention]}
 	said, ok := d.reported(g)
 	r.labelled, r.young = ok && !said.Gone, s.o.Now().Sub(time.Unix(0, g.CreatedAt)).Abs() < youth
 	r.has, r.wants = r.inForce.Policy, timeline.DefaultPolicy()
@@ -106,7 +106,7 @@ func (r retention) grant() (Change, catalog.Document) {
 	} else {
 		c.Shortens = policy.Shortens(r.has, r.wants)
 	}
-	return c, r.d.allotments.document(kindAllotment, r.g.UUID, allotment{Retention: &r.wants, Labelled: r.next().Labelled})
+	return c, allotmentTable.Replace(r.d.allotments, r.g.UUID, &allotment{Retention: &r.wants, Labelled: r.next().Labelled})
 }
 
 // Accept gives groups the shorter retention that was held back. Others stay as they are.
@@ -158,15 +158,15 @@ func (s *Store) unsettled(d *documents) (docs []catalog.Document) {
 	}
 	for _, g := range s.owned(d) {
 		if r := s.retention(d, &g); !r.next().equal(r.allotted) {
-			docs = append(docs, d.allotments.document(kindAllotment, g.UUID, r.next()))
+			docs = append(docs, allotmentTable.Replace(d.allotments, g.UUID, new(r.next())))
 		}
 	}
 	gone := maps.Clone(d.allotments)
 	for _, g := range s.o.Cluster.Catalog().Groups() {
 		delete(gone, g.UUID)
 	}
-	for uuid, a := range gone {
-		docs = append(docs, catalog.Document{Kind: kindAllotment, Name: uuid, Version: a.version})
+	for uuid := range gone {
+		docs = append(docs, allotmentTable.Replace(d.allotments, uuid, nil))
 	}
 	return docs[:min(len(docs), catalog.MaxBatch)]
 }

@@ -71,7 +71,7 @@ func (s *Store) repeat(ctx context.Context, what string, round func(context.Cont
 		}
 		err := round(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
-			s.o.Logger.Warn("site policies are not carried out; tried again", "what", what, "err", err, "hint", redoubt.Hint(err))
+			s.o.Logger.Warn("cannot apply the site policies; will retry", "what", what, "err", err, "hint", redoubt.Hint(err))
 		}
 		failing = err != nil
 	}

@@ -111,7 +111,7 @@ func TestLostLabelsOfAHostShortenNothing(t *testing.T) {
 		labels string
 		state  policy.State
 	}{{`{"env":"prod"}`, policy.Applied}, {"", policy.Held}} {
-		doc := b.node.Catalog().Document(kindLabels, "h")
+		doc := b.node.Catalog().Document(labelTable.Kind, "h")
 		doc.Body = []byte(step.labels)
 		b.propose(catalog.PutDocuments{Documents: []catalog.Document{doc}})
 		b.keeps(long, step.state)
@@ -196,7 +196,7 @@ func TestReportsAreBounded(t *testing.T) {
 
 func TestLaterFormatStopsPruning(t *testing.T) {
 	b := newBed(t)
-	b.propose(catalog.PutDocuments{Documents: []catalog.Document{{Kind: kindAllotment, Name: "u", Body: []byte(`{"format":2}`)}}})
+	b.propose(catalog.PutDocuments{Documents: []catalog.Document{{Kind: allotmentTable.Kind, Name: "u", Body: []byte(`{"format":2}`)}}})
 	_, err := Allotted(b.node.Catalog(), &catalog.Group{UUID: "u"})
 	b.is(err, redoubt.ErrVersion)
 }

@@ -58,7 +58,7 @@ func NewApplicant(dir string) (*Applicant, error) {
 // it as the old one or as the new one.
 func (a *Applicant) Settle(cert *x509.Certificate, t Trust, signers ...*Signer) error {
 	if t.IssuerOf(cert) == nil || KeyOf(cert) != KeyOf(a.Proof.Leaf) {
-		return &redoubt.Error{Op: "take certificate", Object: a.dir, Err: fmt.Errorf("it is of another key or authority: %w", redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "install the certificate in", Object: a.dir, Err: fmt.Errorf("the certificate is for a different key or from a different CA: %w", redoubt.ErrInvalid)}
 	}
 	unlock, err := lockFolder(a.dir)
 	if err != nil {

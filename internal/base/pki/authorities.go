@@ -23,12 +23,12 @@ func readAuthorities(path string) (authorities, error) {
 		return nil, err
 	}
 	fail := func(err error) error {
-		return &redoubt.Error{Op: "read certificates", Object: path, Err: fmt.Errorf("%w: %w", redoubt.ErrInvalid, err), Hint: "it holds the certificates of the authorities, one after another, and nothing else"}
+		return &redoubt.Error{Op: "read certificates", Object: path, Err: fmt.Errorf("%w: %w", redoubt.ErrInvalid, err), Hint: "the file must contain only CA certificates in PEM format"}
 	}
 	var all authorities
 	for blk, rest := pem.Decode(b); blk != nil; blk, rest = pem.Decode(rest) {
 		if blk.Type != certificateBlock {
-			return nil, fail(fmt.Errorf("a PEM block %q", blk.Type))
+			return nil, fail(fmt.Errorf("the file has an unexpected PEM block %q", blk.Type))
 		}
 		c, err := x509.ParseCertificate(blk.Bytes)
 		if err != nil {
@@ -37,7 +37,7 @@ func readAuthorities(path string) (authorities, error) {
 		all = all.with(c)
 	}
 	if len(all) == 0 {
-		return nil, fail(fmt.Errorf("no PEM block %q", certificateBlock))
+		return nil, fail(fmt.Errorf("the file has no PEM block %q", certificateBlock))
 	}
 	return all, nil
 }

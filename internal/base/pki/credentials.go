@@ -71,7 +71,7 @@ func read(dir string) (Identity, *material, error) {
 	}
 	issuer, err := cas.issuer(cert)
 	if err != nil {
-		return fail(&redoubt.Error{Op: "load certificate", Object: dir, Hint: "node.crt and ca.crt come from different authorities",
+		return fail(&redoubt.Error{Op: "load certificate", Object: dir, Hint: "node.crt must be signed by a CA in ca.crt",
 			Err: fmt.Errorf("%w: %w", redoubt.ErrInvalid, err)})
 	}
 	st, err := os.Stat(filepath.Join(dir, NodeKeyFile))
@@ -146,8 +146,8 @@ func (m *material) verifyServer(s tls.ConnectionState, now time.Time, want []Rol
 		return Explain(err)
 	}
 	if len(want) > 0 && !slices.Contains(want, id.Role) {
-		return &redoubt.Error{Op: "check peer", Object: id.String(), Hint: "check the address: this is not the kind of node that was meant",
-			Err: fmt.Errorf("role %s, want %v: %w", id.Role, want, redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "check peer", Object: id.String(), Hint: "check the address: the daemon there has a different role than expected",
+			Err: fmt.Errorf("the peer has the role %s instead of %v: %w", id.Role, want, redoubt.ErrDenied)}
 	}
 	return nil
 }

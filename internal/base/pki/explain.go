@@ -31,11 +31,11 @@ func Explain(err error) error {
 		return err
 	}
 	say := func(what, hint string) error {
-		return &redoubt.Error{Op: "tls handshake", Hint: hint, Err: fmt.Errorf("%s: %w: %w", what, redoubt.ErrDenied, err)}
+		return &redoubt.Error{Op: "complete the TLS handshake", Hint: hint, Err: fmt.Errorf("%s: %w: %w", what, redoubt.ErrDenied, err)}
 	}
 	const (
 		renew = "check the clocks of both hosts; renew the certificate with `redoubt renew`, or replace it if it was issued by hand"
-		other = "both sides need certificates of the same authority (ca.crt)"
+		other = "both sides need certificates from the same certificate authority (ca.crt)"
 	)
 	var (
 		invalid x509.CertificateInvalidError
@@ -46,23 +46,23 @@ func Explain(err error) error {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return say("the peer's certificate has expired or is not valid yet", renew)
 	case errors.As(err, &unknown):
-		return say("the peer's certificate is of an unknown authority", other)
+		return say("the peer's certificate is from an unknown CA", other)
 	case errors.As(err, &plain):
-		return say("the peer does not speak TLS", "check address and port; plain-text connections are never accepted")
+		return say("the peer does not use TLS", "check address and port; plain-text connections are never accepted")
 	}
 	switch remoteAlert(err) {
 	case alertCertificateExpired:
-		return say("the peer says that our certificate has expired", renew)
+		return say("the peer reports that our certificate has expired", renew)
 	case alertUnknownCA:
-		return say("the peer does not know the authority of our certificate", other)
+		return say("the peer does not trust the CA of our certificate", other)
 	case alertCertRequired:
-		return say("the peer wants a certificate", "give a folder with node.crt, node.key and ca.crt")
+		return say("the peer requires a client certificate", "use an identity directory with node.crt, node.key and ca.crt")
 	case alertBadCertificate, alertCertificateUnknown:
-		return say("the peer refuses our certificate, which may be revoked", "`redoubt host list` at the secondary site shows if it is revoked; a new one comes from `redoubt token create` there and `redoubt join --replace TOKEN` here")
+		return say("the peer refuses our certificate, which may be revoked", "run `redoubt host list` on a secondary node to see whether the certificate is revoked; for a new one, run `redoubt token create` on that node and `redoubt join --replace TOKEN` here")
 	case alertNoProtocol:
 		return say("the peer does not serve this protocol", "check address and port, and the roles in the peer's configuration")
 	case alertProtocolVersion, alertHandshakeFailure:
-		return say("no common TLS version", "Redoubt speaks TLS 1.3 only")
+		return say("no common TLS version", "Redoubt supports only TLS 1.3")
 	}
 	return err
 }

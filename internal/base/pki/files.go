@@ -17,7 +17,7 @@ import (
 
 func writePair(dir, certName, keyName string, der []byte, key *ecdsa.PrivateKey) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return &redoubt.Error{Op: "make folder", Object: dir, Err: err}
+		return &redoubt.Error{Op: "create directory", Object: dir, Err: err}
 	}
 	// The key first and never over another one: a certificate without its key is useless, a lost key is a loss.
 	if err := writeFile(filepath.Join(dir, keyName), encodeKey(key), 0o600, true); err != nil {
@@ -38,7 +38,7 @@ func writePEM(path, typ string, der []byte, mode os.FileMode, exclusive bool) er
 func writeFile(path string, b []byte, mode os.FileMode, exclusive bool) error {
 	err := vfs.WriteOutput(path, b, mode, !exclusive)
 	if errors.Is(err, redoubt.ErrExists) {
-		return &redoubt.Error{Op: "write", Object: path, Hint: "choose another folder, or remove the old file if it is not needed any more", Err: err}
+		return &redoubt.Error{Op: "write", Object: path, Hint: "choose another directory, or remove the old file if it is not needed any more", Err: err}
 	}
 	if err != nil {
 		return &redoubt.Error{Op: "write", Object: path, Err: err}
@@ -58,7 +58,7 @@ func replaceFile(path string, b []byte, mode os.FileMode) error {
 		}
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "write", Object: path, Err: err, Hint: "the folder must have room, and be writable for this user"}
+		return &redoubt.Error{Op: "write", Object: path, Err: err, Hint: "the directory must have free space and be writable by this user"}
 	}
 	return vfs.OS.SyncDir(dir)
 }
@@ -87,12 +87,12 @@ func readPEM(path, typ string) ([]byte, error) {
 	}
 	blk, _ := pem.Decode(b)
 	if blk == nil || blk.Type != typ {
-		return nil, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("no PEM block %q: %w", typ, redoubt.ErrInvalid), Hint: howToMake}
+		return nil, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("the file has no PEM block %q: %w", typ, redoubt.ErrInvalid), Hint: howToMake}
 	}
 	return blk.Bytes, nil
 }
 
-const howToMake = "get a certificate with `redoubt token create` at a node and `redoubt join TOKEN` here; --identity names its folder"
+const howToMake = "get a certificate with `redoubt token create` at a node and `redoubt join TOKEN` here; --identity selects the certificate's directory"
 
 func readFile(path string) ([]byte, error) {
 	fail := func(err error) error {
@@ -106,7 +106,7 @@ func readFile(path string) ([]byte, error) {
 		return nil, fail(err)
 	}
 	if st.Size() > maxPEM {
-		return nil, fail(fmt.Errorf("%d bytes are too many: %w", st.Size(), redoubt.ErrInvalid))
+		return nil, fail(fmt.Errorf("the file is too large (%d bytes): %w", st.Size(), redoubt.ErrInvalid))
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -144,8 +144,8 @@ func readPair(certPath, keyPath string) (*x509.Certificate, *ecdsa.PrivateKey, e
 }
 
 func misfit(keyPath, certPath string) error {
-	return &redoubt.Error{Op: "read key", Object: keyPath, Hint: "certificate and key come from different issues",
-		Err: fmt.Errorf("key does not fit %s: %w", certPath, redoubt.ErrInvalid)}
+	return &redoubt.Error{Op: "read key", Object: keyPath, Hint: "use the key that the certificate was issued for",
+		Err: fmt.Errorf("the key does not match %s: %w", certPath, redoubt.ErrInvalid)}
 }
 
 func readKey(path string) (*ecdsa.PrivateKey, error) {
@@ -159,7 +159,7 @@ func readKey(path string) (*ecdsa.PrivateKey, error) {
 	}
 	key, ok := k.(*ecdsa.PrivateKey)
 	if !ok {
-		return nil, &redoubt.Error{Op: "read key", Object: path, Hint: howToMake, Err: fmt.Errorf("a key of type %T: %w", k, redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "read key", Object: path, Hint: howToMake, Err: fmt.Errorf("the key type %T is not supported: %w", k, redoubt.ErrInvalid)}
 	}
 	return key, nil
 }

@@ -77,7 +77,7 @@ func CertificateIdentity(cert *x509.Certificate) (Identity, error) {
 	if len(found) != 1 {
 		return Identity{}, &redoubt.Error{Op: "read certificate", Object: cert.Subject.CommonName,
 			Hint: howToMake,
-			Err:  fmt.Errorf("%d identities redoubt://ROLE/NAME, want one: %w", len(found), redoubt.ErrDenied)}
+			Err:  fmt.Errorf("the certificate has %d names of the form redoubt://ROLE/NAME instead of one: %w", len(found), redoubt.ErrDenied)}
 	}
 	if err := found[0].Validate(); err != nil {
 		return Identity{}, &redoubt.Error{Op: "read certificate", Object: cert.Subject.CommonName, Err: fmt.Errorf("%w: %w", redoubt.ErrDenied, err)}

@@ -41,7 +41,7 @@ func (c *Credentials) store(cert *x509.Certificate) (changed bool, err error) {
 		return false, err
 	}
 	if KeyOf(m.cert.Leaf) != KeyOf(c.Certificate().Leaf) {
-		return false, &redoubt.Error{Op: "update", Object: c.dir, Err: fmt.Errorf("it has another key by now: %w", redoubt.ErrState)}
+		return false, &redoubt.Error{Op: "update the certificates in", Object: c.dir, Err: fmt.Errorf("the key in the directory has been replaced in the meantime: %w", redoubt.ErrState)}
 	}
 	t, stored := c.Trust(), readTrust(c.dir, m)
 	if stored.Serial > t.Serial {
@@ -72,7 +72,7 @@ func (c *Credentials) storeCertificates(m *material, want authorities, cert *x50
 	} else {
 		id, _ := CertificateIdentity(cert)
 		if ca, _ := want.issuer(cert); ca == nil || id != c.id || KeyOf(cert) != KeyOf(m.cert.Leaf) {
-			return &redoubt.Error{Op: "renew certificate", Object: c.dir, Err: fmt.Errorf("the new one is of another name, key or authority: %w", redoubt.ErrInvalid)}
+			return &redoubt.Error{Op: "renew certificate", Object: c.dir, Err: fmt.Errorf("the new certificate has a different name, key or CA: %w", redoubt.ErrInvalid)}
 		}
 		if err := validAt(c.dir, c.Now(), cert); err != nil {
 			return err
@@ -99,8 +99,8 @@ func (a authorities) vouchFor(others authorities) error {
 	roots := slices.DeleteFunc(slices.Clone(a), OfSite)
 	for _, ca := range others {
 		if root, _ := roots.issuer(ca); root == nil && !a.has(ca) {
-			return &redoubt.Error{Op: "trust authority", Object: ca.Subject.CommonName, Err: fmt.Errorf("no root in %s has signed it: %w", CACertFile, redoubt.ErrDenied),
-				Hint: "make it with `redoubt ca delegate` and give it as --authority; a new root is added to ca.crt of each host by hand"}
+			return &redoubt.Error{Op: "trust the CA", Object: ca.Subject.CommonName, Err: fmt.Errorf("the CA is not signed by any root certificate in %s: %w", CACertFile, redoubt.ErrDenied),
+				Hint: "create the CA with `redoubt ca delegate` and pass it as --authority; to use a new root, add it to ca.crt on each host by hand"}
 		}
 	}
 	return nil

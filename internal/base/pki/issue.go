@@ -41,7 +41,7 @@ func InitCA(dir, name string, validity time.Duration) error {
 }
 
 func initCA(dir, name string, now time.Time, validity time.Duration) error {
-	if err := redoubt.ValidName("authority name", name); err != nil {
+	if err := redoubt.ValidName("CA name", name); err != nil {
 		return err
 	}
 	if err := checkValidity(validity); err != nil {
@@ -136,7 +136,7 @@ func checkValidity(v time.Duration) error {
 	if v > 0 {
 		return nil
 	}
-	return &redoubt.Error{Op: "check validity", Object: v.String(), Err: fmt.Errorf("must be positive: %w", redoubt.ErrInvalid)}
+	return &redoubt.Error{Op: "use the validity period", Object: v.String(), Err: fmt.Errorf("the validity period must be positive: %w", redoubt.ErrInvalid)}
 }
 
 func newKey() (*ecdsa.PrivateKey, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }

@@ -102,12 +102,12 @@ func TestHandshakesRefused(t *testing.T) {
 		atServer       bool // who must say it
 		say            string
 	}{
-		"wrong role":            {source.ServerTLS("p"), target.ClientTLS("p", RoleTarget), false, "role source, want [target]"},
+		"wrong role":            {source.ServerTLS("p"), target.ClientTLS("p", RoleTarget), false, "role source instead of [target]"},
 		"unknown CA at server":  {target.ServerTLS("p"), stranger.ClientTLS("p"), true, ""},
 		"expired client":        {target.ServerTLS("p"), old.ClientTLS("p"), false, "our certificate has expired"},
 		"expired client, there": {target.ServerTLS("p"), old.ClientTLS("p"), true, "has expired"},
 		"expired server":        {oldTarget.ServerTLS("p"), source.ClientTLS("p"), false, "has expired"},
-		"no certificate":        {target.ServerTLS("p"), nameless, false, "wants a certificate"},
+		"no certificate":        {target.ServerTLS("p"), nameless, false, "requires a client certificate"},
 		"other protocol":        {target.ServerTLS("q"), source.ClientTLS("p"), false, "does not serve this protocol"},
 		"TLS 1.2":               {target.ServerTLS("p"), tls12, false, "no common TLS version"},
 	} {

@@ -30,8 +30,8 @@ func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 		return false, nil
 	}
 	if id != c.id {
-		return false, &redoubt.Error{Op: "load certificate", Object: c.dir, Hint: "another identity needs another configuration and a restart",
-			Err: fmt.Errorf("it is for %s, and this is %s: %w", id, c.id, redoubt.ErrInvalid)}
+		return false, &redoubt.Error{Op: "load certificate", Object: c.dir, Hint: "to change the name or role, edit the configuration and restart redoubtd",
+			Err: fmt.Errorf("the certificate is for %s, but this daemon is %s: %w", id, c.id, redoubt.ErrInvalid)}
 	}
 	if err := m.valid(c.dir, now); err != nil {
 		return false, err
@@ -54,8 +54,8 @@ func (m *material) valid(dir string, now time.Time) error {
 func validAt(what string, now time.Time, certs ...*x509.Certificate) error {
 	for _, x := range certs {
 		if now.Before(x.NotBefore) || now.After(x.NotAfter) {
-			return &redoubt.Error{Op: "load certificate", Object: what, Hint: "issue another one, or set the clock",
-				Err: fmt.Errorf("valid from %s to %s only: %w", x.NotBefore.Format(time.RFC3339), x.NotAfter.Format(time.RFC3339), redoubt.ErrInvalid)}
+			return &redoubt.Error{Op: "load certificate", Object: what, Hint: "issue a new certificate, or correct the system clock",
+				Err: fmt.Errorf("the certificate is valid only from %s to %s: %w", x.NotBefore.Format(time.RFC3339), x.NotAfter.Format(time.RFC3339), redoubt.ErrInvalid)}
 		}
 	}
 	return nil
@@ -80,7 +80,7 @@ func (c *Credentials) Follow(ctx context.Context, tick <-chan time.Time, log *sl
 			said = ""
 		case err.Error() != said:
 			said = err.Error()
-			log.Error("the certificate on disk cannot be used, the old one stays in use", "err", err, "hint", redoubt.Hint(err))
+			log.Error("the certificate on disk cannot be used; keeping the previous certificate", "err", err, "hint", redoubt.Hint(err))
 		}
 		c.endRevoked()
 		c.patrol(now)

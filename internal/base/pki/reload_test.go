@@ -80,7 +80,7 @@ func follow(t *testing.T) {
 			t.Errorf("%q was said %d times, want %d:\n%s", s, n, times, log.String())
 		}
 	}
-	const kept, taken = "the old one stays in use", "certificate reloaded"
+	const kept, taken = "keeping the previous certificate", "certificate reloaded"
 
 	look()
 	expect("unchanged", old, true)

@@ -25,7 +25,7 @@ func (c *Credentials) Sign(context string, text []byte) (Signature, error) {
 	m := c.now.Load()
 	key, ok := m.cert.PrivateKey.(crypto.Signer)
 	if !ok {
-		return Signature{}, &redoubt.Error{Op: "sign", Object: context, Err: redoubt.ErrInvalid, Hint: "the key cannot sign"}
+		return Signature{}, &redoubt.Error{Op: "sign", Object: context, Err: redoubt.ErrInvalid, Hint: "this type of key cannot create signatures"}
 	}
 	sum := signed(context, text)
 	v, err := key.Sign(rand.Reader, sum[:], crypto.SHA256)
@@ -51,13 +51,13 @@ func VerifySignature(caFile, context string, text []byte, s Signature, at time.T
 	}
 	cert, err := x509.ParseCertificate(s.Certificate)
 	if err != nil {
-		return fail("the signer's certificate", err)
+		return fail("the signer's certificate is invalid", err)
 	}
 	if _, err := cert.Verify(x509.VerifyOptions{Roots: cas.pool(), CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}); err != nil {
-		return fail("the signer's certificate is not of an authority in "+filepath.Base(caFile)+", or was not valid then", err)
+		return fail("the signer's certificate is not from a CA in "+filepath.Base(caFile)+", or was not valid at the time of signing", err)
 	}
 	if err := cert.CheckSignature(x509.ECDSAWithSHA256, append([]byte(context+"\n"), text...), s.Value); err != nil {
-		return fail("the text was changed", err)
+		return fail("the signed text was changed", err)
 	}
 	return CertificateIdentity(cert)
 }

@@ -113,7 +113,7 @@ func ParseSigner(b []byte) (*Signer, error) {
 	}
 	chain := s.Chain()
 	if s.key == nil || s.Certificate == nil || !s.key.PublicKey.Equal(s.Certificate.PublicKey) || s.Certificate.CheckSignatureFrom(chain[len(chain)-1]) != nil {
-		return nil, &redoubt.Error{Op: "read authority", Err: fmt.Errorf("it is not the key of a site with its certificates: %w", redoubt.ErrInvalid), Hint: "`redoubt ca delegate` makes one"}
+		return nil, &redoubt.Error{Op: "read the site's CA", Err: fmt.Errorf("the file does not hold a site's CA key with its certificates: %w", redoubt.ErrInvalid), Hint: "run `redoubt ca delegate` to create such a file"}
 	}
 	return s, nil
 }
@@ -123,10 +123,10 @@ func ParseSigner(b []byte) (*Signer, error) {
 func (s *Signer) MayIssue(role Role, now time.Time) error {
 	ca := s.Certificate
 	if len(ca.PermittedURIDomains) > 0 && !slices.Contains(ca.PermittedURIDomains, string(role)) {
-		return &redoubt.Error{Op: "issue to the role", Object: string(role), Err: fmt.Errorf("only the offline root may: %w", redoubt.ErrDenied),
-			Hint: "where the root is: redoubt ca issue --role " + string(role) + " --name NAME"}
+		return &redoubt.Error{Op: "issue a certificate for the role", Object: string(role), Err: fmt.Errorf("only the offline root CA may issue certificates for this role: %w", redoubt.ErrDenied),
+			Hint: "on the computer that has the root CA, run: redoubt ca issue --role " + string(role) + " --name NAME"}
 	}
-	return validAt("of the site's authority", now, ca)
+	return validAt("of the site's CA", now, ca)
 }
 
 // Issue certifies the key of the certificate holder for id, until now+life. Validity begins

@@ -16,7 +16,7 @@ import (
 // TrustFile lies in an identity's folder once the site has told its holder anything.
 const TrustFile = "site.json"
 
-const lostHint = "a daemon fetches it from the site; else copy " + TrustFile + " from another host, or run redoubt join again"
+const lostHint = "a running daemon fetches the revocation list from the secondary site; otherwise copy " + TrustFile + " from another host, or run redoubt join again"
 
 // Fingerprint names a public key: the first 128 bits of its SHA-256, in hex.
 type Fingerprint string
@@ -49,11 +49,11 @@ type Trust struct {
 func (t Trust) Check(cert *x509.Certificate) error {
 	id, err := CertificateIdentity(cert)
 	if t.Lost != nil && id.Role != RoleTarget {
-		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("it may be revoked (%v): %w", t.Lost, redoubt.ErrDenied), Hint: lostHint}
+		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("the certificate may be revoked, because the revocation list cannot be read (%v): %w", t.Lost, redoubt.ErrDenied), Hint: lostHint}
 	}
 	if key, revoked := t.Revoked[id.String()]; revoked && key != KeyOf(cert) {
-		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("it is revoked: %w", redoubt.ErrDenied),
-			Hint: "its holder needs a new key: docs/guides/certificates.md"}
+		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("the certificate is revoked: %w", redoubt.ErrDenied),
+			Hint: "the certificate's holder needs a new key; see docs/guides/certificates.md"}
 	}
 	return err
 }
