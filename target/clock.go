@@ -22,7 +22,7 @@ const skewSlack = time.Second
 // retention finds as much time between two writes as there was. It is called with
 // mu held.
 func (st *stream) stamp(first, last int64) (int64, int64) {
-	now := st.s.o.Now().UnixNano()
+	now := st.in.now().UnixNano()
 	first, last = min(first-int64(st.ahead), now), min(last-int64(st.ahead), now)
 	before, was := st.last, st.own
 	st.own = last
@@ -40,14 +40,14 @@ func (st *stream) stamp(first, last int64) (int64, int64) {
 	return first, st.last
 }
 
-// hear notes by how much the writer's clock is ahead of this side's.
-func (st *stream) hear(now int64) {
+// measureSkew compares the writer's clock, which shows now, with this node's.
+func (st *stream) measureSkew(now int64) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if now == 0 {
 		return
 	}
-	st.skew = time.Duration(now - st.s.o.Now().UnixNano())
+	st.skew = time.Duration(now - st.in.now().UnixNano())
 	if st.ahead = 0; st.skew > skewSlack {
 		st.ahead = st.skew
 	}
@@ -64,34 +64,32 @@ const (
 // Clocks says what is wrong with the times of a group's writes: that its writer's
 // clock differs from this site's, or that one was ahead when something was committed,
 // so that the times of the writes after it are, too.
-func (s *Store) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
-	g, ok := s.catalog.Group(id)
+func (t *contactTable) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
+	g, ok := t.catalog.Group(id)
 	if !ok {
 		return nil
 	}
-	s.mu.Lock()
-	c := s.contacts[id]
-	s.mu.Unlock()
-	if skew := time.Duration(c.Skew); skew.Abs() >= skewWarning && time.Since(c.heard) < lagFresh {
+	c := t.get(id)
+	if skew := time.Duration(c.Skew); skew.Abs() >= skewWarning && c.fresh() {
 		word := "ahead of"
 		if skew < 0 {
 			word = "behind"
 		}
-		out = append(out, ship.Trouble{Code: "clock", Text: fmt.Sprintf("the clock of %s is %s %s the secondary's", g.Writer, skew.Abs().Round(time.Second), word),
-			Hint: "set the clocks of both sites by NTP; until then times of points are those of the one that is behind"})
+		out = append(out, ship.Trouble{Code: "clock", Text: fmt.Sprintf("the clock of %s is %s %s the secondary site's clock", g.Writer, skew.Abs().Round(time.Second), word),
+			Hint: "synchronise the clocks of both sites with NTP; until then, recovery points get their times from the clock that is behind"})
 	}
-	if lead := time.Duration(g.CommittedTime - s.o.Now().UnixNano()); lead >= leadWarning {
-		out = append(out, ship.Trouble{Code: "times", Text: fmt.Sprintf("a clock was ahead: the newest points have times up to %s in the future", lead.Round(time.Second)),
-			Hint: "it fades by itself; choose points by their position until then: redoubt points " + string(id)})
+	if lead := time.Duration(g.CommittedTime - t.now().UnixNano()); lead >= leadWarning {
+		out = append(out, ship.Trouble{Code: "times", Text: fmt.Sprintf("the newest recovery points have times up to %s in the future, because a clock was ahead when they were stored", lead.Round(time.Second)),
+			Hint: "this corrects itself over time; until then, choose recovery points by position (EPOCH:LSN), as listed by redoubt points " + string(id)})
 	}
-	if behind := time.Duration(s.history.ClockNow(&g) - s.history.Clock(&g)); g.State != catalog.StateUnprotected && behind >= retainWarning {
-		out = append(out, ship.Trouble{Code: "retention-clock", Text: fmt.Sprintf("the clocks went forward faster than time: retention reckons with one that is %s behind", behind.Round(time.Minute)),
-			Hint: "compare the clocks of both sites; if they are right: redoubt retention confirm " + string(id)})
+	if behind := time.Duration(t.history.ClockNow(&g) - t.history.Clock(&g)); g.State != catalog.StateUnprotected && behind >= retainWarning {
+		out = append(out, ship.Trouble{Code: "retention-clock", Text: fmt.Sprintf("the system clocks jumped forward; to avoid pruning too early, retention uses a time that is %s behind them", behind.Round(time.Minute)),
+			Hint: "check the clocks of both sites; if they are correct, run redoubt retention confirm " + string(id)})
 	}
 	return out
 }
 
-// Troubles tells the writer what is wrong with its clock, and that its writes wait.
+// Troubles returns the clock and quota problems that are reported to the writer.
 func (st *stream) Troubles() []ship.Trouble {
-	return append(st.s.Clocks(st.group), st.s.Share(st.group)...)
+	return append(st.in.contacts.Clocks(st.group), st.in.space.Share(st.group)...)
 }

@@ -13,45 +13,30 @@ import (
 // then ends: the sender comes back and learns what was committed.
 const commitTimeout = 30 * time.Second
 
-// commit is the committer: it takes what is ready of all streams, in the order
-// of each, and commits it with one proposal. While one is under way the next
-// deltas become durable.
-func (s *Store) commit() {
+// commitLoop commits the ready deltas of all streams, with one proposal at a time.
+func (in *ingest) commitLoop() {
 	for {
 		select {
-		case <-s.ctx.Done():
+		case <-in.tasks.ctx.Done():
 			return
-		case <-s.kick:
+		case <-in.wake:
 		}
-		for s.ctx.Err() == nil {
-			batches, items := s.readyItems()
+		for in.tasks.ctx.Err() == nil {
+			batches, items := in.readyItems()
 			if len(batches) == 0 {
 				break
 			}
-			s.propose(batches, items)
+			in.commit(batches, items)
 		}
-	}
-}
-
-func (s *Store) poke() {
-	select {
-	case s.kick <- struct{}{}:
-	default:
 	}
 }
 
 // readyItems collects the prefix of each stream whose shards are durable.
-func (s *Store) readyItems() ([]catalog.SegmentBatch, [][]*item) {
-	s.mu.Lock()
-	streams := make([]*stream, 0, len(s.streams))
-	for _, st := range s.streams {
-		streams = append(streams, st)
-	}
-	s.mu.Unlock()
+func (in *ingest) readyItems() ([]catalog.SegmentBatch, [][]*item) {
 	var batches []catalog.SegmentBatch
 	var items [][]*item
 	room := catalog.MaxBatch
-	for _, st := range streams {
+	for _, st := range in.streams.all() {
 		its := st.takeReady(room)
 		if len(its) == 0 {
 			continue
@@ -66,11 +51,11 @@ func (s *Store) readyItems() ([]catalog.SegmentBatch, [][]*item) {
 	return batches, items
 }
 
-// propose commits the batches and tells the streams.
-func (s *Store) propose(batches []catalog.SegmentBatch, items [][]*item) {
-	ctx, cancel := context.WithTimeout(s.ctx, commitTimeout)
+// commit proposes the batches and passes the results to their streams.
+func (in *ingest) commit(batches []catalog.SegmentBatch, items [][]*item) {
+	ctx, cancel := context.WithTimeout(in.tasks.ctx, commitTimeout)
 	defer cancel()
-	v, err := s.node.Propose(ctx, catalog.CommitSegments{Batches: batches})
+	v, err := in.node.Propose(ctx, catalog.CommitSegments{Batches: batches})
 	results, _ := v.([]catalog.CommitResult)
 	if err == nil {
 		crashpoint.Here("target.delta.committed")
@@ -81,7 +66,7 @@ func (s *Store) propose(batches []catalog.SegmentBatch, items [][]*item) {
 		switch {
 		case err != nil:
 		case i >= len(results):
-			err = &redoubt.Error{Op: "commit segments", Object: string(st.group), Err: redoubt.ErrUnavailable, Hint: "the answer of the cluster is short"}
+			err = &redoubt.Error{Op: "commit the segments of group", Object: string(st.group), Err: redoubt.ErrUnavailable, Hint: "the leader's reply had no result for this group; the sender will reconnect"}
 		default:
 			err = results[i].Err
 		}

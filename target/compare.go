@@ -14,23 +14,31 @@ import (
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 
-// Comparisons is what a compare.Server asks: the group's disks at a position.
-func (s *Store) Comparisons() compare.Store { return comparisons{s} }
+// comparer reads recovery points for verifications and resynchronisations, and records the results.
+type comparer struct {
+	*localNode
+	points    *pointOpener
+	pace      *pace.Pacer // limits the reads
+	digestDir string      // has a directory of cached checksums for each group that this node has hashed
+}
 
-type comparisons struct{ s *Store }
+// Comparisons returns what a compare.Server serves: the disks of a group at a position.
+func (c *comparer) Comparisons() compare.Store { return comparisons{c} }
+
+// comparisons implements compare.Store, whose methods are not meant to become methods of Store.
+type comparisons struct{ *comparer }
 
 // OpenImage opens a View for the group's own source.
 func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare.Ask) (compare.Image, error) {
-	s := c.s
-	if err := s.node.Barrier(ctx); err != nil {
+	if err := c.node.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	g, err := s.comparedBy(peer, a.Group)
+	g, err := c.comparedBy(peer, a.Group)
 	if err != nil {
 		return nil, err
 	}
 	if g.UUID != a.UUID {
-		return nil, &redoubt.Error{Op: "compare group", Object: string(a.Group), Err: fmt.Errorf("it has another identity here: %w", redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "compare the disks of group", Object: string(a.Group), Err: fmt.Errorf("the group of that name at the secondary site has a different UUID: %w", redoubt.ErrInvalid)}
 	}
 	at := a.At
 	if at.IsZero() {
@@ -39,44 +47,43 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 			at.LSN = a.Most
 		}
 	}
-	check := s.history.Check
+	check := c.history.Check
 	if a.Torn {
-		check = s.history.CheckStored
+		check = c.history.CheckStored
 	}
-	v, err := s.view(ctx, a.Group, at, check)
+	v, err := c.points.openPoint(ctx, a.Group, at, check)
 	if err != nil {
 		return nil, err
 	}
-	if a.Torn && s.catalog.Redundancy(g.ID).Lost > 0 {
-		return lossyImage{pacedImage{v, s.comparing}}, nil
+	if a.Torn && c.catalog.Redundancy(g.ID).Lost > 0 {
+		return lossyImage{pacedImage{v, c.pace}}, nil
 	}
 	if a.Torn {
-		return pacedImage{v, s.comparing}, nil
+		return pacedImage{v, c.pace}, nil
 	}
 	// The writer may read what its disks ought to hold now, and nothing of the past.
 	readable := at == g.Committed && g.Writer == catalog.SourceWriter(g.Source)
-	return pointImage{pacedImage{v, s.comparing}, s.Digests(a.Group, v), readable, s.history, &g}, nil
+	return pointImage{pacedImage{v, c.pace}, c.Digests(a.Group, v), readable, c.history, &g}, nil
 }
 
 // comparedBy returns the group if peer is its source.
-func (s *Store) comparedBy(peer pki.Identity, id redoubt.GroupID) (catalog.Group, error) {
-	g, err := s.group(id)
+func (c *comparer) comparedBy(peer pki.Identity, id redoubt.GroupID) (catalog.Group, error) {
+	g, err := c.group(id)
 	if err != nil {
 		return g, err
 	}
 	if peer != (pki.Identity{Role: pki.RoleSource, Name: g.Source}) {
-		return g, &redoubt.Error{Op: "compare group", Object: string(id), Err: fmt.Errorf("%s is not its source: %w", peer, redoubt.ErrDenied)}
+		return g, &redoubt.Error{Op: "compare the disks of group", Object: string(id), Err: fmt.Errorf("%s is not the group's protected host: %w", peer, redoubt.ErrDenied)}
 	}
 	return g, nil
 }
 
 // Note remembers what the source found.
 func (c comparisons) Note(ctx context.Context, peer pki.Identity, id redoubt.GroupID, r compare.Record) error {
-	if _, err := c.s.comparedBy(peer, id); err != nil {
+	if _, err := c.comparedBy(peer, id); err != nil {
 		return err
 	}
-	_, err := c.s.node.Propose(ctx, catalog.RecordVerification{Group: id, Verification: verification(r, peer.String())})
-	return err
+	return c.propose(ctx, catalog.RecordVerification{Group: id, Verification: verification(r, peer.String())})
 }
 
 func verification(r compare.Record, by string) catalog.Verification {
@@ -142,18 +149,18 @@ func (i lossyImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off ui
 }
 
 // Root computes the root hash of a point, and remembers it.
-func (s *Store) Root(ctx context.Context, id redoubt.GroupID, at redoubt.Position, progress func(done, all uint64)) (compare.Record, error) {
-	v, err := s.View(ctx, id, at)
+func (c *comparer) Root(ctx context.Context, id redoubt.GroupID, at redoubt.Position, progress func(done, all uint64)) (compare.Record, error) {
+	v, err := c.points.View(ctx, id, at)
 	if err != nil {
 		return compare.Record{}, err
 	}
 	defer v.Close()
-	r, err := compare.Root(ctx, pacedImage{v, s.comparing}, s.o.Now, progress)
+	r, err := compare.Root(ctx, pacedImage{v, c.pace}, c.now, progress)
 	if err == nil { // first, because the root may push the last comparison out of the catalog's list
-		err = s.changeStanding(ctx, id, func(*compare.Standing) {})
+		err = c.changeStanding(ctx, id, func(*compare.Standing) {})
 	}
 	if err == nil {
-		_, err = s.node.Propose(ctx, catalog.RecordVerification{Group: id, Verification: verification(r, catalog.TargetWriter(s.o.ID))})
+		err = c.propose(ctx, catalog.RecordVerification{Group: id, Verification: verification(r, catalog.TargetWriter(c.self))})
 	}
 	return r, err
 }

@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -27,44 +28,81 @@ type Contact struct {
 	moved time.Time // when it learned of this Head
 }
 
-// Head returns how far the group's writer was last known to be, and when it
-// was last heard of. Nodes that do not own the group know it within a second or
-// so. Zero values: never heard of.
-func (s *Store) Head(id redoubt.GroupID) (head redoubt.LSN, headTime, lastContact time.Time) {
-	s.mu.Lock()
-	c := s.contacts[id]
-	s.mu.Unlock()
+// contactFresh is how long the lag, the delays and the clock skew of a Contact are trusted.
+const contactFresh = 3 * time.Second
+
+func (c Contact) fresh() bool { return time.Since(c.heard) < contactFresh }
+
+// contactTable knows the writers of all groups. Each owner learns about them from its streams and
+// sends that to the other nodes, so that it is still known how far a writer was if the owner dies.
+type contactTable struct {
+	*localNode
+	streams     *streamTable
+	peers       *peers.Peers
+	callTimeout time.Duration
+
+	mu       sync.Mutex
+	contacts map[redoubt.GroupID]Contact
+}
+
+func (t *contactTable) get(id redoubt.GroupID) Contact {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.contacts[id]
+}
+
+// Head returns how far the group's writer was last known to be, and when it last reported. Nodes
+// that do not own the group know this within about a second. The results are zero if it never reported.
+func (t *contactTable) Head(id redoubt.GroupID) (head redoubt.LSN, headTime, lastContact time.Time) {
+	c := t.get(id)
 	if c.Last == 0 {
 		return 0, time.Time{}, time.Time{}
 	}
 	return c.Head, time.Unix(0, c.HeadTime), time.Unix(0, c.Last)
 }
 
-// contact notes how far the writer of a stream is. Its time is taken as those of
-// its writes are.
-func (st *stream) contact(head redoubt.LSN, headTime int64) {
+// Idle returns a lower bound on how long the group's writer had not written when it last reported.
+// It uses only this node's clock.
+func (t *contactTable) Idle(id redoubt.GroupID) time.Duration {
+	c := t.get(id)
+	return c.heard.Sub(c.moved)
+}
+
+// Delays returns the writer's last report of why it ships less than it could.
+func (t *contactTable) Delays(id redoubt.GroupID) ship.Delays {
+	c := t.get(id)
+	if time.Since(c.heard) > contactFresh {
+		c.Delays.Limit = "" // the lack of contact is the limit now
+	}
+	return c.Delays
+}
+
+// recordContact records how far the stream's writer is. headTime is corrected like the times of its writes.
+func (st *stream) recordContact(head redoubt.LSN, headTime int64) {
 	st.mu.Lock()
 	skew, ahead, delays := st.skew, st.ahead, st.delays
 	st.mu.Unlock()
-	now := st.s.o.Now().UnixNano()
+	now := st.in.now().UnixNano()
 	if headTime != 0 { // else the writer does not know it
 		headTime = min(headTime-int64(ahead), now)
 	}
-	st.s.learnContact(st.group, Contact{UUID: st.series.UUID, Epoch: st.series.Epoch, Head: head, HeadTime: headTime, Skew: int64(skew), Last: now, Delays: delays})
+	st.in.contacts.learn(st.group, Contact{UUID: st.series.UUID, Epoch: st.series.Epoch, Head: head, HeadTime: headTime, Skew: int64(skew), Last: now, Delays: delays})
 }
 
-func (s *Store) learnContact(id redoubt.GroupID, c Contact) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	old := s.contacts[id]
+// learn merges a report into the table.
+func (t *contactTable) learn(id redoubt.GroupID, c Contact) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	old := t.contacts[id]
 	if c.UUID != "" && c.UUID != old.UUID {
 		old = Contact{} // of another group of that name
 	}
-	// An older word may come late, but not for long: after that a clock was set back.
-	if (c.Epoch < old.Epoch || c.Epoch == old.Epoch && c.Last < old.Last) && time.Since(old.heard) < lagFresh {
+	// An older report may arrive late, but not by long. After that, it means that a clock was set back.
+	older := c.Epoch < old.Epoch || c.Epoch == old.Epoch && c.Last < old.Last
+	if older && old.fresh() {
 		return
 	}
-	// A delta may be heard of after a heartbeat that was sent later.
+	// A delta may be reported after a heartbeat that was sent later.
 	if c.Epoch == old.Epoch && c.Head < old.Head {
 		c.Head, c.HeadTime = old.Head, old.HeadTime
 	}
@@ -72,105 +110,80 @@ func (s *Store) learnContact(id redoubt.GroupID, c Contact) {
 	if c.moved.IsZero() || c.Epoch != old.Epoch || c.Head != old.Head {
 		c.moved = c.heard
 	}
-	s.contacts[id] = c
+	t.contacts[id] = c
 }
 
-// Idle returns for how long the group's writer had written nothing when it was last
-// heard of, at least. It is by this node's clock alone.
-func (s *Store) Idle(id redoubt.GroupID) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c := s.contacts[id]
-	return c.heard.Sub(c.moved)
-}
-
-// exchangeContacts tells the other nodes about the writers of this node's
-// groups, so that it is known how far they were when this node dies.
-func (s *Store) exchangeContacts() {
-	t := time.NewTicker(s.o.Tick)
-	defer t.Stop()
-	for {
-		select {
-		case <-s.ctx.Done():
-			return
-		case <-t.C:
-		}
-		mine := map[redoubt.GroupID]Contact{}
-		s.mu.Lock()
-		for id, st := range s.streams {
-			if st.unattended { // nothing is heard of its writer
-				continue
-			}
-			c := s.contacts[id]
-			c.Lag = int64(st.waits())
+// sendContacts sends the contacts of this node's streams to the other nodes.
+func (t *contactTable) sendContacts(ctx context.Context) {
+	mine := map[redoubt.GroupID]Contact{}
+	for id, st := range t.streams.all() {
+		if !st.unattended { // else there is no contact with its writer
+			c := t.get(id)
+			c.Lag = int64(st.commitLag())
 			mine[id] = c
 		}
-		s.mu.Unlock()
-		if len(mine) == 0 {
+	}
+	if len(mine) == 0 {
+		return
+	}
+	body := peers.Encode(mine)
+	for _, n := range t.catalog.Nodes() {
+		if n.ID == t.self || !t.peers.Answers(n.ID) {
 			continue
 		}
-		body := peers.Encode(mine)
-		for _, n := range s.catalog.Nodes() {
-			if n.ID == s.o.ID || !s.peers.Answers(n.ID) {
-				continue
-			}
-			ctx, cancel := context.WithTimeout(s.ctx, s.o.PutTimeout)
-			_, err := s.peers.Call(ctx, n.ID, methodContact, body)
-			cancel()
-			if err != nil && s.ctx.Err() == nil {
-				s.o.Logger.Debug("contacts not told", "node", n.ID, "err", err)
-			}
+		call, cancel := context.WithTimeout(ctx, t.callTimeout)
+		_, err := t.peers.Call(call, n.ID, methodContact, body)
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			t.logger.Debug("cannot send the status of the connected hosts to another node", "node", n.ID, "err", err)
 		}
 	}
 }
 
-func (s *Store) serveContact(_ context.Context, body []byte) ([]byte, error) {
+// receiveContacts serves methodContact.
+func (t *contactTable) receiveContacts(_ context.Context, body []byte) ([]byte, error) {
 	var m map[redoubt.GroupID]Contact
 	if _, err := peers.Decode(body, &m); err != nil {
 		return nil, err
 	}
 	for id, c := range m {
-		if _, ok := s.catalog.Group(id); ok {
-			s.learnContact(id, c)
+		if _, ok := t.catalog.Group(id); ok {
+			t.learn(id, c)
 		}
 	}
 	return nil, nil
 }
 
-// ingestLag is the age of the oldest delta that waits for its commit: of the
-// groups that this node owns, and of the others as their owners last said.
-func (s *Store) ingestLag() (lag time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, st := range s.streams {
-		lag = max(lag, st.waits())
+// ingestLag returns the largest Waits of all groups.
+func (t *contactTable) ingestLag() (lag time.Duration) {
+	streams := t.streams.all()
+	for _, st := range streams {
+		lag = max(lag, st.commitLag())
 	}
-	for id, c := range s.contacts {
-		if s.streams[id] == nil && time.Since(c.heard) < lagFresh {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, c := range t.contacts {
+		if streams[id] == nil && c.fresh() {
 			lag = max(lag, time.Duration(c.Lag))
 		}
 	}
 	return lag
 }
 
-// Waits returns for how long the oldest delta of the group has not been committed.
-func (s *Store) Waits(id redoubt.GroupID) time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if st := s.streams[id]; st != nil {
-		return st.waits()
+// Waits returns the age of the group's oldest uncommitted delta. If another node owns the group,
+// that is what the owner last reported.
+func (t *contactTable) Waits(id redoubt.GroupID) time.Duration {
+	if st := t.streams.get(id); st != nil {
+		return st.commitLag()
 	}
-	if c := s.contacts[id]; time.Since(c.heard) < lagFresh {
+	if c := t.get(id); c.fresh() {
 		return time.Duration(c.Lag)
 	}
 	return 0
 }
 
-// lagFresh is how long another owner's word of its lag counts.
-const lagFresh = 3 * time.Second
-
-// waits returns for how long the oldest delta of the stream has not been committed.
-func (st *stream) waits() time.Duration {
+// commitLag returns the age of the stream's oldest uncommitted delta.
+func (st *stream) commitLag() time.Duration {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if len(st.pending) == 0 || st.err != nil {

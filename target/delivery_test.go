@@ -48,7 +48,7 @@ func (s *source) introduce(change func(*ship.Hello)) ship.Welcome {
 	w, err := ship.Introduce(s.t.Context(), conn, h)
 	noErr(s.t, err)
 	_ = conn.Close()
-	s.site.eventually("the end of the stream", func() bool { return owner.store.liveStream(s.group) == nil })
+	s.site.eventually("the end of the stream", func() bool { return owner.store.streams.live(s.group) == nil })
 	return w
 }
 
@@ -211,7 +211,7 @@ func TestDeliveriesOvertakeAHostThatWasPutBack(t *testing.T) {
 	if why, ok, err := store.checkHost(t.Context(), &g, &h, &ship.Welcome{}); !ok || err != nil || !strings.Contains(why, "put back") {
 		t.Errorf("ok %v, %q, %v", ok, why, err)
 	}
-	if store.liveStream(src.group) != nil {
+	if store.streams.live(src.group) != nil {
 		t.Error("deliveries go on")
 	}
 }

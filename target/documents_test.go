@@ -41,7 +41,7 @@ func TestHelloDoesNotReplaceAnUnreadableDocument(t *testing.T) {
 	noErr(t, err)
 	g, err := owner.store.Resync(t.Context(), src.group)
 	noErr(t, err)
-	if err := owner.store.checkDocuments(&g); err != nil {
+	if err := checkDocuments(owner.store.catalog, &g); err != nil {
 		t.Errorf("after a resync: %v", err)
 	}
 }

@@ -10,26 +10,37 @@ import (
 	"github.com/redoubt-dr/redoubt/target/history"
 )
 
-// nameMarks tells the catalog the bookmarks of a delta, before the delta is
-// committed: so no committed bookmark is without its name.
-func (s *Store) nameMarks(ctx context.Context, it *item) error {
-	marks := s.marksIn(it)
+// hideReread hides the points that would show later writes because the delta has blocks that were
+// copied a second time. It runs before the delta is committed, so such a point is never offered.
+func (in *ingest) hideReread(ctx context.Context, it *item) error {
+	first, whole, err := it.d.Reread()
+	if first == nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	return in.propose(ctx, catalog.HidePoints{Group: it.st.group, Epoch: it.d.Epoch, OwnerTerm: it.st.term,
+		After: first.LSN - 1, Whole: whole, Since: history.TimeIn(&it.seg, it.d, first.Time), Now: in.now().UnixNano()})
+}
+
+// recordBookmarks records the bookmarks of a delta before the delta is committed, so that every
+// committed bookmark has its name.
+func (in *ingest) recordBookmarks(ctx context.Context, it *item) error {
+	marks := in.marksIn(it)
 	if len(marks) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	_, err := s.node.Propose(ctx, catalog.AddMarks{Group: it.st.group, Marks: marks})
-	return err
+	return in.propose(ctx, catalog.AddMarks{Group: it.st.group, Marks: marks})
 }
 
-// marksAtOnce is how many bookmarks may be of one moment. Beyond that a source gets a
-// name for one a second, by the times of its writes: so a flood does not take the
-// names of older ones away (catalog.MaxBookmarks), and what comes late after a cut
-// is no flood.
+// marksAtOnce is the largest burst of bookmarks. Beyond it one bookmark a second gets a name, so
+// that a flood does not push out older names (catalog.MaxBookmarks). The rate is measured by the
+// times of the writes, so a backlog after an outage is not a flood.
 const marksAtOnce = 1024
 
-func (s *Store) marksIn(it *item) (out []catalog.Bookmark) {
+func (in *ingest) marksIn(it *item) (out []catalog.Bookmark) {
 	flood := 0
 	for i := range it.d.Entries {
 		e := &it.d.Entries[i]
@@ -38,30 +49,30 @@ func (s *Store) marksIn(it *item) (out []catalog.Bookmark) {
 		}
 		b, err := bookmarkOf(it.d, e)
 		at := history.TimeIn(&it.seg, it.d, e.Time)
-		if err == nil && s.floods(it.st.group, len(out), at) {
+		if err == nil && in.floods(it.st.group, len(out), at) {
 			flood++
 			continue
 		}
 		if err != nil { // the point is as good as others, it has no name
-			s.o.Logger.Warn("a bookmark cannot be read", "group", it.st.group, "lsn", e.LSN, "err", err)
+			in.logger.Warn("cannot decode a bookmark; its recovery point is kept without a name", "group", it.st.group, "lsn", e.LSN, "err", err)
 			continue
 		}
 		out = append(out, catalog.Bookmark{Position: redoubt.Position{Epoch: it.d.Epoch, LSN: e.LSN},
 			Time: at, Bookmark: b})
 	}
 	if flood > 0 {
-		s.complaints.Warn(s.o.Logger, time.Now(), "flood "+string(it.st.group), "bookmarks come too fast, and get no names", "group", it.st.group, "bookmarks", flood, "up_to", it.d.Last)
+		in.complaints.Warn(in.logger, time.Now(), "flood "+string(it.st.group), "the host creates bookmarks too fast; their recovery points are kept without names", "group", it.st.group, "bookmarks", flood, "up_to", it.d.Last)
 	}
 	return out
 }
 
 // floods reports whether a bookmark of the time at, before which there are n that the
 // catalog does not have yet, is one too many.
-func (s *Store) floods(id redoubt.GroupID, n int, at int64) bool {
+func (in *ingest) floods(id redoubt.GroupID, n int, at int64) bool {
 	if n >= marksAtOnce {
 		return true
 	}
-	old, ok := s.catalog.NewestMark(id, marksAtOnce-1-n)
+	old, ok := in.catalog.NewestMark(id, marksAtOnce-1-n)
 	return ok && at-old.Time < int64(marksAtOnce*time.Second)
 }
 
@@ -75,10 +86,9 @@ func bookmarkOf(d *ship.Delta, e *ship.Entry) (redoubt.Bookmark, error) {
 	return redoubt.ParseBookmark(raw[e.BlockOff:][:e.DataLen])
 }
 
-// noteDisks tells the catalog which disks are another size, have joined or have
-// left from a write of the delta on, before the delta is committed: so no point
-// exists whose disks are not known.
-func (s *Store) noteDisks(ctx context.Context, it *item) error {
+// recordDisks records the disks that the delta resizes, adds or removes. It runs before the delta
+// is committed, so that the disks of every point are known.
+func (in *ingest) recordDisks(ctx context.Context, it *item) error {
 	var events []catalog.DiskEvent
 	change := false
 	for i := range it.d.Entries {
@@ -101,7 +111,7 @@ func (s *Store) noteDisks(ctx context.Context, it *item) error {
 		if change {
 			c = catalog.ChangeDisks{Group: it.st.group, OwnerTerm: it.st.term, Events: events[:n]}
 		}
-		if _, err := s.node.Propose(ctx, c); err != nil {
+		if err := in.propose(ctx, c); err != nil {
 			return err
 		}
 		events = events[n:]
@@ -118,15 +128,4 @@ func diskNames(h *ship.Hello) map[redoubt.DiskID]string {
 		}
 	}
 	return names
-}
-
-// noteSectors tells the catalog in which sectors the content of disks counts, so
-// that their points are exported with these.
-func (s *Store) noteSectors(ctx context.Context, id redoubt.GroupID, disks []redoubt.Disk) error {
-	told := catalog.SectorsOf(disks)
-	if s.catalog.SectorsOf(id).Covers(told) {
-		return nil
-	}
-	_, err := s.node.Propose(ctx, catalog.NoteSectors{Group: id, Sectors: told})
-	return err
 }

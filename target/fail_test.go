@@ -158,9 +158,7 @@ func TestFailedOwner(t *testing.T) {
 	src.write(20)
 	src.shipped()
 	s.eventually("the sender follows", func() bool {
-		owner.store.mu.Lock()
-		defer owner.store.mu.Unlock()
-		return owner.store.streams[src.group] != nil
+		return owner.store.streams.get(src.group) != nil
 	})
 	connects := src.send.Status().Connects
 	if after := batch(); after > 5*before+owner.store.o.PutTimeout {

@@ -9,64 +9,74 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/target/thin"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 
-// View opens the group at a committed position. ErrNotFound if there is no such
-// recovery point; the hint says which there are.
-func (s *Store) View(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (*view.View, error) {
-	return s.view(ctx, id, p, s.history.Check)
+// pointOpener opens recovery points. It also tests regularly that this node can open the newest
+// point of each group, as a failover would.
+type pointOpener struct {
+	*localNode
+	views  *view.Reader
+	leases *thin.Leases
+	peers  *peers.Peers
+	tick   time.Duration
+
+	trialMu sync.Mutex
+	trials  map[redoubt.GroupID]trial // only trialLoop writes it
 }
 
-// view opens a position that check accepts.
-func (s *Store) view(ctx context.Context, id redoubt.GroupID, p redoubt.Position, check func(*catalog.Group, redoubt.Position) error) (_ *view.View, err error) {
-	g, err := s.group(id)
+// View opens the group at a committed position. ErrNotFound if there is no such
+// recovery point; the hint says which there are.
+func (o *pointOpener) View(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (*view.View, error) {
+	return o.openPoint(ctx, id, p, o.history.Check)
+}
+
+// openPoint opens a position that check accepts.
+func (o *pointOpener) openPoint(ctx context.Context, id redoubt.GroupID, p redoubt.Position, check func(*catalog.Group, redoubt.Position) error) (_ *view.View, err error) {
+	g, err := o.group(id)
 	if err != nil {
 		return nil, err
 	}
-	// Before the check: a pass that takes the point away hears of one of them.
-	release := s.leases.Take(id, p)
+	// Take the lease first: either pruning sees the lease, or the check sees that the point is gone.
+	release := o.leases.Take(id, p)
 	defer func() {
 		if err != nil {
 			release()
 		}
 	}()
 	if err := check(&g, p); err != nil {
-		// The catalog may not have heard of it yet.
-		if berr := s.node.Barrier(ctx); berr != nil {
+		// This node's catalog may be behind.
+		if berr := o.node.Barrier(ctx); berr != nil {
 			return nil, err
 		}
-		if g, err = s.group(id); err != nil {
+		if g, err = o.group(id); err != nil {
 			return nil, err
 		}
 		if err := check(&g, p); err != nil {
 			return nil, err
 		}
 	}
-	return s.views.Open(ctx, &g, p, release)
+	return o.views.Open(ctx, &g, p, release)
 }
 
 const (
-	trialTicks = 120 // between two trials of a group that went well: a minute
-	againTicks = 10  // after one that did not
-	trialsLost = 3   // in a row before it is said: a node that has just started, or died, is no alarm
-	trialDisks = 8   // of a group that are read
+	trialTicks    = 120 // after a successful trial of a group: a minute
+	retrialTicks  = 10  // after a failed one
+	trialFailures = 3   // in a row before they are reported, so that a node's restart raises no alarm
+	trialDisks    = 8   // how many disks of a group are read
 )
 
-// trials know whether the newest point of each group can be opened on this node now.
-type trials struct {
-	mu sync.Mutex
-	of map[redoubt.GroupID]trial
-}
-
+// trial is the result of the last attempt to read a group's newest point on this node.
 type trial struct {
-	next time.Time
-	lost int // in a row
-	err  error
+	next     time.Time
+	failures int // in a row
+	err      error
 
-	place  uint64 // chooses what is read; the same as long as that fails
+	place  uint64 // chooses what is read; it stays the same while reading fails
 	loss   loss   // at the last trial
-	spared bool   // the newest point needs nothing of loss; then no later one of its epoch does
+	spared bool   // the newest point needs no lost segment, so no later point of its epoch does
 }
 
 // loss is how many segments of a group are lost, and the epoch that it is in.
@@ -75,52 +85,51 @@ type loss struct {
 	epoch    redoubt.Epoch
 }
 
-// Unreadable says why the group's newest point cannot be opened on this node; nil: it
-// can, as far as was tried within a minute, or there is none.
-func (s *Store) Unreadable(id redoubt.GroupID) error {
-	s.trials.mu.Lock()
-	defer s.trials.mu.Unlock()
-	if t := s.trials.of[id]; t.lost >= trialsLost {
+// Unreadable returns why this node cannot open the group's newest point. It returns nil if the
+// last trial, at most a minute ago, succeeded, or if the group has no point.
+func (o *pointOpener) Unreadable(id redoubt.GroupID) error {
+	o.trialMu.Lock()
+	defer o.trialMu.Unlock()
+	if t := o.trials[id]; t.failures >= trialFailures {
 		return t.err
 	}
 	return nil
 }
 
-// tryPoints opens the newest point of one group after another, for as long as the
-// store is open.
-func (s *Store) tryPoints() {
-	tick := time.NewTicker(s.o.Tick)
+// trialLoop tests the newest point of one group after another until ctx is cancelled.
+func (o *pointOpener) trialLoop(ctx context.Context) {
+	tick := time.NewTicker(o.tick)
 	defer tick.Stop()
 	for {
 		of := map[redoubt.GroupID]trial{}
-		for _, g := range s.catalog.Groups() {
-			t := s.trials.of[g.ID] // no other goroutine writes it
-			if l := (loss{s.catalog.Redundancy(g.ID).Lost, g.Epoch}); l != t.loss && l.segments+t.loss.segments > 0 {
+		for _, g := range o.catalog.Groups() {
+			t := o.trials[g.ID]
+			if l := (loss{o.catalog.Redundancy(g.ID).Lost, g.Epoch}); l != t.loss && l.segments+t.loss.segments > 0 {
 				t.loss, t.spared, t.next = l, false, time.Time{}
 			}
 			if now := time.Now(); !now.Before(t.next) {
 				if t.err == nil {
 					t.place = rand.Uint64()
 				}
-				if t.err = s.tryNewest(&g, &t); s.ctx.Err() != nil {
+				if t.err = o.tryNewest(ctx, &g, &t); ctx.Err() != nil {
 					return
 				}
 				wait := trialTicks
-				if t.lost++; t.err == nil {
-					t.lost = 0
+				if t.failures++; t.err == nil {
+					t.failures = 0
 				} else {
-					wait = againTicks
+					wait = retrialTicks
 				}
-				t.next = now.Add(time.Duration(wait) * s.o.Tick)
+				t.next = now.Add(time.Duration(wait) * o.tick)
 			}
 			of[g.ID] = t
 		}
-		s.trials.mu.Lock()
-		s.trials.of = of
-		s.trials.mu.Unlock()
+		o.trialMu.Lock()
+		o.trials = of
+		o.trialMu.Unlock()
 		select {
 		case <-tick.C:
-		case <-s.ctx.Done():
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -128,23 +137,23 @@ func (s *Store) tryPoints() {
 
 // tryNewest opens the newest point and reads a place of its disks, as a failover to
 // this node would. What is known to be lost is not left to that chance.
-func (s *Store) tryNewest(g *catalog.Group, t *trial) error {
+func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial) error {
 	p := g.Committed
-	if s.history.Check(g, p) != nil {
-		return nil // there is none yet, or it lies before a gap, which is said
+	if o.history.Check(g, p) != nil {
+		return nil // there is none yet, or it lies before a gap, which is reported elsewhere
 	}
-	if sg, ok := s.catalog.FindSegment(g.ID, p.Epoch, p.LSN); ok && !sg.Lost() {
+	if sg, ok := o.catalog.FindSegment(g.ID, p.Epoch, p.LSN); ok && !sg.Lost() {
 		answer := 0
 		for _, n := range sg.Nodes {
-			if s.peers.Answers(n) {
+			if o.peers.Answers(n) {
 				answer++
 			}
 		}
 		if answer < g.K {
-			return fmt.Errorf("%d nodes that hold its newest writes answer, %d are needed: %w", answer, g.K, redoubt.ErrUnavailable)
+			return fmt.Errorf("only %d of the nodes that hold the group's newest writes are reachable, and %d are needed: %w", answer, g.K, redoubt.ErrUnavailable)
 		}
 	}
-	v, err := s.views.Open(s.ctx, g, p, func() {}) // without a lease: a trial keeps no point
+	v, err := o.views.Open(ctx, g, p, func() {}) // without a lease: a trial keeps no point
 	if err != nil {
 		return err
 	}
@@ -181,11 +190,11 @@ func needsLost(g *catalog.Group, v *view.View) error {
 		if !lost {
 			continue
 		}
-		hint := "an earlier point may open: redoubt failover test " + string(g.ID) + " --at TIME"
+		hint := "an earlier recovery point may still be readable: try redoubt failover test " + string(g.ID) + " --at TIME"
 		if g.Permits(catalog.OpResynchronise) == nil {
-			hint = fmt.Sprintf("redoubt resync %s has the source ship it again, to at least %d nodes; %s", g.ID, g.K+g.M, hint)
+			hint = fmt.Sprintf("run redoubt resync %s to make the host send the missing data again, which needs at least %d nodes; %s", g.ID, g.K+g.M, hint)
 		}
-		return &redoubt.Error{Op: "read disk", Object: d.Name, Err: fmt.Errorf("some of it is in segments that are lost: %w", redoubt.ErrCorrupt), Hint: hint}
+		return &redoubt.Error{Op: "read disk", Object: d.Name, Err: fmt.Errorf("some of the disk's data is in segments that are lost (too few shards remain): %w", redoubt.ErrCorrupt), Hint: hint}
 	}
 	return nil
 }

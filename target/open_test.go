@@ -19,9 +19,9 @@ func TestNewestPointIsTried(t *testing.T) {
 	_ = stop()
 	left := s.nodes[0]
 	s.eventually("a trial", func() bool {
-		left.store.trials.mu.Lock()
-		defer left.store.trials.mu.Unlock()
-		return !left.store.trials.of[src.group].next.IsZero()
+		left.store.trialMu.Lock()
+		defer left.store.trialMu.Unlock()
+		return !left.store.trials[src.group].next.IsZero()
 	})
 	if err := left.store.Unreadable(src.group); err != nil {
 		t.Fatal(err)

@@ -63,7 +63,7 @@ type Options struct {
 
 func (o *Options) defaults() error {
 	if o.Node == nil || o.Dir == "" || o.FS == nil || o.RPC == nil || o.Pool == nil {
-		return &redoubt.Error{Op: "open store", Object: o.Dir, Err: redoubt.ErrInvalid, Hint: "an option is missing"}
+		return &redoubt.Error{Op: "open store", Object: o.Dir, Err: redoubt.ErrInvalid, Hint: "the options Node, Dir, FS, RPC and Pool are required"}
 	}
 	if o.ID == "" {
 		o.ID = o.Node.ID()
@@ -83,48 +83,39 @@ func (o *Options) defaults() error {
 			return free, err
 		}
 	}
+	if o.SharesLink == nil {
+		o.SharesLink = func(string) bool { return false }
+	}
 	if o.K == 0 {
 		o.K, o.M = 2, 1
-	}
-	set := func(v *int64, n int64) {
-		if *v <= 0 {
-			*v = n
-		}
-	}
-	set(&o.CacheBytes, 128<<20)
-	set(&o.IndexBytes, 64<<20)
-	set(&o.ListBytes, 16<<20)
-	set(&o.HeadBytes, 32<<20)
-	set(&o.PendingBytes, 256<<20)
-	set(&o.LogFileSize, 256<<20)
-	set(&o.RepairBytes, 64<<20)
-	set(&o.CompareBytes, 256<<20)
-	if o.PutTimeout <= 0 {
-		o.PutTimeout = 3 * time.Second
 	}
 	if o.RetainEvery == 0 {
 		o.RetainEvery = time.Minute
 	}
-	if o.RepairLag <= 0 {
-		o.RepairLag = time.Second
-	}
 	if o.ScrubBytes == 0 {
 		o.ScrubBytes = 16 << 20
 	}
-	if o.ScrubEvery <= 0 {
-		o.ScrubEvery = 7 * 24 * time.Hour
-	}
-	if o.GroupsEach <= 0 {
-		o.GroupsEach = 1024
-	}
-	if o.LifeGrace <= 0 {
-		o.LifeGrace = 5 * time.Second
-	}
-	if o.OrphanGrace <= 0 {
-		o.OrphanGrace = time.Hour
-	}
-	if o.Tick <= 0 {
-		o.Tick = 500 * time.Millisecond
-	}
+	setDefault(&o.CacheBytes, 128<<20)
+	setDefault(&o.IndexBytes, 64<<20)
+	setDefault(&o.ListBytes, 16<<20)
+	setDefault(&o.HeadBytes, 32<<20)
+	setDefault(&o.PendingBytes, 256<<20)
+	setDefault(&o.LogFileSize, 256<<20)
+	setDefault(&o.RepairBytes, 64<<20)
+	setDefault(&o.CompareBytes, 256<<20)
+	setDefault(&o.PutTimeout, 3*time.Second)
+	setDefault(&o.RepairLag, time.Second)
+	setDefault(&o.ScrubEvery, 7*24*time.Hour)
+	setDefault(&o.GroupsEach, 1024)
+	setDefault(&o.LifeGrace, 5*time.Second)
+	setDefault(&o.OrphanGrace, time.Hour)
+	setDefault(&o.Tick, 500*time.Millisecond)
 	return nil
+}
+
+// setDefault sets *v to value unless it is positive.
+func setDefault[T ~int | ~int64](v *T, value T) {
+	if *v <= 0 {
+		*v = value
+	}
 }

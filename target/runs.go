@@ -33,12 +33,12 @@ func runsOf(c *catalog.Catalog, g *catalog.Group) (r runs, ok bool) {
 	return r, true
 }
 
-// noteRun makes the runs below run void, durably, and returns the lowest that counts. life, if not
+// recordRun makes the runs below run void, durably, and returns the lowest that counts. life, if not
 // nil, is the source's present one. The caller has passed a barrier.
-func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, life *ship.Life) (lowest ship.Run, err error) {
+func (s *sink) recordRun(ctx context.Context, g *catalog.Group, run ship.Run, life *ship.Life) (lowest ship.Run, err error) {
 	decide := func(c *catalog.Catalog) ([]catalog.Document, error) {
 		if now, _ := c.Group(g.ID); now.Epoch != g.Epoch || now.OwnerTerm != g.OwnerTerm {
-			return nil, &redoubt.Error{Op: "note run of group", Object: string(g.ID), Err: fmt.Errorf("the group changed meanwhile: %w", redoubt.ErrUnavailable)}
+			return nil, &redoubt.Error{Op: "record the relay run of group", Object: string(g.ID), Err: errGroupChanged}
 		}
 		r, _ := runsOf(c, g)
 		lowest = max(r.Lowest, run)
@@ -59,20 +59,20 @@ func (s *Store) noteRun(ctx context.Context, g *catalog.Group, run ship.Run, lif
 }
 
 // checkDocuments fails if a document that decides what the group's senders may ship cannot be read.
-func (s *Store) checkDocuments(g *catalog.Group) error {
-	_, runsErr := runsTable.Get(s.catalog, string(g.ID))
-	_, seedingErr := s.lastSeeding(g)
+func checkDocuments(c *catalog.Catalog, g *catalog.Group) error {
+	_, runsErr := runsTable.Get(c, string(g.ID))
+	_, seedingErr := lastSeeding(c, g)
 	return cmp.Or(runsErr, seedingErr)
 }
 
 // discardCorruptDocuments deletes those of them that are corrupt. An operator's
 // resync orders this: the new epoch depends on nothing that they said.
-func (s *Store) discardCorruptDocuments(ctx context.Context, id redoubt.GroupID) error {
-	return s.node.Amend(ctx, func(c *catalog.Catalog) (deletions []catalog.Document, _ error) {
+func (r *resyncer) discardCorruptDocuments(ctx context.Context, id redoubt.GroupID) error {
+	return r.node.Amend(ctx, func(c *catalog.Catalog) (deletions []catalog.Document, _ error) {
 		for _, kind := range []string{runsTable.Kind, seedings.Kind} {
 			d := c.Document(kind, string(id))
 			if err := document.Check(d); errors.Is(err, redoubt.ErrCorrupt) {
-				s.o.Logger.Warn("deleting a corrupt catalog document", "group", id, "err", err)
+				r.logger.Warn("deleting a corrupt catalog document", "group", id, "err", err)
 				d.Body = nil
 				deletions = append(deletions, d)
 			}
@@ -83,13 +83,13 @@ func (s *Store) discardCorruptDocuments(ctx context.Context, id redoubt.GroupID)
 
 // overtaken answers a Hello that would begin a run which is not the newest. It was held up on its
 // way, or its host was put back: nothing is concluded from it, and a host that is there comes again.
-func (c *caller) overtaken() (w ship.Welcome, is bool) {
+func (c *handshake) overtaken() (w ship.Welcome, is bool) {
 	h := &c.h
-	if h.Run == 0 || h.Watch || !c.home() || h.UUID != c.g.UUID || h.Epoch != c.g.Epoch {
+	if h.Run == 0 || h.Watch || !c.fromHost() || h.UUID != c.g.UUID || h.Epoch != c.g.Epoch {
 		return w, false
 	}
-	r, _ := runsOf(c.s.catalog, &c.g)
-	w = c.s.welcome(&c.g)
-	w.Sealed, w.Run, w.Reason = true, r.Lowest, fmt.Sprintf("run %d is not after %d", h.Run, r.Lowest)
+	r, _ := runsOf(c.catalog, &c.g)
+	w = c.welcome(&c.g)
+	w.Sealed, w.Run, w.Reason = true, r.Lowest, fmt.Sprintf("relay run %d is not newer than run %d, which the secondary site already has", h.Run, r.Lowest)
 	return w, h.Run <= r.Lowest
 }

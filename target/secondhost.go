@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -11,77 +12,139 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// claim is a life of a group's source that wants to take the place of the right
-// one, whose stream may be alive. That one is made to connect again: if it does,
-// there are two hosts. Nothing else proves it: what a host has sent may arrive long after its end.
-type claim struct {
-	life   string
-	since  time.Time
-	heard  time.Time
-	stream uint64 // those with a larger number were opened since
-	proven bool   // the right one has answered since
+// Detecting a second host
+//
+// A clone of a host has its certificate, its group UUID and its journal. What differs is the
+// incarnation (ship.Life): a random name for each start of the journal, sent with the names of the
+// incarnations before it. The catalog (catalog.Lives) records the accepted incarnation, those that
+// were found to be second hosts, and the one that came without the stored writes (Lost).
+//
+// When another incarnation says Hello, the group's owner decides between a restart and a clone:
+//
+//  1. If the accepted incarnation is silent and the newcomer has its address, the host has restarted.
+//  2. Otherwise the newcomer has a claim. The open stream is ended, which makes a live host
+//     reconnect, and the newcomer is told to retry.
+//  3. If the accepted incarnation answers a new Welcome, there are two hosts. The newcomer is
+//     recorded as a second host and refused.
+//  4. If the group has no stream when Options.LifeGrace has passed, the claim succeeds.
+//
+// After step 1 or 4, a newcomer that descends from the accepted incarnation and has all stored
+// writes replaces it. Any other is recorded as Lost, and the group requires a resynchronisation.
+//
+// Invariants:
+//
+//   - Only an answer to a Welcome that was sent after the claim proves that a host is alive.
+//     Heartbeats and deltas do not: they can arrive long after their sender has died.
+//   - The incarnation that has the stream keeps it for as long as it answers.
+//   - A second host and its descendants stay refused until an operator chooses one (ResyncWith).
+//   - If the accepted incarnation returns, the mismatch that a Lost one caused is withdrawn.
+//   - Relays may still deliver for the accepted incarnation. Their stream is stopped, and the
+//     newcomer is classified again, before it takes over.
+//   - Claims are decided under the group's Hello lock, and live only in the owner's memory: a new
+//     owner starts the wait again. Results go to the catalog by compare-and-swap (SetLives.Was).
+
+const (
+	claimKept   = time.Minute     // a claim that is not repeated is forgotten after this
+	claimSilent = 3 * time.Second // a stream without heartbeats counts as dead after this
+	secondFresh = 3 * time.Minute // a second host is reported for this long after its last Hello
+	secondNoted = time.Minute     // the time of that Hello is recorded at most this often
+)
+
+// hostGuard decides which incarnation of a host may write its group.
+type hostGuard struct {
+	*localNode
+	streams  *streamTable
+	contacts *contactTable
+	grace    time.Duration // Options.LifeGrace
+
+	mu         sync.Mutex
+	claims     map[redoubt.GroupID]*claim
+	successors map[redoubt.GroupID]claim // of incarnations that are known only from relays
 }
 
-// claimKept is how long a claim is remembered that is not made again.
-const claimKept = time.Minute
+// claim is the attempt of an incarnation to replace the accepted one.
+type claim struct {
+	life    string
+	since   time.Time
+	heard   time.Time
+	stream  uint64 // streams with a larger number were opened after the claim
+	refuted bool   // the accepted incarnation has answered since
+}
 
-// challenge records a claim, and makes the accepted start reconnect. decided says that it has
-// done so (there), or has been silent long enough.
-func (s *Store) challenge(l *catalog.Lives, h *ship.Hello) (there, decided bool) {
+// is reports whether c is a claim of the incarnation life that has not expired.
+func (c *claim) is(life string, now time.Time) bool {
+	return c != nil && c.life == life && now.Sub(c.heard) <= claimKept
+}
+
+// challenge records the claim of h's sender and makes the accepted incarnation reconnect. The claim
+// is decided once that has happened (alive), or once it has been silent for long enough.
+func (hg *hostGuard) challenge(l *catalog.Lives, h *ship.Hello) (alive, decided bool) {
 	now := time.Now()
-	s.mu.Lock()
-	c, st := s.claims[h.Group], s.streams[h.Group]
+	hg.mu.Lock()
+	// The Hello lock keeps new streams out, so a stream found here was open when the contact was read.
+	heard := hg.contacts.get(h.Group).heard
+	c, st := hg.claims[h.Group], hg.streams.get(h.Group)
 	if st != nil && st.unattended { // no sign of the host
 		st = nil
 	}
-	if c == nil || c.life != h.Life.ID || now.Sub(c.heard) > claimKept {
-		silent := st == nil || now.Sub(s.contacts[h.Group].heard) > claimSilent
-		if silent && (l.Addr == h.From || l.Addr == "") { // the host has started again
-			s.mu.Unlock()
+	if !c.is(h.Life.ID, now) {
+		silent := st == nil || now.Sub(heard) > claimSilent
+		if silent && (l.Addr == h.From || l.Addr == "") { // the host has restarted
+			hg.mu.Unlock()
 			return false, true
 		}
-		c = &claim{life: h.Life.ID, since: now, stream: s.opened}
-		s.claims[h.Group] = c
+		c = &claim{life: h.Life.ID, since: now, stream: hg.streams.newest()}
+		hg.claims[h.Group] = c
 	}
 	c.heard = now
-	there = c.proven
-	old := st != nil && st.number <= c.stream
-	decided = there || st == nil && now.Sub(c.since) >= s.o.LifeGrace
-	s.mu.Unlock()
-	if old {
-		st.stop(&redoubt.Error{Op: "store delta", Object: string(h.Group), Err: fmt.Errorf("another host speaks as this one: %w", redoubt.ErrUnavailable), Hint: "connect again: nothing else shows that this one is alive"})
+	alive = c.refuted
+	predatesClaim := st != nil && st.number <= c.stream
+	decided = alive || st == nil && now.Sub(c.since) >= hg.grace
+	hg.mu.Unlock()
+	if predatesClaim {
+		st.stop(st.storeError(fmt.Errorf("another host is connecting with this host's identity: %w", redoubt.ErrUnavailable), "this host reconnects automatically, which proves that it is still running"))
 	}
-	return there, decided
+	return alive, decided
 }
 
-// claimSilent is after how long without a heartbeat a stream is taken for a dead one.
-const claimSilent = 3 * time.Second
-
-// answered notes that the sender of a stream has answered a Welcome.
-func (s *Store) answered(st *stream) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if c := s.claims[st.group]; c != nil && st.life != "" && c.life != st.life && st.number > c.stream {
-		c.proven = true
+// answered records that the sender of a stream has answered a Welcome.
+func (hg *hostGuard) answered(st *stream) {
+	hg.mu.Lock()
+	defer hg.mu.Unlock()
+	if c := hg.claims[st.group]; c != nil && st.number > c.stream {
+		c.refuted = c.refuted || st.life != "" && st.life != c.life
 	}
 }
 
-// checkHost finds out whether the group's source is the host that it was. ok says that
-// it may go on; if it has not what is stored, why is not empty. Otherwise w
-// refuses it, or err says that it must come again.
-func (s *Store) checkHost(ctx context.Context, g *catalog.Group, h *ship.Hello, w *ship.Welcome) (why string, ok bool, err error) {
+// graceExpired reports whether the accepted incarnation has had its time to reconnect since a relay
+// first delivered for the incarnation of h.
+func (hg *hostGuard) graceExpired(h *ship.Hello) bool {
+	hg.mu.Lock()
+	defer hg.mu.Unlock()
+	c, now := hg.successors[h.Group], time.Now()
+	if !c.is(h.Life.ID, now) {
+		c = claim{life: h.Life.ID, since: now}
+	}
+	c.heard = now
+	hg.successors[h.Group] = c
+	return now.Sub(c.since) >= hg.grace
+}
+
+// checkHost reports whether the sender of h may continue. If it may but lacks stored writes, why
+// gives the reason. If it may not, either w refuses it or err tells it to retry.
+func (hg *hostGuard) checkHost(ctx context.Context, g *catalog.Group, h *ship.Hello, w *ship.Welcome) (why string, ok bool, err error) {
 	if h.Life == nil {
 		return "", true, nil
 	}
-	l := s.catalog.Lives(g.ID)
-	compares := h.Epoch < g.Epoch && !s.resyncFrom(g).IsZero()
+	l := hg.catalog.Lives(g.ID)
+	compares := h.Epoch < g.Epoch && !resyncFrom(hg.catalog, g).IsZero()
 	k, why := relationOf(&l, g, h, compares)
-	owns := g.Owner == s.o.ID && !h.Probe
+	owns := g.Owner == hg.self && !h.Probe
 	switch {
 	case k == secondHost:
-		return "", false, s.refuse(ctx, g, h, l, w)
+		return "", false, hg.refuseSecond(ctx, g, h, l, w)
 	case k == sameStart && owns:
-		return "", true, s.withdrawMismatch(ctx, g, h.Life, l)
+		return "", true, hg.withdrawMismatch(ctx, g, h.Life, l)
 	case k == sameStart, k == laterStart && !owns:
 		return "", true, nil
 	case k == olderCopy && l.Lost == h.Life.ID:
@@ -91,9 +154,10 @@ func (s *Store) checkHost(ctx context.Context, g *catalog.Group, h *ship.Hello, 
 	case h.Probe:
 		return "", false, undecided(h)
 	}
-	there, decided := s.challenge(&l, h)
-	if _, relayed := runsOf(s.catalog, g); relayed && decided && !there && k == laterStart {
-		if err := s.endDeliveries(ctx, g); err != nil {
+	alive, decided := hg.challenge(&l, h)
+	takesOver := decided && !alive && k == laterStart
+	if _, relayed := runsOf(hg.catalog, g); relayed && takesOver {
+		if err := hg.endDeliveries(ctx, g); err != nil {
 			return "", false, err
 		}
 		k, why = relationOf(&l, g, h, compares)
@@ -101,56 +165,70 @@ func (s *Store) checkHost(ctx context.Context, g *catalog.Group, h *ship.Hello, 
 	switch {
 	case !decided:
 		return "", false, undecided(h)
-	case there:
-		return "", false, s.refuse(ctx, g, h, l, w)
+	case alive:
+		return "", false, hg.refuseSecond(ctx, g, h, l, w)
 	case k == laterStart:
-		return "", true, s.withdrawMismatch(ctx, g, h.Life, l)
+		return "", true, hg.withdrawMismatch(ctx, g, h.Life, l)
 	case compares:
-		return "", true, nil // all is compared, and the right one is silent
+		return "", true, nil // all disks are compared, and the accepted incarnation is silent
 	}
-	was := l.Life
 	l.Lost = h.Life.ID
-	return why, true, s.setLives(ctx, catalog.SetLives{Group: g.ID, Was: was, Lives: l})
+	return why, true, hg.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: l})
 }
 
 func undecided(h *ship.Hello) error {
-	return &redoubt.Error{Op: "accept stream of group", Object: string(h.Group),
-		Err:  fmt.Errorf("this host is not known as %s yet, and another one was lately: %w", h.Source, redoubt.ErrUnavailable),
-		Hint: "it is tried again by itself; the other one has some seconds to answer"}
+	return acceptError(h.Group, fmt.Errorf("this host is not accepted as %s yet, because another host recently connected under that name: %w", h.Source, redoubt.ErrUnavailable),
+		"this host retries automatically; the secondary site waits a few seconds for the other host to reconnect")
 }
 
-func (s *Store) setLives(ctx context.Context, c catalog.SetLives) error {
-	c.Now = s.o.Now().UnixNano()
-	_, err := s.node.Propose(ctx, c)
-	return err
+func (hg *hostGuard) setLives(ctx context.Context, c catalog.SetLives) error {
+	c.Now = hg.now().UnixNano()
+	return hg.propose(ctx, c)
 }
 
-// withdrawMismatch takes back what a life without what is stored has led to: the right one is
-// there. That life is a second host then, unless it is this host, which has come home since.
-func (s *Store) withdrawMismatch(ctx context.Context, g *catalog.Group, right *ship.Life, l catalog.Lives) error {
+// endDeliveries stops the stream that relays feed, and updates g. Without this they could deliver
+// past the write that a new incarnation continues from. The caller holds the group's Hello lock.
+func (hg *hostGuard) endDeliveries(ctx context.Context, g *catalog.Group) error {
+	if st := hg.streams.get(g.ID); st != nil && st.relayed {
+		st.stop(st.storeError(redoubt.ErrClosed, "the stream was closed because the host has restarted"))
+	}
+	now, err := hg.currentGroup(ctx, g.ID)
+	if err != nil {
+		return err
+	}
+	if !sameTerm(&now, g) {
+		return acceptError(g.ID, errGroupChanged, "")
+	}
+	*g = now
+	return nil
+}
+
+// withdrawMismatch undoes the mismatch that a Lost incarnation caused, now that the accepted one is
+// back. The Lost one was a second host, unless host descends from it and has been repaired since.
+func (hg *hostGuard) withdrawMismatch(ctx context.Context, g *catalog.Group, host *ship.Life, l catalog.Lives) error {
 	if l.Lost == "" {
 		return nil
 	}
-	back, second := l, !causedMismatch(&l, right)
+	back, second := l, !causedMismatch(&l, host)
 	if second {
-		now := s.o.Now().UnixNano()
+		now := hg.now().UnixNano()
 		back = l.Note(catalog.OtherLife{Life: l.Lost, Since: now, Seen: now})
 	}
 	back.Lost = ""
-	if err := s.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: back, Found: true}); err != nil {
+	if err := hg.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: back, Found: true}); err != nil {
 		return err
 	}
 	if second {
-		s.o.Logger.Warn("the source is there again: what came in its name was another host, and no resynchronisation is needed", "group", g.ID, "source", g.Source)
+		hg.logger.Warn("the original host has reconnected; a different host had used its identity, so no resynchronisation is needed", "group", g.ID, "source", g.Source)
 	}
-	n, err := s.group(g.ID)
+	n, err := hg.group(g.ID)
 	if err == nil {
 		*g = n
 	}
 	return err
 }
 
-// causedMismatch reports whether the last that is known of a host is that it came without what is stored.
+// causedMismatch reports whether the newest of host's incarnations that the catalog knows is the Lost one.
 func causedMismatch(l *catalog.Lives, host *ship.Life) bool {
 	for _, life := range slices.Backward(append(slices.Clone(host.Before), ship.PastLife{ID: host.ID})) {
 		if life.ID == l.Lost || life.ID == l.Life {
@@ -160,93 +238,58 @@ func causedMismatch(l *catalog.Lives, host *ship.Life) bool {
 	return false
 }
 
-// noteSender notes whose stream is taken, and the sectors of its disks. While the nodes
-// are being upgraded the catalog takes neither: noteLater makes up for it.
-func (s *Store) noteSender(ctx context.Context, g *catalog.Group, h *ship.Hello) error {
-	if s.catalog.Cluster() == "" {
+// recordSender records the sector sizes of the sender's disks, with which their points are exported,
+// and makes its incarnation the accepted one. While the nodes are being upgraded the catalog can
+// record neither; stream.recordSenderLate does it afterwards.
+func (hg *hostGuard) recordSender(ctx context.Context, g *catalog.Group, h *ship.Hello) error {
+	if hg.catalog.Cluster() == "" {
 		return nil
 	}
-	if err := s.noteSectors(ctx, g.ID, h.Disks); err != nil {
-		return err
-	}
-	return s.take(ctx, g, h)
-}
-
-// noteLater notes the sender of a stream that was taken before the catalog could.
-func (st *stream) noteLater(g *catalog.Group) {
-	h := st.late
-	if h == nil || st.s.catalog.Cluster() == "" {
-		return
-	}
-	st.late = nil
-	st.s.run(func() {
-		if err := st.s.noteSender(st.ctx, g, h); err != nil {
-			st.fail(err) // it is noted when the sender connects again
-		} else if h.Run != 0 {
-			st.fail(fmt.Errorf("the site takes deltas from relays now: %w", redoubt.ErrUnavailable)) // the next Welcome tells
+	if sectors := catalog.SectorsOf(h.Disks); !hg.catalog.SectorsOf(g.ID).Covers(sectors) {
+		if err := hg.propose(ctx, catalog.NoteSectors{Group: g.ID, Sectors: sectors}); err != nil {
+			return err
 		}
-	})
-}
-
-// take notes whose stream is taken.
-func (s *Store) take(ctx context.Context, g *catalog.Group, h *ship.Hello) error {
-	l := s.catalog.Lives(g.ID)
+	}
+	l := hg.catalog.Lives(g.ID)
 	if h.Life == nil || l.Life == h.Life.ID && l.Epoch == g.Epoch {
 		return nil
 	}
 	was := l.Life
 	l.Life, l.Epoch, l.Addr, l.Lost = h.Life.ID, g.Epoch, h.From, ""
-	return s.setLives(ctx, catalog.SetLives{Group: g.ID, Was: was, Lives: l})
+	return hg.setLives(ctx, catalog.SetLives{Group: g.ID, Was: was, Lives: l})
 }
 
-// How long a second host counts as there after it was heard of, and how often
-// that is noted.
-const (
-	secondFresh = 3 * time.Minute
-	secondNoted = time.Minute
-)
-
-// refuse tells a second host that it is one, and remembers it.
-func (s *Store) refuse(ctx context.Context, g *catalog.Group, h *ship.Hello, l catalog.Lives, w *ship.Welcome) error {
-	now := s.o.Now().UnixNano()
+// refuseSecond records the sender of h as a second host, and puts the refusal into w.
+func (hg *hostGuard) refuseSecond(ctx context.Context, g *catalog.Group, h *ship.Hello, l catalog.Lives, w *ship.Welcome) error {
+	now := hg.now().UnixNano()
 	o, known := l.Other(h.Life.ID)
 	if !known {
 		o = catalog.OtherLife{Life: h.Life.ID, Since: now}
 	}
 	if !known || o.Addr != h.From || time.Duration(now-o.Seen) > secondNoted {
 		o.Addr, o.Seen = h.From, now
-		if err := s.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: l.Note(o)}); err != nil {
+		if err := hg.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: l.Note(o)}); err != nil {
 			return err
 		}
 	}
 	w.Second = &ship.Second{Source: g.Source, Refused: true, Here: ship.Speaker{Addr: o.Addr, Life: o.Life}, Other: ship.Speaker{Addr: l.Addr, Life: l.Life}, Since: o.Since}
 	w.Reason, w.Job, w.Hold = w.Second.Text(), nil, nil
 	if !known {
-		s.o.Logger.Warn("two hosts speak as one source", "group", g.ID, "what", w.Reason, "hint", w.Second.Hint(g.ID))
+		hg.logger.Warn("duplicate host identity: two hosts are connecting as the same protected host", "group", g.ID, "what", w.Reason, "hint", w.Second.Hint(g.ID))
 	}
 	return nil
 }
 
-// Second returns the second host that speaks as the group's source, as the right
-// one is told of it, or nil.
-func (s *Store) Second(g *catalog.Group) *ship.Second {
-	l := s.catalog.Lives(g.ID)
+// Second returns the second host that uses the identity of the group's host, in the form in which
+// it is reported to the accepted one, or nil.
+func (hg *hostGuard) Second(g *catalog.Group) *ship.Second {
+	l := hg.catalog.Lives(g.ID)
 	if len(l.Others) == 0 || g.Writer != catalog.SourceWriter(g.Source) {
 		return nil
 	}
 	o := l.Others[len(l.Others)-1]
-	if s.o.Now().UnixNano()-o.Seen > int64(secondFresh) {
+	if hg.now().UnixNano()-o.Seen > int64(secondFresh) {
 		return nil
 	}
 	return &ship.Second{Source: g.Source, Here: ship.Speaker{Addr: l.Addr, Life: l.Life}, Other: ship.Speaker{Addr: o.Addr, Life: o.Life}, Since: o.Since}
-}
-
-// noteSecond has the source ask when there is a second host that it was not told of.
-func (st *stream) noteSecond(g *catalog.Group) {
-	n := st.s.Second(g)
-	if n == nil || n.Other.Life == st.second {
-		return
-	}
-	st.second = n.Other.Life
-	st.tell()
 }

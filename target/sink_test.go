@@ -198,7 +198,7 @@ func TestRemovedNodeIsRefused(t *testing.T) {
 		}
 	}
 	g, _ := stays.node.Catalog().Group(src.group)
-	if got := stays.store.welcome(&g).Nodes; !slices.Equal(got, []string{"n1", "n2", "n3"}) {
+	if got := stays.store.Sink().(*sink).welcome(&g).Nodes; !slices.Equal(got, []string{"n1", "n2", "n3"}) {
 		t.Errorf("sources hear that the members are %v", got)
 	}
 }

@@ -1,9 +1,7 @@
 package target
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"strings"
 	"sync"
 	"syscall"
@@ -13,34 +11,58 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
-// left says what the file system of the shard log has left; nil if it cannot be
-// asked.
-func (s *Store) left() *peers.Room {
-	free, err := s.o.Free(s.o.Dir)
-	_, size, serr := vfs.Space(s.o.Dir)
+const (
+	// reservedFiles is how many shard log files must still fit on each node for every host to be
+	// served. The last space is reserved for the hosts that have less than their share.
+	reservedFiles = 4
+	// sharesAge is how long the usage of the hosts is cached, since every delta asks for it.
+	sharesAge = time.Second
+)
+
+// spaceGuard keeps one host from filling the site and stopping the others, and frees space for failovers.
+type spaceGuard struct {
+	*localNode
+	log     *segment.Log
+	peers   *peers.Peers
+	dir     string
+	free    func(dir string) (uint64, error)
+	quota   uint64 // bytes per host; 0 for no limit
+	reserve uint64 // bytes of reservedFiles
+
+	mu      sync.Mutex
+	checked time.Time
+	waiting map[string]string // the result of overdrawn at that time
+}
+
+// freeSpace returns the free space of the shard log's file system, or nil if that is unknown.
+func (s *spaceGuard) freeSpace() *peers.Room {
+	free, err := s.free(s.dir)
+	_, size, serr := vfs.Space(s.dir)
 	if err != nil || serr != nil {
 		return nil
 	}
 	return &peers.Room{Free: free, Size: size, Level: s.log.Room(free, size).String()}
 }
 
-// MakeRoom sees to it that n bytes are free in dir for what cannot wait, a failover: if it
-// shares its file system with the shard log, that gives up the room that it keeps for itself.
-func (s *Store) MakeRoom(dir string, n uint64) error {
-	free, err := s.o.Free(dir)
-	if err == nil && free < n && oneFileSystem(dir, s.o.Dir) {
+// MakeRoom ensures that n bytes are free in dir for a failover. If dir is on the file system of the
+// shard log, the log releases its reserved space if necessary.
+func (s *spaceGuard) MakeRoom(dir string, n uint64) error {
+	free, err := s.free(dir)
+	if err == nil && free < n && oneFileSystem(dir, s.dir) {
 		if err = s.log.Spare(); err == nil {
-			free, err = s.o.Free(dir)
+			free, err = s.free(dir)
 		}
 	}
 	if err == nil && free < n {
-		err = &redoubt.Error{Op: "make room at node", Object: string(s.o.ID), Err: fmt.Errorf("%d bytes are free, %d are needed: %w: %w", free, n, redoubt.ErrUnavailable, syscall.ENOSPC),
-			Hint: "free space on the file system of " + dir + ", or choose another node: --node"}
+		err = &redoubt.Error{Op: "find free space on node", Object: string(s.self), Err: fmt.Errorf("only %d bytes are free, and %d are needed: %w: %w", free, n, redoubt.ErrUnavailable, syscall.ENOSPC),
+			Hint: "free up space on the file system of " + dir + ", or choose another node with --node"}
 	}
 	return err
 }
@@ -50,95 +72,78 @@ func oneFileSystem(a, b string) bool {
 	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
 }
 
-// lastFiles is how many shard log files must fit on each node for every host to be
-// served. The room of the last ones is for those that have less than their share.
-const lastFiles = 4
-
-// sharesAge is for how long a look at who has how much is good: every delta asks.
-const sharesAge = time.Second
-
-// shares remembers which hosts must wait, so that one that fills the site does not
-// stop the others.
-type shares struct {
-	mu   sync.Mutex
-	at   time.Time
-	over map[string]string // by host: why
-}
-
-// overdrawn says which hosts must wait. bytes is what each has at the secondary;
-// short: the room that is left is for those who have less than an equal share; quota:
-// the most that any host may have, 0: no bound.
+// overdrawn returns the hosts whose writes must wait, with the reasons. bytes is what each host
+// stores at the site. If short is set, the remaining space is for the hosts that have at most an
+// equal share. quota is the most that any host may store, or 0 for no limit.
 func overdrawn(bytes map[string]uint64, short bool, quota uint64) map[string]string {
 	var total uint64
 	for _, n := range bytes {
 		total += n
 	}
 	over := map[string]string{}
-	for host, n := range maps.All(bytes) {
+	for host, n := range bytes {
 		switch share := total / uint64(len(bytes)); {
 		case quota > 0 && n >= quota:
-			over[host] = fmt.Sprintf("%s has %d MiB at the secondary, its quota is %d", host, n>>20, quota>>20)
+			over[host] = fmt.Sprintf("host %s stores %d MiB at the secondary site, and its quota is %d MiB", host, n>>20, quota>>20)
 		case short && len(bytes) > 1 && n > share:
-			over[host] = fmt.Sprintf("%s has %d MiB at a secondary that is nearly full, its share is %d", host, n>>20, share>>20)
+			over[host] = fmt.Sprintf("the secondary site is nearly full, and host %s stores %d MiB, more than its equal share of %d MiB", host, n>>20, share>>20)
 		}
 	}
 	return over
 }
 
-// overdrawn says why the writes of the group's host must wait; "": they need not.
-func (s *Store) overdrawn(id redoubt.GroupID) string {
+// whyWaiting returns why the writes of the group's host must wait, or "".
+func (s *spaceGuard) whyWaiting(id redoubt.GroupID) string {
 	g, ok := s.catalog.Group(id)
 	if !ok || !strings.HasPrefix(g.Writer, "source/") {
 		return "" // production at the secondary itself never waits
 	}
-	s.shares.mu.Lock()
-	defer s.shares.mu.Unlock()
-	if now := s.o.Now(); s.shares.over == nil || now.Sub(s.shares.at).Abs() >= sharesAge {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now := s.now(); s.waiting == nil || now.Sub(s.checked).Abs() >= sharesAge {
 		bytes := map[string]uint64{}
 		for _, g := range s.catalog.Groups() {
 			bytes[g.Source] += s.catalog.Redundancy(g.ID).Bytes
 		}
-		s.shares.at, s.shares.over = now, overdrawn(bytes, s.short(), uint64(max(s.o.Quota, 0)))
+		s.checked, s.waiting = now, overdrawn(bytes, s.nearlyFull(), s.quota)
 	}
-	return s.shares.over[g.Source]
+	return s.waiting[g.Source]
 }
 
-// short reports whether a node has room for the last files only.
-func (s *Store) short() bool {
+// nearlyFull reports whether an active node has only its reserve left.
+func (s *spaceGuard) nearlyFull() bool {
 	for _, n := range s.catalog.Nodes() {
-		if r, ok := s.peers.Room(n.ID); ok && n.State == catalog.NodeActive && r.Free < lastFiles*uint64(s.o.LogFileSize) {
+		if r, ok := s.peers.Room(n.ID); ok && n.State == catalog.NodeActive && r.Free < s.reserve {
 			return true
 		}
 	}
 	return false
 }
 
-// await returns when the stream's host may store d, or the stream is over. No
-// heartbeat is read meanwhile; the host is there all the same, or its connection would end.
-func (st *stream) await(ctx context.Context, d *ship.Delta) {
-	for why := ""; ; {
-		now := st.s.overdrawn(st.group)
-		if now != "" && why == "" {
-			st.s.complaints.Warn(st.s.o.Logger, time.Now(), "share "+string(st.group), "the writes of a host wait", "group", st.group, "why", now)
-		}
-		if why = now; why == "" {
+// waitForQuota blocks until the stream's host may store d, or the stream ends. No heartbeat is read
+// meanwhile, so it records the contact itself: the connection would end if the host were gone.
+func (st *stream) waitForQuota(d *ship.Delta) {
+	for first := true; ; first = false {
+		why := st.in.space.whyWaiting(st.group)
+		if why == "" {
 			return
 		}
-		st.contact(d.Last, d.LastTime)
-		select {
-		case <-ctx.Done():
+		if first {
+			st.in.complaints.Warn(st.in.logger, time.Now(), "share "+string(st.group), "not accepting a host's writes because it uses too much space", "group", st.group, "why", why)
+		}
+		st.recordContact(d.Last, d.LastTime)
+		if uptime.Sleep(st.ctx, sharesAge) != nil {
 			return
-		case <-time.After(sharesAge):
 		}
 	}
 }
 
-// Share says that the writes of the group's host wait because it has too much.
-func (s *Store) Share(id redoubt.GroupID) []ship.Trouble {
-	why := s.overdrawn(id)
+// Share returns a problem if the writes of the group's host wait because it uses too much space.
+func (s *spaceGuard) Share(id redoubt.GroupID) []ship.Trouble {
+	why := s.whyWaiting(id)
 	if why == "" {
 		return nil
 	}
-	return []ship.Trouble{{Critical: true, Code: "share", Text: why + ": its writes wait in its journal",
-		Hint: "let go of points (redoubt retention set), add a node, or give the nodes more room"}}
+	return []ship.Trouble{{Critical: true, Code: "share", Text: why + "; new writes wait in the host's journal",
+		Hint: "keep fewer recovery points (redoubt retention set), add a node, or give the nodes more disk space"}}
 }

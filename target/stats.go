@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -16,10 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/target/shards"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
-
-type counters struct {
-	segments, degraded, bytesIn atomic.Uint64
-}
 
 // Stats are figures of a node's Store since it was opened.
 type Stats struct {
@@ -38,15 +33,10 @@ type Stats struct {
 
 // Stats returns the present figures.
 func (s *Store) Stats() Stats {
-	st := Stats{Segments: s.counter.segments.Load(), Degraded: s.counter.degraded.Load(), BytesIn: s.counter.bytesIn.Load(),
-		Shards:  s.shards.Stats(),
-		Garbage: s.garbage.Stats(),
-		Repair:  s.repair.Stats(), Log: s.log.Stats(), Index: s.idx.Stats(), Views: s.views.Stats()}
-	s.mu.Lock()
-	st.Streams = len(s.streams)
-	s.mu.Unlock()
-	st.Down = s.peers.Down()
-	return st
+	in := s.ingest
+	return Stats{Streams: len(s.streams.all()), Segments: in.writer.segments.Load(), Degraded: in.writer.degraded.Load(), BytesIn: in.bytesIn.Load(),
+		Shards: s.shards.Stats(), Repair: s.repair.Stats(), Garbage: s.garbage.Stats(), Down: s.peers.Down(),
+		Log: s.log.Stats(), Index: s.idx.Stats(), Views: s.views.Stats()}
 }
 
 // Report is what Verify found in a node's folder.

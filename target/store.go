@@ -1,18 +1,14 @@
 package target
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"path/filepath"
-	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/base/complaint"
-	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/gc"
 	"github.com/redoubt-dr/redoubt/target/history"
@@ -28,11 +24,22 @@ import (
 )
 
 // Store is one node's part of the secondary site. All methods may be called
-// concurrently.
+// concurrently. Most of them belong to the parts that it embeds.
 type Store struct {
+	*localNode
+	*hostGuard
+	*contactTable
+	*spaceGuard
+	*operator
+	*resyncer
+	*seeder
+	*pointOpener
+	*comparer
+
 	o       Options
-	node    *cluster.Node
-	catalog *catalog.Catalog
+	tasks   tasks
+	streams streamTable
+	ingest  *ingest
 	log     *segment.Log
 	idx     *index.Index
 	peers   *peers.Peers
@@ -41,35 +48,8 @@ type Store struct {
 	scrub   *scrub.Scrubber
 	garbage *gc.Collector
 	views   *view.Reader
-	history *history.History
 	thin    *thin.Thinner
 	leases  *thin.Leases
-
-	comparing *pace.Pacer // reads for comparisons
-
-	trials trials // of the newest points
-
-	complaints complaint.Causes // of what sources do as often as they like
-
-	disputed sync.Map // by group: the stored ship.Fingerprint that a delivery has contradicted
-
-	room    *semaphore.Weighted // bytes of pending deltas
-	kick    chan struct{}       // wakes the committer
-	counter counters
-
-	mu         sync.Mutex
-	streams    map[redoubt.GroupID]*stream
-	joining    map[redoubt.GroupID]*waitlock.Mutex // one Hello at a time
-	shares     shares
-	contacts   map[redoubt.GroupID]Contact
-	claims     map[redoubt.GroupID]*claim
-	successors map[redoubt.GroupID]claim // lives that only deliveries speak for
-	opened     uint64                    // streams so far
-	closed     bool
-
-	ctx    context.Context // ends with Close
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
 }
 
 // Open opens the node's store and starts to follow the catalog. The caller
@@ -78,150 +58,149 @@ func Open(o Options) (*Store, error) {
 	if err := o.defaults(); err != nil {
 		return nil, err
 	}
-	s := &Store{o: o, node: o.Node, catalog: o.Node.Catalog(),
-		room: semaphore.NewWeighted(o.PendingBytes), kick: make(chan struct{}, 1),
-		streams: map[redoubt.GroupID]*stream{}, joining: map[redoubt.GroupID]*waitlock.Mutex{}, contacts: map[redoubt.GroupID]Contact{}, claims: map[redoubt.GroupID]*claim{}, successors: map[redoubt.GroupID]claim{}, leases: thin.NewLeases()}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	var err error
-	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes}); err != nil {
+	s := &Store{o: o, leases: thin.NewLeases(), streams: streamTable{byGroup: map[redoubt.GroupID]*stream{}},
+		localNode: &localNode{self: o.ID, node: o.Node, catalog: o.Node.Catalog(), now: o.Now, logger: o.Logger}}
+	s.tasks.ctx, s.tasks.cancel = context.WithCancel(context.Background())
+	if err := s.openStorage(s.tasks.ctx, &o); err != nil {
 		return nil, err
+	}
+	s.connectParts(&o)
+	s.thin = thin.New(s.tasks.ctx, s.thinning())
+	s.start()
+	return s, nil
+}
+
+// openStorage opens the shard log and the index, and sets up the subpackages that use them. The
+// closures refer to values that are set later; nothing calls them before start.
+func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
+	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes}); err != nil {
+		return err
 	}
 	s.idx, err = index.Open(filepath.Join(o.Dir, "index"), index.Options{FS: o.FS, Logger: o.Logger, Heads: s, Gone: s.firstLeft, Tag: shards.Tags(s.catalog), Reclaim: o.IndexReclaim, CacheBytes: o.IndexBytes})
 	if err != nil {
 		s.log.Close()
-		return nil, err
+		return err
 	}
-	s.peers = peers.New(s.ctx, peers.Options{Self: o.ID, Catalog: s.catalog, Pool: o.Pool, RPC: o.RPC, Logger: o.Logger, Now: o.Now, Tick: o.Tick,
-		Back: func() { s.repair.SweepSoon() }, Failed: s.log.Err, Room: s.left, Belongs: o.Node.Belongs})
+	s.peers = peers.New(ctx, peers.Options{Self: o.ID, Catalog: s.catalog, Pool: o.Pool, RPC: o.RPC, Logger: o.Logger, Now: o.Now, Tick: o.Tick,
+		Back: func() { s.repair.SweepSoon() }, Failed: s.log.Err, Room: func() *peers.Room { return s.freeSpace() }, Belongs: o.Node.Belongs})
 	s.shards = shards.New(shards.Options{Self: o.ID, Log: s.log, Peers: s.peers, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, HeadBytes: o.HeadBytes,
 		Rotten: func(id segment.ID, forget func() error) error { return s.repair.Rotten(id, forget) },
 		Help:   func(ctx context.Context, n int64) (func(), error) { return s.repair.Help(ctx, n) }})
-	s.repair = repair.New(s.ctx, repair.Options{Self: o.ID, Log: s.log, Shards: s.shards, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick,
-		Most: o.RepairBytes, Bound: o.RepairLag, Lag: s.ingestLag, Give: s.giveWay})
-	s.scrub = scrub.New(s.ctx, scrub.Options{Self: o.ID, Dir: o.Dir, FS: o.FS, Log: s.log, Index: s.idx, Catalog: s.catalog, Cluster: s.node, Repair: s.repair,
+	s.repair = repair.New(ctx, repair.Options{Self: o.ID, Log: s.log, Shards: s.shards, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick,
+		Most: o.RepairBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle})
+	s.scrub = scrub.New(ctx, scrub.Options{Self: o.ID, Dir: o.Dir, FS: o.FS, Log: s.log, Index: s.idx, Catalog: s.catalog, Cluster: s.node, Repair: s.repair,
 		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace})
-	s.views = view.New(s.ctx, view.Options{Shards: s.shards, Index: s.idx, Catalog: s.catalog, Logger: o.Logger, CacheBytes: o.CacheBytes, Go: s.runIfOpen})
-	s.garbage = gc.New(s.ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace()})
+	s.views = view.New(ctx, view.Options{Shards: s.shards, Index: s.idx, Catalog: s.catalog, Logger: o.Logger, CacheBytes: o.CacheBytes, Go: s.tasks.goIfOpen})
+	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace()})
 	s.history = history.New(history.Options{Catalog: s.catalog, Cluster: s.node, Shards: s.shards, Index: s.idx, Now: o.Now, Uptime: o.Uptime})
-	s.thin = thin.New(s.ctx, s.thinning())
-	s.comparing = pace.New(s.o.CompareBytes)
-	s.serve()
+	return nil
+}
+
+// connectParts creates the parts of the store, each after those that it depends on.
+func (s *Store) connectParts(o *Options) {
+	n := s.localNode
+	s.contactTable = &contactTable{localNode: n, streams: &s.streams, peers: s.peers, callTimeout: o.PutTimeout, contacts: map[redoubt.GroupID]Contact{}}
+	s.hostGuard = &hostGuard{localNode: n, streams: &s.streams, contacts: s.contactTable, grace: o.LifeGrace,
+		claims: map[redoubt.GroupID]*claim{}, successors: map[redoubt.GroupID]claim{}}
+	s.spaceGuard = &spaceGuard{localNode: n, log: s.log, peers: s.peers, dir: o.Dir, free: o.Free,
+		quota: uint64(max(o.Quota, 0)), reserve: reservedFiles * uint64(o.LogFileSize)}
+	s.ingest = &ingest{localNode: n, tasks: &s.tasks, streams: &s.streams, contacts: s.contactTable, hosts: s.hostGuard, space: s.spaceGuard,
+		writer:     &shardWriter{shards: s.shards, peers: s.peers, logger: o.Logger, putTimeout: o.PutTimeout},
+		sharesLink: o.SharesLink, maxPending: o.PendingBytes, pending: semaphore.NewWeighted(o.PendingBytes), wake: make(chan struct{}, 1)}
+	s.operator = &operator{n}
+	s.resyncer = &resyncer{localNode: n, hosts: s.hostGuard}
+	s.seeder = &seeder{localNode: n, ingest: s.ingest, resyncer: s.resyncer}
+	s.pointOpener = &pointOpener{localNode: n, views: s.views, leases: s.leases, peers: s.peers, tick: o.Tick}
+	s.comparer = &comparer{localNode: n, points: s.pointOpener, pace: pace.New(o.CompareBytes), digestDir: filepath.Join(o.Dir, "digests")}
+}
+
+// start registers the methods that other nodes call, and starts the background tasks.
+func (s *Store) start() {
+	s.shards.Serve()
+	s.thin.Serve()
+	s.peers.Handle(methodContact, s.receiveContacts)
+	s.peers.Answer()
 	s.node.GoBy(s.peers)
-	s.run(s.commit)
-	s.run(s.follow)
-	s.repair.Start(s.run)
-	s.run(s.scrub.Loop)
-	s.run(s.exchangeContacts)
+	t := &s.tasks
+	t.Go(s.ingest.commitLoop)
+	t.Go(s.followCatalog)
+	s.repair.Start(t.Go)
+	t.Go(s.scrub.Loop)
+	t.every(s.o.Tick, s.sendContacts)
 	if s.o.RetainEvery > 0 {
-		s.run(s.thin.Loop)
+		t.Go(s.thin.Loop)
 	}
-	s.run(s.garbage.Loop)
-	s.run(s.peers.Probe)
-	s.run(s.tryPoints)
-	s.run(s.sweepDigests)
-	s.run(s.finishUpgrade)
-	return s, nil
+	t.Go(s.garbage.Loop)
+	t.Go(s.peers.Probe)
+	t.Go(func() { s.trialLoop(t.ctx) })
+	t.every(digestSweep, s.removeUnusedDigests)
+	t.every(s.o.Tick, s.finishUpgrade)
 }
 
-// giveWay sets the pace of what can wait to a share of what it may take at most.
-func (s *Store) giveWay(share float64, why string) {
+// throttle limits the scrub and comparisons to a share of their highest rates.
+func (s *Store) throttle(share float64, why string) {
 	s.scrub.Pace().Set(int64(float64(s.o.ScrubBytes)*share), why)
-	s.comparing.Set(int64(float64(s.o.CompareBytes)*share), why)
-}
-
-func (s *Store) run(fn func()) {
-	s.wg.Add(1)
-	go func() {
-		defer s.wg.Done()
-		fn()
-	}()
-}
-
-// runIfOpen is run for callers that may come while the store closes.
-func (s *Store) runIfOpen(fn func()) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		return false
-	}
-	s.run(fn)
-	return true
+	s.comparer.pace.Set(int64(float64(s.o.CompareBytes)*share), why)
 }
 
 // Close ends all streams and closes the shard log and the index. Views fail
-// with ErrClosed afterwards. Close once the shipping listener takes no more.
+// with ErrClosed afterwards. Close the replication listener first.
 func (s *Store) Close() error {
-	s.mu.Lock()
-	if s.closed {
-		s.mu.Unlock()
+	if !s.tasks.beginClose() {
 		return nil
 	}
-	s.closed = true
-	all := s.streams
-	s.streams = map[redoubt.GroupID]*stream{}
-	s.mu.Unlock()
-	s.cancel()
-	for _, st := range all {
-		st.fail(&redoubt.Error{Op: "store delta", Object: string(st.group), Err: redoubt.ErrClosed})
+	open := s.streams.close()
+	s.tasks.cancel()
+	for _, st := range open {
+		st.fail(st.storeError(redoubt.ErrClosed, ""))
 	}
-	s.wg.Wait()
-	err := s.idx.Close()
-	if lerr := s.log.Close(); err == nil {
-		err = lerr
-	}
-	return err
+	s.tasks.Wait()
+	return cmp.Or(s.idx.Close(), s.log.Close())
 }
 
-// Sink takes the streams of the groups that this node owns.
-func (s *Store) Sink() ship.Sink { return sink{s} }
+// Sink accepts the streams of the groups that this node owns.
+func (s *Store) Sink() ship.Sink {
+	return &sink{localNode: s.localNode, streams: &s.streams, ingest: s.ingest, hosts: s.hostGuard, operator: s.operator, k: s.o.K, m: s.o.M, maxGroups: s.o.GroupsEach}
+}
 
-// Scrub returns how far the scrub is.
+// Scrub returns the progress of the scrub.
 func (s *Store) Scrub() scrub.Stats { return s.scrub.Stats() }
 
-// ScrubNow has a pass begin at once, from the start also if one is under way.
+// ScrubNow starts a scrub pass at once, from the beginning even if one is running.
 func (s *Store) ScrubNow() error { return s.scrub.Now() }
 
-// Failed says why the node takes no shards, and owns no groups while another may,
-// until it is restarted, as far as this one knows: its shard log has failed. "":
-// it does.
+// Failed returns why the shard log of a node has failed, or "" if no failure is known. Until it is
+// restarted, such a node accepts no shards, and owns groups only if no other node can.
 func (s *Store) Failed(n redoubt.NodeID) string { return s.peers.Failed(n) }
 
-// Room says what the node's file system has left, as far as this one knows.
+// Room returns the free space that a node last reported.
 func (s *Store) Room(n redoubt.NodeID) (peers.Room, bool) { return s.peers.Room(n) }
 
-// Peers knows what the other nodes say of themselves.
+// Peers holds the status that the other nodes report.
 func (s *Store) Peers() *peers.Peers { return s.peers }
 
-// History says what there is of the groups' pasts.
+// History lists and resolves the recovery points of all groups.
 func (s *Store) History() *history.History { return s.history }
 
-// Retention thins the history, and tells what policies hold and drop.
+// Retention prunes the history, and reports what policies keep and delete.
 func (s *Store) Retention() *thin.Thinner { return s.thin }
 
-func (s *Store) group(id redoubt.GroupID) (catalog.Group, error) { return s.history.Group(id) }
-
-// thinning is what retention works with.
+// thinning returns the options for pruning.
 func (s *Store) thinning() thin.Options {
 	return thin.Options{Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
-		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.storeThinned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
+		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
 		Pace: s.repair.Pace(), Free: func() (uint64, error) { return s.o.Free(s.o.Dir) }, Allotted: s.o.Allotted}
 }
 
-// serve registers what other nodes may call.
-func (s *Store) serve() {
-	s.shards.Serve()
-	s.thin.Serve()
-	s.peers.Handle(methodContact, s.serveContact)
-	s.peers.Answer()
-}
-
-// follow takes over what the catalog says: new segments into the index, and
-// new epochs and owners to the streams.
-func (s *Store) follow() {
+// followCatalog passes each change of the catalog on: new segments to the index, and new epochs,
+// owners and jobs to the streams.
+func (s *Store) followCatalog() {
 	for {
 		changed := s.catalog.Changed()
 		for _, g := range s.catalog.Groups() {
-			s.checkStream(&g)
+			if st := s.streams.get(g.ID); st != nil {
+				st.groupChanged(&g)
+			}
 			if below := s.catalog.Standing(g.ID).Erased; below != 0 {
 				s.idx.Forget(func(sr index.Series) bool { return sr.Group == g.ID && sr.UUID == g.UUID && sr.Epoch < below })
 			}
@@ -230,40 +209,16 @@ func (s *Store) follow() {
 			}
 		}
 		select {
-		case <-s.ctx.Done():
+		case <-s.tasks.ctx.Done():
 			return
 		case <-changed:
 		}
 	}
 }
 
-// firstLeft tells the index of which segments nothing is left.
+// firstLeft lets the index skip segments that were pruned completely.
 func (s *Store) firstLeft(sr index.Series, from, to uint64) uint64 {
 	return s.catalog.FirstLeft(sr.Group, sr.UUID, sr.Epoch, from, to)
-}
-
-// checkStream ends the group's stream if it is no longer allowed.
-func (s *Store) checkStream(g *catalog.Group) {
-	s.mu.Lock()
-	st := s.streams[g.ID]
-	s.mu.Unlock()
-	if st == nil {
-		return
-	}
-	switch {
-	case g.Epoch != st.series.Epoch || g.Writer != st.writer || g.UUID != st.series.UUID:
-		st.fail(&redoubt.Error{Op: "store delta", Object: string(g.ID), Err: fmt.Errorf("epoch %d of %s: %w", g.Epoch, g.Writer, redoubt.ErrFenced)})
-	case g.Held():
-		st.fail(&redoubt.Error{Op: "store delta", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), Hint: "the source keeps its writes to itself until it is resumed"})
-	case g.Owner != s.o.ID || g.OwnerTerm != st.term:
-		st.fail(&redoubt.Error{Op: "store delta", Object: string(g.ID), Err: fmt.Errorf("node %s owns the group now: %w", g.Owner, redoubt.ErrUnavailable)})
-	default:
-		st.tellCommitted(g.Committed) // of a stream before it, too
-		st.noteJob(g)
-		st.noteSecond(g)
-		st.noteLink(g)
-		st.noteLater(g)
-	}
 }
 
 // Entries gives the index the entries of a segment: from the node's own copy of

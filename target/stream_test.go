@@ -11,9 +11,9 @@ import (
 // Who begins a stream and who asks how long its writes wait do not block each other
 // for ever.
 func TestAStreamIsAskedForWhileItBegins(t *testing.T) {
-	s := &Store{streams: map[redoubt.GroupID]*stream{}}
-	st := &stream{s: s, group: "g"}
-	s.streams[st.group] = st
+	s := &contactTable{streams: &streamTable{byGroup: map[redoubt.GroupID]*stream{}}}
+	st := &stream{in: &ingest{hosts: &hostGuard{}}, group: "g"}
+	s.streams.add(st)
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {

@@ -21,7 +21,9 @@ type groupStanding struct {
 }
 
 // Verified returns what is known about the equality of a group's two sites.
-func (s *Store) Verified(g *catalog.Group) (compare.Standing, error) { return standingOf(s.catalog, g) }
+func (c *comparer) Verified(g *catalog.Group) (compare.Standing, error) {
+	return standingOf(c.catalog, g)
+}
 
 func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) {
 	told, err := standingsTable.Value(c, string(g.ID))
@@ -44,10 +46,10 @@ func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) 
 
 // NoteStanding implements compare.StandingStore.
 func (c comparisons) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, told compare.Standing) error {
-	if _, err := c.s.comparedBy(peer, id); err != nil {
+	if _, err := c.comparedBy(peer, id); err != nil {
 		return err
 	}
-	return c.s.changeStanding(ctx, id, func(s *compare.Standing) {
+	return c.changeStanding(ctx, id, func(s *compare.Standing) {
 		if told.Last == nil { // a host that has lost its state does not clear a difference
 			told.Last = s.Last
 		}
@@ -56,24 +58,24 @@ func (c comparisons) NoteStanding(ctx context.Context, peer pki.Identity, id red
 }
 
 // changeStanding stores what change makes of the standing that Verified returns.
-func (s *Store) changeStanding(ctx context.Context, id redoubt.GroupID, change func(*compare.Standing)) error {
-	decide := func(c *catalog.Catalog) ([]catalog.Document, error) {
-		g, ok := c.Group(id)
+func (c *comparer) changeStanding(ctx context.Context, id redoubt.GroupID, change func(*compare.Standing)) error {
+	decide := func(cat *catalog.Catalog) ([]catalog.Document, error) {
+		g, ok := cat.Group(id)
 		if !ok {
 			return nil, nil
 		}
-		standing, err := standingOf(c, &g)
+		standing, err := standingOf(cat, &g)
 		if change(&standing); err != nil || standing == (compare.Standing{}) {
 			return nil, err
 		}
-		docs, err := standingsTable.Put(c, string(id), &groupStanding{g.UUID, standing})
+		docs, err := standingsTable.Put(cat, string(id), &groupStanding{g.UUID, standing})
 		if len(docs) > 0 && docs[0].Version == 0 {
-			docs = append(docs, standingsTable.Orphans(c)...)
+			docs = append(docs, standingsTable.Orphans(cat)...)
 		}
 		return docs, err
 	}
-	if docs, err := decide(s.catalog); len(docs) == 0 {
+	if docs, err := decide(c.catalog); len(docs) == 0 {
 		return err
 	}
-	return s.node.Amend(ctx, decide)
+	return c.node.Amend(ctx, decide)
 }
