@@ -15,12 +15,7 @@ const commitTimeout = 30 * time.Second
 
 // commitLoop commits the ready deltas of all streams, with one proposal at a time.
 func (in *ingest) commitLoop() {
-	for {
-		select {
-		case <-in.tasks.ctx.Done():
-			return
-		case <-in.wake:
-		}
+	for in.wake.Wait(in.tasks.ctx, nil) {
 		for in.tasks.ctx.Err() == nil {
 			batches, items := in.readyItems()
 			if len(batches) == 0 {

@@ -15,7 +15,7 @@ import (
 // old or replayed, so nothing is concluded from it: it continues what is committed, or it is refused.
 func (c *handshake) deliver(ctx, conn context.Context) (w ship.Welcome, _ ship.Stream, err error) {
 	h := &c.h
-	if c.g, err = c.currentGroup(ctx, h.Group); err != nil {
+	if c.g, err = c.history.CurrentGroup(ctx, h.Group); err != nil {
 		return w, nil, err
 	}
 	if c.g.Owner != c.self {

@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -105,16 +106,14 @@ func (in *ingest) recordDisks(ctx context.Context, it *item) error {
 		}
 		events = append(events, catalog.DiskEvent{Epoch: it.d.Epoch, LSN: e.LSN, Disk: d})
 	}
-	for len(events) > 0 {
-		n := min(len(events), catalog.MaxBatch)
-		var c catalog.Command = catalog.NoteDisks{Group: it.st.group, OwnerTerm: it.st.term, Events: events[:n]}
+	for batch := range slices.Chunk(events, catalog.MaxBatch) {
+		var c catalog.Command = catalog.NoteDisks{Group: it.st.group, OwnerTerm: it.st.term, Events: batch}
 		if change {
-			c = catalog.ChangeDisks{Group: it.st.group, OwnerTerm: it.st.term, Events: events[:n]}
+			c = catalog.ChangeDisks{Group: it.st.group, OwnerTerm: it.st.term, Events: batch}
 		}
 		if err := in.propose(ctx, c); err != nil {
 			return err
 		}
-		events = events[n:]
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -52,7 +53,7 @@ type ingest struct {
 	maxPending int64
 
 	pending  *semaphore.Weighted // bytes of uncommitted deltas
-	wake     chan struct{}       // wakes the committer
+	wake     bell.Bell           // wakes the committer
 	disputed sync.Map            // by group: the stored ship.Fingerprint that a delivery has contradicted
 	bytesIn  atomic.Uint64
 }
@@ -91,12 +92,4 @@ func (in *ingest) openStream(ctx context.Context, id redoubt.GroupID, h *ship.He
 		return nil, g, &redoubt.Error{Op: "open the replication stream of group", Object: string(id), Err: redoubt.ErrClosed}
 	}
 	return st, g, nil
-}
-
-// signal puts a token into a channel of capacity 1, unless it has one already.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

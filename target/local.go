@@ -28,14 +28,6 @@ type localNode struct {
 // group returns a group from this node's copy of the catalog, which may be behind.
 func (n *localNode) group(id redoubt.GroupID) (catalog.Group, error) { return n.history.Group(id) }
 
-// currentGroup returns a group with all changes that were committed before the call.
-func (n *localNode) currentGroup(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
-	if err := n.node.Barrier(ctx); err != nil {
-		return catalog.Group{}, err
-	}
-	return n.group(id)
-}
-
 // propose commits a command whose result is not needed.
 func (n *localNode) propose(ctx context.Context, cmd catalog.Command) error {
 	_, err := n.node.Propose(ctx, cmd)

@@ -50,7 +50,7 @@ func (st *stream) notifySender(g *catalog.Group) {
 	newOrder := now.jobID != was.jobID || now.jobStep != was.jobStep
 	newLimit := now.sharesLink && !was.sharesLink
 	if newOrder || newLimit || now.secondHost != was.secondHost {
-		signal(st.notice)
+		st.notice.Ring()
 	}
 }
 

@@ -18,7 +18,7 @@ type operator struct{ *localNode }
 // group and returns it as it is then. ErrState if the group's state does not
 // allow it.
 func (o *operator) Operate(ctx context.Context, id redoubt.GroupID, op catalog.Operation, by, reason string) (catalog.Group, error) {
-	g, err := o.currentGroup(ctx, id)
+	g, err := o.history.CurrentGroup(ctx, id)
 	if err != nil {
 		return g, err
 	}
@@ -34,7 +34,7 @@ func (o *operator) Operate(ctx context.Context, id redoubt.GroupID, op catalog.O
 
 // Forget removes a group that is unprotected and has no points from the catalog.
 func (o *operator) Forget(ctx context.Context, id redoubt.GroupID) error {
-	g, err := o.currentGroup(ctx, id)
+	g, err := o.history.CurrentGroup(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -150,7 +150,7 @@ func (r *resyncer) Resync(ctx context.Context, id redoubt.GroupID) (catalog.Grou
 
 // ResyncWith is Resync with the host that has this address or incarnation. "" means the only host.
 func (r *resyncer) ResyncWith(ctx context.Context, id redoubt.GroupID, host string) (catalog.Group, error) {
-	g, err := r.currentGroup(ctx, id)
+	g, err := r.history.CurrentGroup(ctx, id)
 	if err != nil {
 		return g, err
 	}

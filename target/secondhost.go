@@ -192,7 +192,7 @@ func (hg *hostGuard) endDeliveries(ctx context.Context, g *catalog.Group) error 
 	if st := hg.streams.get(g.ID); st != nil && st.relayed {
 		st.stop(st.storeError(redoubt.ErrClosed, "the stream was closed because the host has restarted"))
 	}
-	now, err := hg.currentGroup(ctx, g.ID)
+	now, err := hg.history.CurrentGroup(ctx, g.ID)
 	if err != nil {
 		return err
 	}

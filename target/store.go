@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/gc"
 	"github.com/redoubt-dr/redoubt/target/history"
@@ -106,7 +107,7 @@ func (s *Store) connectParts(o *Options) {
 		quota: uint64(max(o.Quota, 0)), reserve: reservedFiles * uint64(o.LogFileSize)}
 	s.ingest = &ingest{localNode: n, tasks: &s.tasks, streams: &s.streams, contacts: s.contactTable, hosts: s.hostGuard, space: s.spaceGuard,
 		writer:     &shardWriter{shards: s.shards, peers: s.peers, logger: o.Logger, putTimeout: o.PutTimeout},
-		sharesLink: o.SharesLink, maxPending: o.PendingBytes, pending: semaphore.NewWeighted(o.PendingBytes), wake: make(chan struct{}, 1)}
+		sharesLink: o.SharesLink, maxPending: o.PendingBytes, pending: semaphore.NewWeighted(o.PendingBytes), wake: bell.New()}
 	s.operator = &operator{n}
 	s.resyncer = &resyncer{localNode: n, hosts: s.hostGuard}
 	s.seeder = &seeder{localNode: n, ingest: s.ingest, resyncer: s.resyncer}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
@@ -35,7 +36,7 @@ type stream struct {
 	deliveries deliveries
 
 	whole  *wholeness
-	notice chan struct{} // a token makes the sender ask for a new Welcome
+	notice bell.Bell // a ring makes the sender ask for a new Welcome
 	broken chan error
 	ctx    context.Context // cancelled when the stream ends
 	cancel context.CancelFunc
@@ -61,7 +62,7 @@ type stream struct {
 
 func newStream(in *ingest, g *catalog.Group, ordinal uint64, tail redoubt.LSN) *stream {
 	st := &stream{in: in, group: g.ID, series: shards.SeriesOf(g, g.Epoch), term: g.OwnerTerm, writer: g.Writer, k: g.K, m: g.M,
-		whole: newWholeness(in.catalog, shards.SeriesOf(g, g.Epoch), tail), notice: make(chan struct{}, 1), broken: make(chan error, 1), next: g.Committed.LSN + 1, ordinal: ordinal, last: g.CommittedTime}
+		whole: newWholeness(in.catalog, shards.SeriesOf(g, g.Epoch), tail), notice: bell.New(), broken: make(chan error, 1), next: g.Committed.LSN + 1, ordinal: ordinal, last: g.CommittedTime}
 	st.ctx, st.cancel = context.WithCancel(in.tasks.ctx)
 	st.atRest = sync.NewCond(&st.mu)
 	return st
@@ -153,7 +154,7 @@ func (st *stream) storeItem(it *item) {
 	st.mu.Lock()
 	it.ready = true
 	st.mu.Unlock()
-	signal(in.wake)
+	in.wake.Ring()
 }
 
 // takeReady marks the durable prefix of pending as being committed.

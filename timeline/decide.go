@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -189,16 +190,9 @@ type List []Point
 
 // Before is a binary search.
 func (l List) Before(t int64) (Point, bool, error) {
-	lo, hi := 0, len(l)
-	for lo < hi {
-		if mid := (lo + hi) / 2; l[mid].Time < t {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	if lo == 0 {
+	n := sort.Search(len(l), func(i int) bool { return l[i].Time >= t })
+	if n == 0 {
 		return Point{}, false, nil
 	}
-	return l[lo-1], true, nil
+	return l[n-1], true, nil
 }

@@ -213,15 +213,15 @@ func (t *Timeline) Inconsistency(p redoubt.Position, w Times) error {
 			near = append(near, q.Position.String())
 		}
 	}
-	hint := "`redoubt points " + string(t.Group) + "` marks such points"
+	hint := "run `redoubt points " + string(t.Group) + "` to see which recovery points may be inconsistent"
 	switch len(near) {
 	case 1:
 		hint = "the nearest consistent point is " + near[0]
 	case 2:
 		hint = "the nearest consistent points are " + near[0] + " and " + near[1]
 	}
-	const why = "it may hold a state that the guest never had, because an external snapshot was in use or being merged"
-	return &redoubt.Error{Op: "point " + p.String() + " of group", Object: string(t.Group), Err: redoubt.NewRemoteError(why, redoubt.ErrState), Hint: hint}
+	const why = "the recovery point may hold a state that the guest never had, because an external snapshot was in use or being merged"
+	return &redoubt.Error{Op: "rely on point " + p.String() + " of group", Object: string(t.Group), Err: redoubt.NewRemoteError(why, redoubt.ErrState), Hint: hint}
 }
 
 // keepOverlayMarks adds to keep the marks of every span in which a point stays. The catalog

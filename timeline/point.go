@@ -25,7 +25,7 @@ type PointSpec struct {
 	Crash bool
 }
 
-const pointHint = "latest | latest-app | latest-crash | an RFC 3339 time such as 2026-11-22T22:15:03.25Z | unix:NANOSECONDS | lsn:N | EPOCH:LSN | bookmark:NAME"
+const pointHint = "a recovery point is written as: latest | latest-app | latest-crash | an RFC 3339 time such as 2026-11-22T22:15:03.25Z | unix:NANOSECONDS | lsn:N | EPOCH:LSN | bookmark:NAME"
 
 // ParsePoint reads a recovery point as an operator writes it: "latest" (or
 // nothing), "latest-app", "latest-crash", an RFC 3339 time with up to nine digits
@@ -58,12 +58,12 @@ func ParsePoint(s string) (PointSpec, error) {
 	case head == "unix":
 		ns, err := strconv.ParseInt(rest, 10, 64)
 		if err != nil {
-			return fail("not a number of nanoseconds")
+			return fail("the text after unix: is not a number of nanoseconds")
 		}
 		return PointSpec{Time: time.Unix(0, ns).UTC()}, nil
 	case head == "bookmark":
 		if err := redoubt.ValidName("bookmark", rest); err != nil {
-			return fail("not a bookmark's name")
+			return fail("the text after bookmark: is not a valid bookmark name")
 		}
 		return PointSpec{Bookmark: rest}, nil
 	}
@@ -83,7 +83,7 @@ func ParsePoint(s string) (PointSpec, error) {
 	}
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
 		if t.IsZero() { // it would be the latest point
-			return fail("no write is that old")
+			return fail("the time is earlier than any possible write")
 		}
 		return PointSpec{Time: t.UTC()}, nil
 	}
@@ -93,7 +93,7 @@ func ParsePoint(s string) (PointSpec, error) {
 	if redoubt.ValidName("bookmark", s) == nil {
 		hint += "; if it is the name of a bookmark, write bookmark:" + s
 	}
-	return fail("no known form")
+	return fail("the text is not in any known format for a recovery point")
 }
 
 // timeOfDay returns s as HH:MM:SS if it is a time without a date.

@@ -92,7 +92,7 @@ func ParsePolicy(s string) (Policy, error) {
 		name, value, ok := strings.Cut(strings.TrimSpace(part), "=")
 		d, err := ParseSpan(value)
 		if !ok || err != nil {
-			return p, &redoubt.Error{Op: "parse retention policy", Object: s, Err: fmt.Errorf("%q: %w", part, redoubt.ErrInvalid), Hint: "such as " + DefaultPolicy().String()}
+			return p, &redoubt.Error{Op: "parse retention policy", Object: s, Err: fmt.Errorf("the part %q is not of the form NAME=DURATION: %w", part, redoubt.ErrInvalid), Hint: "write a policy such as " + DefaultPolicy().String()}
 		}
 		switch name {
 		case "every":

@@ -55,7 +55,7 @@ func (t *Timeline) latest(base redoubt.Position, line *Line) (redoubt.Position, 
 	}
 	p, ok, err := line.Before(math.MaxInt64)
 	if err == nil && !ok {
-		err = t.none("latest", redoubt.ErrNotFound, "redoubt points shows the timeline")
+		err = t.none("latest", redoubt.ErrNotFound, "run redoubt points to see the recovery points")
 	}
 	return p.Position, err
 }
@@ -63,7 +63,7 @@ func (t *Timeline) latest(base redoubt.Position, line *Line) (redoubt.Position, 
 // atLSN finds the epoch that wrote lsn on the path that leads to base.
 func (t *Timeline) atLSN(path []redoubt.Stretch, base redoubt.Position, lsn redoubt.LSN) (redoubt.Position, error) {
 	if lsn > base.LSN {
-		return redoubt.Position{}, t.none(lsn.String(), fmt.Errorf("nothing is committed after %s: %w", base, redoubt.ErrNotFound), "")
+		return redoubt.Position{}, t.none(lsn.String(), fmt.Errorf("no writes are stored after %s: %w", base, redoubt.ErrNotFound), "")
 	}
 	for _, st := range path {
 		if lsn > st.From && lsn <= st.To {
@@ -81,10 +81,10 @@ func (t *Timeline) atBookmark(path []redoubt.Stretch, spec PointSpec) (redoubt.P
 	case len(bs) > 0:
 		return bs[0].Position, nil
 	case spec.Bookmark != "":
-		return redoubt.Position{}, t.none("bookmark "+spec.Bookmark, redoubt.ErrNotFound, "redoubt points --bookmarks lists those that there are")
+		return redoubt.Position{}, t.none("bookmark "+spec.Bookmark, redoubt.ErrNotFound, "run redoubt points --bookmarks to see the bookmarks")
 	}
 	return redoubt.Position{}, t.none("latest-app", redoubt.ErrNotFound,
-		"no application-consistent bookmark is kept; redoubt bookmark GROUP NAME --app makes one, latest-crash is the newest point of all")
+		"no application-consistent bookmark is kept; create one with redoubt bookmark GROUP NAME --app, or use latest-crash for the newest recovery point of any kind")
 }
 
 // clockSlack is how far a time may be ahead of this node's clock without being of
@@ -96,7 +96,7 @@ const clockSlack = time.Minute
 func (t *Timeline) atTime(line *Line, at, now time.Time) (redoubt.Position, error) {
 	what := at.UTC().Format(time.RFC3339Nano)
 	if at.After(now.Add(clockSlack)) {
-		return redoubt.Position{}, t.none(what, fmt.Errorf("it is in the future: %w", redoubt.ErrInvalid), "now it is "+now.UTC().Format(time.RFC3339))
+		return redoubt.Position{}, t.none(what, fmt.Errorf("the requested time is in the future: %w", redoubt.ErrInvalid), "the current time is "+now.UTC().Format(time.RFC3339))
 	}
 	p, ok, err := line.Before(at.UnixNano() + 1)
 	if err != nil {
@@ -107,14 +107,14 @@ func (t *Timeline) atTime(line *Line, at, now time.Time) (redoubt.Position, erro
 	case err != nil:
 		return redoubt.Position{}, err
 	case two && ok:
-		return redoubt.Position{}, t.none(what, fmt.Errorf("a clock was set back, and two states are of that time: %s, and %s, which was written later: %w", p.Position, q, redoubt.ErrInvalid),
-			fmt.Sprintf("name the one that is meant by its position, %s or %s; redoubt points %s shows what is around them", p.Position, q, t.Group))
+		return redoubt.Position{}, t.none(what, fmt.Errorf("a clock was set back, so two recovery points have that time: %s, and %s, which was written later: %w", p.Position, q, redoubt.ErrInvalid),
+			fmt.Sprintf("choose one by its position, %s or %s; run redoubt points %s to see the recovery points around them", p.Position, q, t.Group))
 	case two:
 		return q, nil
 	case ok:
 		return p.Position, nil
 	}
-	return redoubt.Position{}, t.none(what, fmt.Errorf("it lies before the first write that is kept: %w", redoubt.ErrNotFound), "redoubt points shows the timeline")
+	return redoubt.Position{}, t.none(what, fmt.Errorf("the requested time is before the oldest recovery point: %w", redoubt.ErrNotFound), "run redoubt points to see the recovery points")
 }
 
 // Check returns nil if p is a recovery point, and else says why it is none and
@@ -134,20 +134,20 @@ func (t *Timeline) check(p redoubt.Position) (last redoubt.Position, err error) 
 	last = written(path, p)
 	switch {
 	case !ok:
-		return no(redoubt.ErrNotFound, fmt.Sprintf("no epoch %d", p.Epoch), fmt.Sprintf("the current epoch is %d; a time of day needs its date", t.Lineage.Current()))
+		return no(redoubt.ErrNotFound, fmt.Sprintf("the group has no epoch %d", p.Epoch), fmt.Sprintf("the current epoch is %d; if you meant a time of day, add its date", t.Lineage.Current()))
 	case p.LSN > head:
-		return no(redoubt.ErrNotFound, fmt.Sprintf("nothing is committed after %d:%d", p.Epoch, head), "")
+		return no(redoubt.ErrNotFound, fmt.Sprintf("no writes are stored after %d:%d", p.Epoch, head), "")
 	case path == nil:
-		return no(redoubt.ErrNotFound, fmt.Sprintf("epoch %d begins after LSN %d", p.Epoch, epoch.At), fmt.Sprintf("it may be %d:%d", epoch.Parent, p.LSN))
+		return no(redoubt.ErrNotFound, fmt.Sprintf("epoch %d begins after LSN %d", p.Epoch, epoch.At), fmt.Sprintf("you may mean position %d:%d", epoch.Parent, p.LSN))
 	case t.Baseline == 0:
 		return no(redoubt.ErrState, "the first copy is not complete", "there is no recovery point yet")
 	case !t.Tracks.Has(last):
-		return no(redoubt.ErrNotFound, "it is not retained", t.near(last))
+		return no(redoubt.ErrNotFound, "the retention policy has not kept this recovery point", t.near(last))
 	case p.LSN < t.Baseline:
-		return no(redoubt.ErrNotFound, fmt.Sprintf("the first point is at LSN %d", t.Baseline), "the first copy was not complete before")
+		return no(redoubt.ErrNotFound, fmt.Sprintf("the first recovery point is at LSN %d", t.Baseline), "earlier positions are not recovery points, because the first copy had not finished")
 	}
 	if gap, in := GapAt(t.Gaps, last); in {
-		return no(redoubt.ErrNotFound, fmt.Sprintf("it lies in a gap (%s)", gap.Cause), gap.Hint())
+		return no(redoubt.ErrNotFound, fmt.Sprintf("the position lies in a gap without recovery points (%s)", gap.Cause), gap.Hint())
 	}
 	return last, nil
 }
@@ -160,11 +160,11 @@ func (t *Timeline) none(what string, cause error, hint string) error {
 func (t *Timeline) near(w redoubt.Position) string {
 	track := t.Tracks.Of(w.Epoch)
 	if track.Horizon == NoPoint {
-		return fmt.Sprintf("epoch %d has no point yet: the group was protected again, and its disks are being copied", w.Epoch)
+		return fmt.Sprintf("epoch %d has no recovery point yet: the group was protected again, and its disks are being copied", w.Epoch)
 	}
 	next := redoubt.Position{Epoch: w.Epoch, LSN: track.Next(w.LSN)}
 	if i, _ := track.Find(w.LSN); i > 0 {
-		return fmt.Sprintf("the points next to it are %d:%d and %s", w.Epoch, track.Points[i-1].LSN, next)
+		return fmt.Sprintf("the nearest recovery points are %d:%d and %s", w.Epoch, track.Points[i-1].LSN, next)
 	}
-	return fmt.Sprintf("the next point is %s", next)
+	return fmt.Sprintf("the next recovery point is %s", next)
 }

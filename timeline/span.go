@@ -23,10 +23,10 @@ func ParseSpan(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(s)
 	if err == nil && d < 0 {
-		err = errors.New("negative")
+		err = errors.New("the duration is negative")
 	}
 	if err != nil {
-		return 0, &redoubt.Error{Op: "parse length of time", Object: s, Err: fmt.Errorf("%w: %w", err, redoubt.ErrInvalid), Hint: "such as 90s, 15m, 24h or 60d"}
+		return 0, &redoubt.Error{Op: "parse the duration", Object: s, Err: fmt.Errorf("%w: %w", err, redoubt.ErrInvalid), Hint: "write a duration such as 90s, 15m, 24h or 60d"}
 	}
 	return d, nil
 }

@@ -120,8 +120,8 @@ func Run(ctx context.Context, peers []Peer, o Options) (r Result, err error) {
 // notAtRest is for a writer whose daemon has started again after the freeze: the
 // start has thawed everything, and what was held then was in use.
 func notAtRest(p Peer) error {
-	return &redoubt.Error{Op: "release", Object: string(p.Group()), Err: fmt.Errorf("its applications were not at rest: %w", redoubt.ErrState),
-		Hint: "its daemon has started again meanwhile; try again"}
+	return &redoubt.Error{Op: "release the writes of group", Object: string(p.Group()), Err: fmt.Errorf("the group's applications were not frozen when the bookmark was made: %w", redoubt.ErrState),
+		Hint: "redoubtd restarted on the group's host in the meantime; try again"}
 }
 
 // each runs fn for all peers at once.
@@ -131,7 +131,7 @@ func each(peers []Peer, fn func(i int, p Peer) error) error {
 	for i, p := range peers {
 		wg.Go(func() {
 			if err := fn(i, p); err != nil {
-				errs[i] = &redoubt.Error{Op: "hold group", Object: string(p.Group()), Err: err, Hint: redoubt.Hint(err)}
+				errs[i] = &redoubt.Error{Op: "briefly hold back the writes of group", Object: string(p.Group()), Err: err, Hint: redoubt.Hint(err)}
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,10 +21,8 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-const (
-	// atOnce is how many checks one node carries out at the same time.
-	atOnce = 2
-)
+// atOnce is how many checks one node carries out at the same time.
+const atOnce = 2
 
 // Options says what a node checks, and with what.
 type Options struct {
@@ -85,7 +84,7 @@ func Open(o Options) (*Checker, error) {
 	}
 	for _, dir := range left {
 		if err := dropScratch(dir); err != nil {
-			o.Logger.Error("what a recovery check had left could not be cleaned up", "err", err, "hint", redoubt.Hint(err))
+			o.Logger.Error("cannot clean up the scratch directory of an earlier recovery check", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 	c.runs.Go(c.sweep)
@@ -116,7 +115,7 @@ func (c *Checker) sweep() {
 				continue
 			}
 			_, _, err := c.o.Exports.Cleanup(in.Group, in.ID)
-			c.o.Logger.Warn("a recovery check was cut short; its test failover is ended", "group", string(in.Group), "export", in.ID, "err", err)
+			c.o.Logger.Warn("a recovery check was interrupted; cleaned up its test failover", "group", string(in.Group), "export", in.ID, "err", err)
 		}
 		select {
 		case <-t.C:
@@ -183,7 +182,7 @@ func (c *Checker) Run(ctx context.Context, r Request) (*Done, error) {
 	case c.slots <- struct{}{}:
 		defer func() { <-c.slots }()
 	default:
-		return nil, &redoubt.Error{Op: "check group", Object: string(r.Group), Err: fmt.Errorf("%d checks are under way: %w", atOnce, redoubt.ErrUnavailable), Hint: "try again when one is done, or on another node"}
+		return nil, &redoubt.Error{Op: "check group", Object: string(r.Group), Err: fmt.Errorf("this node is already running %d recovery checks, which is the limit: %w", atOnce, redoubt.ErrUnavailable), Hint: "try again when one of the running checks has finished, or use another node"}
 	}
 	run := &run{c: c, req: r, script: script, begin: begin}
 	receipt, err := run.carryOut(ctx)
@@ -205,22 +204,16 @@ func (c *Checker) record(ctx context.Context, r *Receipt) (*Done, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.o.Logger.Info("recovery check", "group", string(r.Group), "point", r.Point.String(), "script", r.Script, "passed", r.Passed, "rto", r.RTOSeconds, "problem", r.Problem)
+	c.o.Logger.Info("recovery check finished", "group", string(r.Group), "point", r.Point.String(), "script", r.Script, "passed", r.Passed, "rto", r.RTOSeconds, "problem", r.Problem)
 	return &Done{Receipt: r, Signed: signed}, nil
 }
 
 // Checks returns the checks of a group, the newest first.
 func (c *Checker) Checks(ctx context.Context, id redoubt.GroupID) ([]catalog.Check, error) {
-	if err := c.o.Node.Barrier(ctx); err != nil {
+	if _, err := c.o.Store.History().CurrentGroup(ctx, id); err != nil {
 		return nil, err
 	}
-	if _, ok := c.o.Node.Catalog().Group(id); !ok {
-		return nil, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
-	}
-	all := c.o.Node.Catalog().Checks(id)
-	out := make([]catalog.Check, 0, len(all))
-	for i := len(all) - 1; i >= 0; i-- {
-		out = append(out, all[i])
-	}
+	out := append([]catalog.Check{}, c.o.Node.Catalog().Checks(id)...)
+	slices.Reverse(out)
 	return out, nil
 }

@@ -106,7 +106,7 @@ func sealWhole(r *Receipt, c *pki.Credentials) ([]byte, error) {
 	b, err := json.MarshalIndent(envelope{Format: envelopeFormat, Version: receiptVersion, Receipt: base64.StdEncoding.EncodeToString(text),
 		Certificate: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate})), Signature: base64.StdEncoding.EncodeToString(s.Value)}, "", "  ")
 	if err == nil && len(b) > maxEnvelope {
-		err = badReceipt(fmt.Errorf("%d bytes: %w", len(b), redoubt.ErrOutOfRange), "")
+		err = badReceipt(fmt.Errorf("the receipt has %d bytes, which is too large: %w", len(b), redoubt.ErrOutOfRange), "")
 	}
 	return append(b, '\n'), err
 }
@@ -114,36 +114,36 @@ func sealWhole(r *Receipt, c *pki.Credentials) ([]byte, error) {
 // open reads a signed receipt without asking whether the signature is right.
 func open(b []byte) (*Receipt, []byte, pki.Signature, error) {
 	fail := func(what string, err error) (*Receipt, []byte, pki.Signature, error) {
-		return nil, nil, pki.Signature{}, badReceipt(fmt.Errorf("%s: %w: %w", what, err, redoubt.ErrCorrupt), "is it the file that redoubt check receipt wrote?")
+		return nil, nil, pki.Signature{}, badReceipt(fmt.Errorf("%s: %w: %w", what, err, redoubt.ErrCorrupt), "check that this is the unchanged file that redoubt check receipt wrote")
 	}
 	if len(b) > maxEnvelope+1 {
-		return fail(fmt.Sprintf("%d bytes", len(b)), redoubt.ErrOutOfRange)
+		return fail(fmt.Sprintf("the file has %d bytes, too many for a receipt", len(b)), redoubt.ErrOutOfRange)
 	}
 	var e envelope
 	if err := strict(b, &e); err != nil {
-		return fail("the file", err)
+		return fail("the file is not a signed receipt", err)
 	}
 	if e.Format != envelopeFormat {
-		return fail("the file", redoubt.ErrInvalid)
+		return fail("the file is not a signed receipt", redoubt.ErrInvalid)
 	}
 	if e.Version != receiptVersion {
-		return nil, nil, pki.Signature{}, badReceipt(fmt.Errorf("version %d: %w", e.Version, redoubt.ErrVersion), "")
+		return nil, nil, pki.Signature{}, badReceipt(fmt.Errorf("the receipt has format version %d: %w", e.Version, redoubt.ErrVersion), "")
 	}
 	text, err := base64.StdEncoding.DecodeString(e.Receipt)
 	if err != nil {
-		return fail("the receipt", err)
+		return fail("the signed text of the receipt cannot be decoded", err)
 	}
 	var r Receipt
 	if err := strict(text, &r); err != nil {
-		return fail("the receipt", err)
+		return fail("the signed text of the receipt cannot be decoded", err)
 	}
 	value, err := base64.StdEncoding.DecodeString(e.Signature)
 	if err != nil {
-		return fail("the signature", err)
+		return fail("the receipt's signature cannot be decoded", err)
 	}
 	block, rest := pem.Decode([]byte(e.Certificate))
 	if block == nil || block.Type != "CERTIFICATE" || len(bytes.TrimSpace(rest)) > 0 {
-		return fail("the certificate", redoubt.ErrInvalid)
+		return fail("the receipt's certificate cannot be decoded", redoubt.ErrInvalid)
 	}
 	return &r, text, pki.Signature{Certificate: block.Bytes, Value: value}, nil
 }
@@ -173,7 +173,7 @@ func Verify(b []byte, caFile string) (*Receipt, pki.Identity, error) {
 		return nil, id, err
 	}
 	if id.Role != pki.RoleTarget || id.Name != r.Node {
-		return nil, id, badReceipt(fmt.Errorf("signed by %s, made by %s: %w", id, r.Node, redoubt.ErrDenied), "")
+		return nil, id, badReceipt(fmt.Errorf("the receipt is signed by %s, but names node %s as its author: %w", id, r.Node, redoubt.ErrDenied), "")
 	}
 	return r, id, nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -34,8 +35,8 @@ type run struct {
 // findScript prefers the administrator's script to one that was installed with Redoubt.
 func (c *Checker) findScript(name string) (s hook.Script, err error) {
 	if c.o.Scripts == "" {
-		err = &redoubt.Error{Op: "find check script", Object: name, Err: fmt.Errorf("node %s has no folder of check scripts: %w", c.o.Name, redoubt.ErrState),
-			Hint: "put the script into a folder such as /etc/redoubt/checks, name that as target.checks.scripts in the node's configuration, and reload redoubtd"}
+		err = &redoubt.Error{Op: "find check script", Object: name, Err: fmt.Errorf("node %s has no directory of check scripts: %w", c.o.Name, redoubt.ErrState),
+			Hint: "put the script into a directory such as /etc/redoubt/checks, set target.checks.scripts to that directory in the node's configuration, and reload redoubtd"}
 	} else if s, err = c.o.Scripts.Find(name); !errors.Is(err, redoubt.ErrNotFound) {
 		return s, err
 	}
@@ -92,7 +93,7 @@ func (r *run) carryOut(ctx context.Context) (out *Receipt, err error) {
 	for _, step := range []func(context.Context, *export.Instance, *Receipt) error{r.firstBytes, r.look, r.digest} {
 		err := step(ctx, in, out)
 		if ctx.Err() != nil {
-			return nil, &redoubt.Error{Op: "check group", Object: string(in.Group), Err: fmt.Errorf("given up: %w", context.Cause(ctx))}
+			return nil, &redoubt.Error{Op: "check group", Object: string(in.Group), Err: fmt.Errorf("the recovery check was cancelled: %w", context.Cause(ctx))}
 		}
 		if r.unable != nil {
 			return nil, r.unable
@@ -178,11 +179,7 @@ func (c *Checker) follow(s Scheduled) {
 	for {
 		now := c.o.Now()
 		last = nextSlot(now, last, s.Every)
-		t := time.NewTimer(last.Sub(now))
-		select {
-		case <-t.C:
-		case <-c.ctx.Done():
-			t.Stop()
+		if uptime.Sleep(c.ctx, last.Sub(now)) != nil {
 			return
 		}
 		_, err := c.Run(c.ctx, Request{Group: s.Group, At: s.At, Script: s.Script, NoHash: s.NoHash})

@@ -24,7 +24,7 @@ func dropScratch(dir string) error {
 	var errs []error
 	for _, m := range slices.Backward(mounts) { // the last mounted first
 		if err := unix.Unmount(m, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
-			errs = append(errs, &redoubt.Error{Op: "unmount", Object: m, Err: err, Hint: "umount it by hand; a recovery check has left it"})
+			errs = append(errs, &redoubt.Error{Op: "unmount", Object: m, Err: err, Hint: "a recovery check left this file system mounted; unmount it with umount"})
 		}
 	}
 	if len(errs) > 0 { // never remove files through a mount

@@ -38,7 +38,7 @@ func (o *Overlay) missing(off, most uint64) (e redoubt.Extent, ok bool) {
 func (o *Overlay) adopt(p []byte, off, n uint64) error {
 	o.writing.Lock()
 	defer o.writing.Unlock()
-	if err := o.check("hydrate", redoubt.Extent{Off: off, Len: n}); err != nil {
+	if err := o.check("copy", redoubt.Extent{Off: off, Len: n}); err != nil {
 		return err
 	}
 	for done := uint64(0); done < n; {

@@ -69,7 +69,7 @@ func openAllocLog(path string, create bool, synced int64) (*allocLog, *roaring64
 	}
 	own, end, err := parseAllocLog(b)
 	if err == nil && end < synced {
-		err = damaged(path, "it ends at byte %d instead of %d: it is truncated or an older copy", end, synced)
+		err = damaged(path, "the allocation log ends at byte %d instead of %d, so it is truncated or an older copy", end, synced)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(asDamage(path, err), f.Close())
@@ -97,10 +97,10 @@ func (l *allocLog) begin(path string) error {
 // parseAllocLog reads a log and returns where its last whole batch ends.
 func parseAllocLog(b []byte) (own *roaring64.Bitmap, end int64, err error) {
 	if len(b) < allocHeader || string(b[:8]) != allocMagic || redoubt.Checksum(b[:12]) != binary.LittleEndian.Uint32(b[12:]) {
-		return nil, 0, fmt.Errorf("%w: no allocation log", redoubt.ErrCorrupt)
+		return nil, 0, fmt.Errorf("%w: the file does not start with a valid allocation log header", redoubt.ErrCorrupt)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v > allocVersion {
-		return nil, 0, fmt.Errorf("%w: version %d", redoubt.ErrVersion, v)
+		return nil, 0, fmt.Errorf("%w: the allocation log has format version %d", redoubt.ErrVersion, v)
 	}
 	own = roaring64.New()
 	at := allocHeader
@@ -113,7 +113,7 @@ func parseAllocLog(b []byte) (own *roaring64.Bitmap, end int64, err error) {
 	}
 	for i := at + 1; i+batchHeader <= len(b); i++ {
 		if string(b[i:i+4]) == batchMagic && parseBatch(b, i, roaring64.New()) > 0 {
-			return nil, 0, fmt.Errorf("%w: a synced batch at byte %d is damaged", redoubt.ErrCorrupt, at)
+			return nil, 0, fmt.Errorf("%w: the allocation log has a damaged record at byte %d", redoubt.ErrCorrupt, at)
 		}
 	}
 	return own, int64(at), nil

@@ -32,7 +32,7 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 	}
 	point, when, err := m.o.Store.History().Resolve(ctx, id, timeline.PointSpec{Position: tail.After})
 	if err != nil {
-		return nil, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + tail.ID, Err: fmt.Errorf("the point %s that it begins at: %w", tail.After, err), Hint: redoubt.Hint(err)}
+		return nil, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + tail.ID, Err: fmt.Errorf("the branch starts at recovery point %s, which cannot be opened: %w", tail.After, err), Hint: redoubt.Hint(err)}
 	}
 	if err := m.checkBase(ctx, &g, tail, point); err != nil {
 		return nil, err
@@ -71,8 +71,8 @@ func (m *Manager) checkBase(ctx context.Context, g *catalog.Group, tail Tail, po
 		return err
 	}
 	return &redoubt.Error{Op: "open branch", Object: string(g.ID) + "/" + tail.ID,
-		Err:  fmt.Errorf("the point %s that it begins at is lost, and another history has used that position since: %w", tail.After, redoubt.ErrNotFound),
-		Hint: "the branch opens only on a secondary site that has its point, such as one restored from a later backup"}
+		Err:  fmt.Errorf("the branch starts at recovery point %s, which no longer exists; different writes have since been stored at that position: %w", tail.After, redoubt.ErrNotFound),
+		Hint: "the branch can only be opened at a secondary site that has that recovery point, such as one restored from a later backup"}
 }
 
 // openBranch opens the spec's point and writes the tail over it.
@@ -82,7 +82,7 @@ func (m *Manager) openBranch(ctx context.Context, spec Spec, tail Tail) (*Instan
 			return err
 		}
 		if head := in.journal.Head().LSN; head != max(tail.Head, spec.Point.LSN) {
-			return &redoubt.Error{Op: "open branch", Object: string(spec.Group) + "/" + tail.ID, Err: fmt.Errorf("it ends at LSN %d instead of %d: %w", head, tail.Head, redoubt.ErrGap)}
+			return &redoubt.Error{Op: "open branch", Object: string(spec.Group) + "/" + tail.ID, Err: fmt.Errorf("the writes of the branch end at LSN %d instead of %d: %w", head, tail.Head, redoubt.ErrGap)}
 		}
 		if err := in.journal.Sync(ctx, in.journal.Head().LSN); err != nil {
 			return err
@@ -126,7 +126,7 @@ func (m *Manager) openTest(ctx context.Context, spec *Spec, fill func(*Instance)
 	m.mu.Lock()
 	m.tests[spec.ID] = in
 	m.mu.Unlock()
-	m.o.Logger.Info("test failover", "group", string(spec.Group), "export", spec.ID, "point", spec.Point.String(), "branch", spec.Branch)
+	m.o.Logger.Info("test failover started", "group", string(spec.Group), "export", spec.ID, "point", spec.Point.String(), "branch", spec.Branch)
 	return in, nil
 }
 
@@ -138,11 +138,7 @@ func (m *Manager) pinBranch(ctx context.Context, id redoubt.GroupID, name string
 
 // UnpinBranch ends that, when the branch has been dropped.
 func (m *Manager) UnpinBranch(ctx context.Context, id redoubt.GroupID, branch string) error {
-	_, err := m.o.Node.Propose(ctx, catalog.RemovePin{Group: id, Name: branchPin(branch)})
-	if errors.Is(err, redoubt.ErrNotFound) {
-		return nil
-	}
-	return err
+	return m.removePin(ctx, id, branchPin(branch))
 }
 
 func branchPin(branch string) string { return "branch-" + branch }

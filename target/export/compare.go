@@ -46,7 +46,7 @@ func (p *production) loadResync() (*Resync, error) {
 	}
 	resync := new(Resync)
 	if err := json.Unmarshal(b, resync); err != nil {
-		return nil, &redoubt.Error{Op: "read the state of reverse replication of", Object: string(p.Group), Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+		return nil, &redoubt.Error{Op: "read the reverse replication state of group", Object: string(p.Group), Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	return resync, nil
 }
@@ -109,8 +109,8 @@ func (c *comparison) complete() error {
 		if err == nil || c.ctx.Err() != nil {
 			return err
 		}
-		c.r.p.log.Warn("the comparison with the old primary is interrupted", "err", err, "hint", redoubt.Hint(err))
-		c.r.p.wait(senderRetry)
+		c.r.p.log.Warn("the comparison of the production disks with the host's disks was interrupted; retrying", "err", err, "hint", redoubt.Hint(err))
+		_ = uptime.Sleep(c.r.p.ctx, senderRetry)
 	}
 	return c.ctx.Err()
 }
@@ -204,6 +204,6 @@ func (r *reverse) compared(baseline redoubt.LSN) error {
 		return err
 	}
 	r.resync = &resync
-	r.p.log.Info("the old primary is compared", "differed", resync.Bytes)
+	r.p.log.Info("finished comparing the production disks with the host's disks", "differed", resync.Bytes)
 	return nil
 }

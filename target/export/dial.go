@@ -29,8 +29,8 @@ func (dial dialer) to(peer pki.Identity) dialer {
 		if ok {
 			who = is.Identity().String()
 		}
-		return nil, &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("%s is there, not %s: %w", who, peer, redoubt.ErrDenied),
-			Hint: "check advertise in the configuration of both hosts, and what the name leads to"}
+		return nil, &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("the address is answered by %s instead of %s: %w", who, peer, redoubt.ErrDenied),
+			Hint: "check the advertise setting in the configuration of both computers, and which address the name resolves to"}
 	}
 }
 

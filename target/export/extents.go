@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -19,15 +20,7 @@ func (s extentSet) add(m map[redoubt.DiskID][]redoubt.Extent) {
 func (s extentSet) merged() map[redoubt.DiskID][]redoubt.Extent {
 	out := make(map[redoubt.DiskID][]redoubt.Extent, len(s))
 	for d, es := range s {
-		slices.SortFunc(es, func(a, b redoubt.Extent) int {
-			switch {
-			case a.Off < b.Off:
-				return -1
-			case a.Off > b.Off:
-				return 1
-			}
-			return 0
-		})
+		slices.SortFunc(es, func(a, b redoubt.Extent) int { return cmp.Compare(a.Off, b.Off) })
 		var m []redoubt.Extent
 		for _, e := range es {
 			if n := len(m); n > 0 && e.Off <= m[n-1].End() {

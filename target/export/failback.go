@@ -72,7 +72,7 @@ func (m *Manager) failback(ctx context.Context, id redoubt.GroupID, proof bool) 
 		}
 		m.idle(ctx, id)
 		if g.State != catalog.StateReverseReplicating {
-			return Failback{}, refused("failback", g)
+			return Failback{}, refused("fail back group", g)
 		}
 		if err := m.requireProof(g, proof); err != nil {
 			return Failback{}, err
@@ -85,7 +85,7 @@ func (m *Manager) failback(ctx context.Context, id redoubt.GroupID, proof bool) 
 			return Failback{}, err
 		}
 	}
-	if j, err = m.await(ctx, r); err != nil {
+	if j, err = m.Await(ctx, r); err != nil {
 		return Failback{}, err
 	}
 	if g, err = m.group(ctx, id); err != nil {
@@ -110,8 +110,8 @@ func (m *Manager) awaitReverse(ctx context.Context, g catalog.Group) (catalog.Gr
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return g, &redoubt.Error{Op: "fail back", Object: string(g.ID), Err: fmt.Errorf("the old primary at %s does not answer: %w", g.SourceAddr, redoubt.ErrUnavailable),
-				Hint: "start redoubtd there, or open its port in the firewall; reverse replication begins by itself, and `redoubt status` shows it"}
+			return g, &redoubt.Error{Op: "fail back group", Object: string(g.ID), Err: fmt.Errorf("the host at %s does not respond: %w", g.SourceAddr, redoubt.ErrUnavailable),
+				Hint: "start redoubtd on the host, or open its port in the firewall; reverse replication then starts automatically, as `redoubt status` shows"}
 		}
 	}
 	return g, nil
@@ -221,7 +221,7 @@ func (p *production) catchUp(ctx context.Context, timeout time.Duration) error {
 			return err
 		}
 		if uptime.Sleep(ctx, poll) != nil {
-			return &redoubt.Error{Op: "fail back", Object: string(p.Group), Err: redoubt.ErrUnavailable, Hint: s.whyNotReady(p.Group)}
+			return &redoubt.Error{Op: "fail back group", Object: string(p.Group), Err: redoubt.ErrUnavailable, Hint: s.whyNotReady(p.Group)}
 		}
 	}
 }
@@ -239,16 +239,16 @@ func (s *ReverseStatus) lastingObstacle() error {
 }
 
 func (s *ReverseStatus) whyNotReady(id redoubt.GroupID) string {
-	advice := fmt.Sprintf("; fail back when `redoubt reverse %s --wait` has returned, or without the proof by adding --unproven", id)
+	advice := fmt.Sprintf("; run `redoubt reverse %s --wait` and then fail back, or add --unproven to fail back without comparing the disks", id)
 	switch {
 	case s == nil:
-		return "reverse replication is not running; `redoubt reverse` starts it"
+		return "reverse replication is not running; run `redoubt reverse` to start it"
 	case !s.Connected || !s.resynced || !s.Mending:
-		return fmt.Sprintf("the old primary is not in sync: connected %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)
+		return fmt.Sprintf("the host's disks are not in sync yet: connected %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)
 	case s.Proof.Err != nil:
-		return "the old primary cannot be proven equal: " + s.Proof.Err.Error() + advice
+		return "the host's disks cannot be proven equal to the production disks: " + s.Proof.Err.Error() + advice
 	}
-	return fmt.Sprintf("the old primary is not yet proven equal: %d of %d blocks are compared", s.Proof.Done, s.Proof.All) + advice
+	return fmt.Sprintf("the host's disks are not yet proven equal to the production disks: %d of %d blocks compared", s.Proof.Done, s.Proof.All) + advice
 }
 
 // drain freezes the disks and ships all that is left to both sides.
@@ -264,8 +264,8 @@ func (p *production) drain(ctx context.Context) (redoubt.LSN, error) {
 	p.mu.Unlock()
 	for back.Acked() < head || p.store.Acked() < head {
 		if err := uptime.Sleep(ctx, poll); err != nil {
-			return 0, &redoubt.Error{Op: "fail back", Object: string(p.Group), Err: redoubt.ErrUnavailable,
-				Hint: fmt.Sprintf("the last writes could not be shipped in time: primary at %d, history at %d, head %d; the disks here become writable again", back.Acked(), p.store.Acked(), head)}
+			return 0, &redoubt.Error{Op: "fail back group", Object: string(p.Group), Err: redoubt.ErrUnavailable,
+				Hint: fmt.Sprintf("the last writes were not replicated in time (the host has LSN %d, the secondary site has stored LSN %d, the last write is LSN %d); the production disks become writable again", back.Acked(), p.store.Acked(), head)}
 		}
 	}
 	return head, nil
@@ -281,7 +281,7 @@ func (p *production) awaitWriter(ctx context.Context, addr string, e redoubt.Epo
 			return
 		}
 		if uptime.Sleep(ctx, poll) != nil {
-			p.log.Warn("the old primary has not taken over yet; it will when it reaches the secondary", "epoch", e)
+			p.log.Warn("the host has not taken over the group yet; it will when it next connects to the secondary site", "epoch", e)
 			return
 		}
 	}

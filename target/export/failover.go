@@ -52,7 +52,7 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 
 func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
 	if err := m.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
-		m.o.Logger.Error("the failover cannot open production's stored writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+		m.o.Logger.Error("cannot make the stored writes of the production disks available as recovery points for this failover", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
 	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, at)
 	if err != nil {
@@ -88,7 +88,7 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 // made at when, as g's production here.
 func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time.Time, hydrate bool) (*Instance, error) {
 	if err := m.dropProduction(g.ID); err != nil {
-		m.o.Logger.Error("the export of the former point could not be removed", "group", string(g.ID), "err", err)
+		m.o.Logger.Error("cannot remove the export of the previous recovery point", "group", string(g.ID), "err", err)
 	}
 	spec := Spec{
 		Version: specVersion, Kind: KindFailover, Group: g.ID, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(g.ID, g.Promoted),
@@ -211,8 +211,8 @@ func (m *Manager) production(id redoubt.GroupID) (*production, error) {
 	defer m.mu.Unlock()
 	p := m.prod[id]
 	if p == nil {
-		return nil, &redoubt.Error{Op: "find the failed-over disks of", Object: string(id), Err: redoubt.ErrNotFound,
-			Hint: "they are exported by the group's writer; `redoubt group show` names it"}
+		return nil, &redoubt.Error{Op: "find the production disks of group", Object: string(id), Err: redoubt.ErrNotFound,
+			Hint: "the production disks are on the node that is the group's writer; run `redoubt group show` to see which node that is"}
 	}
 	return p, nil
 }

@@ -22,14 +22,14 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		return peers.Fault{}
 	}
 	fault := func(err error, hint string, lost bool) peers.Fault {
-		return peers.Fault{Epoch: g.Epoch, Text: "master target " + string(m.o.ID) + ": " + err.Error(), Hint: hint, Lost: lost}
+		return peers.Fault{Epoch: g.Epoch, Text: "node " + string(m.o.ID) + ": " + err.Error(), Hint: hint, Lost: lost}
 	}
 	if err := m.Missing(g); err != nil {
 		return fault(err, redoubt.Hint(err), true)
 	}
 	if p, err := m.production(g.ID); err == nil {
 		if err := p.checkFiles(); err != nil {
-			return fault(err, "stop the clients and wait until redoubt status shows no lag. Then restart redoubtd there, and "+wayOn(g), false)
+			return fault(err, "stop the clients and wait until redoubt status shows no lag. Then restart redoubtd on that node, and "+wayOn(g), false)
 		}
 		if err := p.damaged.Load(); err != nil {
 			return fault(*err, redoubt.Hint(*err), false)
@@ -47,12 +47,12 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		return peers.Fault{}
 	}
 	if errors.Is(err, errOlder) {
-		return fault(err, "it is not served. Is data_dir the right one? Restart redoubtd with the newest. If that is lost, "+wayOn(g), true)
+		return fault(err, "the production disks are not served. Check that data_dir is the right directory, and restart redoubtd with its newest copy. If that copy is lost, "+wayOn(g), true)
 	}
 	if errors.Is(err, errDamaged) {
-		return fault(fmt.Errorf("production is not served: %w", err), "if you have the file as it was when redoubtd stopped, put it back and restart redoubtd. Otherwise "+wayOn(g), true)
+		return fault(fmt.Errorf("the production disks are not served: %w", err), "if you have a copy of the file as it was when redoubtd stopped, restore it and restart redoubtd. Otherwise "+wayOn(g), true)
 	}
-	return fault(fmt.Errorf("production is not served: %w", err), "its log says more. If that cannot be mended, stop redoubtd there, and at another master target "+wayOn(g), false)
+	return fault(fmt.Errorf("the production disks are not served: %w", err), "see that node's log for details. If the problem cannot be fixed, stop redoubtd on that node, and on another node "+wayOn(g), false)
 }
 
 // lost reports whether an instance that failed to open with err stays closed until a restart. Another

@@ -25,7 +25,7 @@ import (
 // An older copy of the whole folder passes these checks; see vet for that.
 
 // errDamaged means that a file of an instance is missing, truncated, or older than the others.
-var errDamaged = fmt.Errorf("the export's folder is damaged: %w", redoubt.ErrCorrupt)
+var errDamaged = fmt.Errorf("the export's directory is damaged: %w", redoubt.ErrCorrupt)
 
 func damaged(path, why string, v ...any) error {
 	return &redoubt.Error{Op: "open", Object: path, Err: fmt.Errorf("%s: %w", fmt.Sprintf(why, v...), errDamaged)}
@@ -37,7 +37,7 @@ func asDamage(path string, err error) error {
 	case errors.Is(err, errDamaged):
 		return err
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, redoubt.ErrNotFound):
-		return damaged(path, "it is missing")
+		return damaged(path, "the file is missing")
 	case errors.Is(err, redoubt.ErrCorrupt):
 		return damaged(path, "%v", err)
 	}
@@ -63,7 +63,7 @@ func (l *ledger) load() (progress, error) {
 		return progress{}, err
 	}
 	if len(b) != 16 {
-		return progress{}, fmt.Errorf("the journal's state %s has %d bytes: %w", l.key, len(b), redoubt.ErrCorrupt)
+		return progress{}, fmt.Errorf("the journal's state record %s has an invalid length of %d bytes: %w", l.key, len(b), redoubt.ErrCorrupt)
 	}
 	return progress{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))}, nil
 }

@@ -109,7 +109,7 @@ func (h *hydrator) run() {
 		h.mu.Lock()
 		h.err, h.full = nil, true
 		h.mu.Unlock()
-		h.log.Info("the export is hydrated: reads need no other node")
+		h.log.Info("the export's disks are now fully copied to this node; reads no longer need other nodes")
 	}
 }
 
@@ -118,7 +118,7 @@ func (h *hydrator) note(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.err == nil {
-		h.log.Warn("hydration waits", "err", err, "hint", redoubt.Hint(err))
+		h.log.Warn("copying the export's disks to this node is paused by an error; retrying", "err", err, "hint", redoubt.Hint(err))
 	}
 	h.err = err
 }
@@ -170,8 +170,8 @@ func (h *hydrator) step(o *Overlay, base hydrationBase, gap redoubt.Extent) (uin
 	if free, err := h.free(o); err != nil {
 		return 0, err
 	} else if free < hydrateReserve+n {
-		return 0, &redoubt.Error{Op: "hydrate", Object: o.data.Name(), Err: fmt.Errorf("%d bytes free: %w", free, unix.ENOSPC),
-			Hint: "free space on the node's file system; the export works meanwhile, and goes on with the other nodes"}
+		return 0, &redoubt.Error{Op: "copy the export's data to", Object: o.data.Name(), Err: fmt.Errorf("only %d bytes are free: %w", free, unix.ENOSPC),
+			Hint: "free up space on the node's file system; meanwhile the export keeps working by reading from the other nodes"}
 	}
 	p := make([]byte, n)
 	if err := base.ReadThrough(p, gap.Off); err != nil {

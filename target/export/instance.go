@@ -237,7 +237,7 @@ func writeSpec(dir string, s Spec) error {
 func loadSpec(dir string) (Spec, error) {
 	s, err := readSpec(dir)
 	if err == nil && s.Group == "" {
-		err = fmt.Errorf("it names no group: %w", redoubt.ErrCorrupt)
+		err = fmt.Errorf("the export's specification names no group: %w", redoubt.ErrCorrupt)
 	}
 	if err == nil {
 		return s, nil
@@ -261,7 +261,7 @@ func readSpec(dir string) (Spec, error) {
 		return s, &redoubt.Error{Op: "open export", Object: dir, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	if s.Version > specVersion {
-		return s, &redoubt.Error{Op: "open export", Object: dir, Err: redoubt.ErrVersion, Hint: "install the newer redoubtd again"}
+		return s, &redoubt.Error{Op: "open export", Object: dir, Err: redoubt.ErrVersion, Hint: "a newer version of redoubtd created this export; install that version again"}
 	}
 	return s, nil
 }

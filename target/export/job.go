@@ -91,7 +91,7 @@ func (w *jobWork) Next(context.Context) ([]operation.Step, error) {
 
 func (w *jobWork) perform(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
 	if w.from != w.m.o.ID && (j.Fixed || j.Kind == catalog.JobFailback && !j.Promoted()) {
-		return done{}, &redoubt.Error{Op: j.Kind.String(), Object: string(g.ID), Err: fmt.Errorf("node %s is gone: %w", w.from, redoubt.ErrUnavailable), Hint: "bring the node back, or choose another one"}
+		return done{}, &redoubt.Error{Op: "continue the " + j.Kind.String() + " job of group", Object: string(g.ID), Err: fmt.Errorf("node %s, which ran the job, is no longer reachable: %w", w.from, redoubt.ErrUnavailable), Hint: "start that node again, or choose another node"}
 	}
 	return w.m.perform(ctx, g, j)
 }
@@ -143,7 +143,7 @@ func (m *Manager) finish(r catalog.JobRef, st catalog.JobStep, note string, rele
 		defer release()
 		_, err := m.o.Node.Propose(m.ctx, catalog.StepJob{Job: r, Term: 1, Step: st, Finish: true, Note: clip(note), Now: m.o.Now().UnixNano()})
 		if err != nil {
-			m.o.Logger.Debug("a step was not recorded here", "group", string(r.Group), "job", r.ID, "step", st.String(), "err", err)
+			m.o.Logger.Debug("cannot record a finished job step in the catalog from this node", "group", string(r.Group), "job", r.ID, "step", st.String(), "err", err)
 		} else if j, ok := m.o.Node.Catalog().Job(r.Group, r.ID); ok {
 			crashpoint.Here(crashpoint.Step(j.Kind.String(), st.String(), "after"))
 		}
@@ -176,13 +176,13 @@ func (m *Manager) idle(ctx context.Context, id redoubt.GroupID) {
 	}
 }
 
-// await returns the job when it is over.
-func (m *Manager) await(ctx context.Context, r catalog.JobRef) (catalog.Job, error) {
+// Await returns the job when it is over; its error is the job's.
+func (m *Manager) Await(ctx context.Context, r catalog.JobRef) (catalog.Job, error) {
 	for {
 		changed := m.o.Node.Catalog().Changed()
 		j, ok := m.o.Node.Catalog().Job(r.Group, r.ID)
 		if !ok {
-			return j, &redoubt.Error{Op: "wait for job of group", Object: string(r.Group), Err: redoubt.ErrNotFound}
+			return j, &redoubt.Error{Op: "wait for the job of group", Object: string(r.Group), Err: redoubt.ErrNotFound}
 		}
 		if !j.Running() {
 			return j, jobError(j)
@@ -190,8 +190,8 @@ func (m *Manager) await(ctx context.Context, r catalog.JobRef) (catalog.Job, err
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return j, &redoubt.Error{Op: "wait for job of group", Object: string(r.Group), Err: ctx.Err(),
-				Hint: fmt.Sprintf("it goes on: redoubt job show %s %d", r.Group, r.ID)}
+			return j, &redoubt.Error{Op: "wait for the job of group", Object: string(r.Group), Err: ctx.Err(),
+				Hint: fmt.Sprintf("the job continues in the background; follow it with redoubt job show %s %d", r.Group, r.ID)}
 		}
 	}
 }
@@ -204,16 +204,11 @@ func jobError(j catalog.Job) error {
 	}
 	switch state {
 	case catalog.JobFailed:
-		return &redoubt.Error{Op: j.Kind.String() + " of", Object: string(j.Group), Err: redoubt.NewRemoteError(j.Error, redoubt.ErrUnavailable), Hint: j.Hint}
+		return &redoubt.Error{Op: "complete the " + j.Kind.String() + " job of group", Object: string(j.Group), Err: redoubt.NewRemoteError(j.Error, redoubt.ErrUnavailable), Hint: j.Hint}
 	case catalog.JobCancelled:
-		return &redoubt.Error{Op: j.Kind.String() + " of", Object: string(j.Group), Err: redoubt.NewRemoteError(j.Error, redoubt.ErrState), Hint: j.Hint}
+		return &redoubt.Error{Op: "complete the " + j.Kind.String() + " job of group", Object: string(j.Group), Err: redoubt.NewRemoteError(j.Error, redoubt.ErrState), Hint: j.Hint}
 	}
 	return nil
-}
-
-// Await returns the job when it is over; its error is the job's.
-func (m *Manager) Await(ctx context.Context, r catalog.JobRef) (catalog.Job, error) {
-	return m.await(ctx, r)
 }
 
 // CancelJob ends a job; what it has done so far stands, but for a planned
@@ -225,7 +220,7 @@ func (m *Manager) CancelJob(ctx context.Context, id redoubt.GroupID, job uint64)
 	}
 	j, ok := m.o.Node.Catalog().Job(id, job)
 	if job == 0 && (!ok || !j.Running()) || !ok {
-		return catalog.Job{}, &redoubt.Error{Op: "cancel job of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt job list` names the jobs"}
+		return catalog.Job{}, &redoubt.Error{Op: "cancel the job of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run `redoubt job list` to see the jobs"}
 	}
 	_, err := m.o.Node.Propose(ctx, catalog.EndJob{Job: ref(j), State: catalog.JobCancelled, Error: clip("cancelled by " + by(ctx)), Now: m.o.Now().UnixNano()})
 	if err != nil {

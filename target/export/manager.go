@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/operation"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target"
 )
@@ -151,7 +152,7 @@ func (m *Manager) lock(ctx context.Context, id redoubt.GroupID) (unlock func(), 
 	case ch <- struct{}{}:
 		return func() { <-ch }, nil
 	case <-ctx.Done():
-		return nil, &redoubt.Error{Op: "wait for the running operation on", Object: string(id), Err: ctx.Err()}
+		return nil, &redoubt.Error{Op: "wait for the running operation on group", Object: string(id), Err: ctx.Err()}
 	}
 }
 
@@ -171,14 +172,7 @@ func (m *Manager) begin(ctx context.Context, id redoubt.GroupID) (g catalog.Grou
 
 // group reads the group from a catalog that is at least as new as the call.
 func (m *Manager) group(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
-	if err := m.o.Node.Barrier(ctx); err != nil {
-		return catalog.Group{}, err
-	}
-	g, ok := m.o.Node.Catalog().Group(id)
-	if !ok {
-		return catalog.Group{}, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "`redoubt group list` names the groups"}
-	}
-	return g, nil
+	return m.o.Store.History().CurrentGroup(ctx, id)
 }
 
 // reopen opens the instance in dir again after a restart, trying until the
@@ -189,7 +183,7 @@ func (m *Manager) reopen(dir string) {
 		return // not an instance's folder
 	}
 	if err != nil {
-		m.o.Logger.Error("an export cannot be opened again", "dir", dir, "err", err)
+		m.o.Logger.Error("cannot reopen an export after the restart", "dir", dir, "err", err)
 		if m.noteClosed(dir, err); !errors.Is(err, errDamaged) {
 			return
 		}
@@ -205,24 +199,22 @@ func (m *Manager) reopen(dir string) {
 		}
 		switch {
 		case over && err == nil:
-			log.Info("the export is over")
+			log.Info("cleaned up an export that is no longer in use")
 			return
 		case spec.Kind == KindTest && errors.Is(err, errDamaged):
-			log.Error("the test failover cannot be opened again", "err", err, "hint", "redoubt failover cleanup deletes it")
+			log.Error("cannot reopen the test failover", "err", err, "hint", "run redoubt failover cleanup to delete the test failover")
 			return
 		case over:
-			log.Error("the export is over, and could not be deleted", "dir", dir, "err", err)
+			log.Error("cannot delete an export that is no longer in use", "dir", dir, "err", err)
 		case err == nil:
-			log.Info("the export is open again", "kind", string(spec.Kind), "point", spec.Point.String())
+			log.Info("export reopened", "kind", string(spec.Kind), "point", spec.Point.String())
 			return
 		}
 		if !over {
-			m.complaints.Warn(log, m.o.Now(), dir+err.Error(), "the export cannot be opened yet", "err", err, "hint", redoubt.Hint(err))
+			m.complaints.Warn(log, m.o.Now(), dir+err.Error(), "cannot reopen the export yet; retrying", "err", err, "hint", redoubt.Hint(err))
 		}
-		select {
-		case <-m.ctx.Done():
+		if uptime.Sleep(m.ctx, time.Second) != nil {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

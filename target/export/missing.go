@@ -34,15 +34,15 @@ func missing(dir string, here redoubt.NodeID, g catalog.Group) error {
 	if _, err := os.Stat(filepath.Join(own, specFile)); !errors.Is(err, fs.ErrNotExist) {
 		return nil // it is there, or reopen says why not
 	}
-	hint := "is its file system mounted? Restart redoubtd when it is. If it is lost, " + wayOn(g)
-	return &redoubt.Error{Op: "open production of", Object: string(g.ID), Hint: hint, Err: fmt.Errorf("this node has it, and %s is not there: %w", own, redoubt.ErrNotFound)}
+	hint := "check that the directory's file system is mounted, then restart redoubtd. If the directory is lost, " + wayOn(g)
+	return &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Hint: hint, Err: fmt.Errorf("this node should serve the production disks, but their directory %s is missing: %w", own, redoubt.ErrNotFound)}
 }
 
 // wayOn says how production that is lost with its node or its folder is opened again.
 func wayOn(g catalog.Group) string {
 	if g.State == catalog.StateFailoverCommitPending {
-		return fmt.Sprintf("go on with what is stored: redoubt failover commit %[1]s, then redoubt failover unplanned %[1]s. "+
-			"Or without what was written since the failover: redoubt failover change %[1]s", g.ID)
+		return fmt.Sprintf("continue from the stored writes: run redoubt failover commit %[1]s, then redoubt failover unplanned %[1]s. "+
+			"To continue without the writes made since the failover, run redoubt failover change %[1]s", g.ID)
 	}
-	return "go on with what is stored: redoubt failover unplanned " + string(g.ID)
+	return "continue from the stored writes: run redoubt failover unplanned " + string(g.ID)
 }

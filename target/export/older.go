@@ -15,7 +15,7 @@ import (
 
 // errOlder: somebody has writes of production that its own journal lacks. Only what is
 // durable there is shipped, so no crash leads to it.
-var errOlder = fmt.Errorf("its folder was put back from an older copy: %w", redoubt.ErrState)
+var errOlder = fmt.Errorf("the directory of the production disks was restored from an older copy: %w", redoubt.ErrState)
 
 // reopenedKey is where production's journal has the LSN at which it was opened again, until the
 // old primary has answered. It is needed only for an old primary that reports no fingerprints.
@@ -32,13 +32,13 @@ func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, las
 	case has.Epoch != in.Epoch:
 		return nil
 	case has.LSN > end:
-		why = fmt.Sprintf("ended at LSN %d, and %s has %s", end, who, has)
+		why = fmt.Sprintf("ended at LSN %d, but %s has writes up to %s", end, who, has)
 	case last.Contradicts(ship.JournalFingerprint(in.journal, last.LSN)):
-		why = fmt.Sprintf("has another write at LSN %d than %s", last.LSN, who)
+		why = fmt.Sprintf("has a different write at LSN %d than %s", last.LSN, who)
 	default:
 		return nil
 	}
-	return &redoubt.Error{Op: "go on with production of", Object: string(in.Group), Hint: hint, Err: fmt.Errorf("the journal in %s %s: %w", in.dir, why, errOlder)}
+	return &redoubt.Error{Op: "reopen the production disks of group", Object: string(in.Group), Hint: hint, Err: fmt.Errorf("the journal in %s %s: %w", in.dir, why, errOlder)}
 }
 
 // vet refuses production whose journal is open, before anything is served, if it would show
@@ -64,7 +64,7 @@ func (m *Manager) vet(ctx context.Context, in *Instance, again bool) error {
 		defer cancel()
 		p := &production{Instance: in, m: m, lineage: g.Lineage}
 		w, _ := p.askSource(ctx, g.SourceAddr) // production does not depend on an answer
-		if err := in.older(head, "the old primary", w.Committed, ship.Fingerprint{}, ""); err != nil {
+		if err := in.older(head, "the host", w.Committed, ship.Fingerprint{}, ""); err != nil {
 			return err
 		}
 	}
@@ -87,7 +87,7 @@ func (p *production) inherited(ctx context.Context, lsn redoubt.LSN) ship.Finger
 		if st.From < lsn && lsn <= st.To {
 			f, err := p.m.o.Store.History().LastFingerprint(ctx, &g, redoubt.Position{Epoch: st.Epoch, LSN: lsn})
 			if err != nil {
-				p.log.Warn("cannot read the last write that the old primary shares with production", "lsn", lsn, "err", err)
+				p.log.Warn("cannot read the last write that the host and the production disks have in common", "lsn", lsn, "err", err)
 			}
 			return f
 		}
@@ -117,8 +117,8 @@ func (p *production) vetFollower(ctx context.Context, addr string, reopened redo
 	if err != nil || w.Last.LSN != 0 { // the sender checks the fingerprint
 		return err
 	}
-	return p.older(reopened, "the old primary", w.Committed, w.Last, "production has gone on without these writes, and nothing is shipped to the old primary. "+
-		"Upgrade it; or stop redoubtd there, copy its disks if you need them, remove the group's folder there and start it; what differs is overwritten then")
+	return p.older(reopened, "the host", w.Committed, w.Last, "the production disks have continued without these writes, and nothing is replicated to the host. "+
+		"Upgrade redoubtd on the host. Or stop redoubtd on the host, copy its disks if you need them, remove the group's directory and start redoubtd; the blocks that differ are then overwritten")
 }
 
 // parted returns why the history or the old primary cannot follow production, if one of them has
@@ -129,8 +129,8 @@ func (p *production) parted() error {
 	p.mu.Unlock()
 	if toStore != nil {
 		if err := toStore.Status().LastError; errors.Is(err, ship.ErrDiverged) {
-			return &redoubt.Error{Op: "store the writes of production of", Object: string(p.Group), Err: fmt.Errorf("the stored history has other writes: %w", errOlder),
-				Hint: "no recovery points are made. Copy its disks if you need their latest writes, then stop redoubtd there, and at another master target run: redoubt failover unplanned " + string(p.Group)}
+			return &redoubt.Error{Op: "store the writes to the production disks of group", Object: string(p.Group), Err: fmt.Errorf("the secondary site has stored different writes at the same positions: %w", errOlder),
+				Hint: "no new recovery points are created. Copy the production disks if you need their latest writes, stop redoubtd on the node that serves them, and on another node run: redoubt failover unplanned " + string(p.Group)}
 		}
 	}
 	if s := p.reverseStatus(); s != nil && !s.Connected && errors.Is(s.LastError, errOlder) {

@@ -69,7 +69,7 @@ func (p *production) heed(g catalog.Group) {
 	switch {
 	case g.State == catalog.StateReverseReplicating:
 		if _, err := p.startReverse(g); err != nil {
-			p.log.Error("reverse replication could not go on after a pause", "err", err, "hint", redoubt.Hint(err))
+			p.log.Error("cannot resume reverse replication after a pause", "err", err, "hint", redoubt.Hint(err))
 		}
 	case g.State == catalog.StatePaused:
 		p.mu.Lock()

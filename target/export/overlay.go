@@ -70,9 +70,9 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_
 		return nil, err
 	}
 	if data.oldest.syncs < want.syncs {
-		err = damaged(data.Name(), "it is from sync %d instead of %d: it is truncated or an older copy", data.oldest.syncs, want.syncs)
+		err = damaged(data.Name(), "the data file is truncated or an older copy (its sync counter is %d instead of %d)", data.oldest.syncs, want.syncs)
 	} else if l != nil && l.journal.Head().LSN < data.newest.lsn {
-		err = damaged(data.Name(), "it has writes up to LSN %d, but the journal ends at %d: the journal is an older copy", data.newest.lsn, l.journal.Head().LSN)
+		err = damaged(data.Name(), "the data file has writes up to LSN %d, but the journal ends at %d, so the journal is an older copy", data.newest.lsn, l.journal.Head().LSN)
 	}
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
@@ -300,8 +300,8 @@ func (o *Overlay) latch(err error) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.err == nil {
-		o.err = &redoubt.Error{Op: "write overlay", Object: o.data.Name(), Err: fmt.Errorf("%w: %w", redoubt.ErrFailed, err),
-			Hint: "free space or mend the file system, then restart redoubtd: the journal replays what is missing"}
+		o.err = &redoubt.Error{Op: "write the export's data file", Object: o.data.Name(), Err: fmt.Errorf("%w: %w", redoubt.ErrFailed, err),
+			Hint: "free up space or repair the file system, then restart redoubtd; the missing writes are replayed from the journal"}
 	}
 	return o.err
 }

@@ -84,7 +84,7 @@ func (m *Manager) perform(ctx context.Context, g catalog.Group, j catalog.Job) (
 	case catalog.StepClose:
 		return done{note: "the disks of node " + string(m.o.ID) + " are closed"}, m.dropProduction(g.ID)
 	}
-	return done{}, &redoubt.Error{Op: "carry out " + j.Kind.String(), Object: string(g.ID), Err: fmt.Errorf("step %s: %w", j.Step, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
+	return done{}, &redoubt.Error{Op: "run the " + j.Kind.String() + " job of group", Object: string(g.ID), Err: fmt.Errorf("this node does not know the job step %s: %w", j.Step, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
 }
 
 // exported opens the promoted point's disks, unless they are open or about to
@@ -92,13 +92,13 @@ func (m *Manager) perform(ctx context.Context, g catalog.Group, j catalog.Job) (
 func (m *Manager) exported(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
 	out := done{note: "exported by node " + string(m.o.ID)}
 	if g.Writer != catalog.TargetWriter(m.o.ID) {
-		return done{}, &redoubt.Error{Op: "export", Object: string(g.ID), Err: fmt.Errorf("%s writes the group: %w", g.Writer, redoubt.ErrState)}
+		return done{}, &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Err: fmt.Errorf("the group's writer is %s, not this node: %w", g.Writer, redoubt.ErrState)}
 	}
 	if p, err := m.production(g.ID); err == nil && p.Epoch == g.Epoch {
 		return m.withPause(out, j), nil
 	}
 	if _, err := os.Stat(filepath.Join(m.dir(Spec{Group: g.ID, ID: epochID(g.Epoch)}), specFile)); err == nil {
-		return done{}, &redoubt.Error{Op: "export", Object: string(g.ID), Err: fmt.Errorf("it is being opened: %w", redoubt.ErrUnavailable)}
+		return done{}, &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Err: fmt.Errorf("the production disks are still being opened: %w", redoubt.ErrUnavailable)}
 	}
 	_, when, err := m.o.Store.History().Resolve(ctx, g.ID, timeline.PointSpec{Position: g.Promoted, Before: g.Before})
 	if err != nil {

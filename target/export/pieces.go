@@ -58,7 +58,7 @@ func (p *pieces) openNext(name string, create bool) error {
 	case fi.Size() < p.length(i) && create:
 		err = f.Truncate(p.length(i))
 	case fi.Size() < p.length(i):
-		err = damaged(name, "it has %d bytes instead of %d", fi.Size(), p.length(i))
+		err = damaged(name, "the file has %d bytes instead of %d", fi.Size(), p.length(i))
 	}
 	if err != nil {
 		return err

@@ -34,7 +34,12 @@ func (m *Manager) setPin(ctx context.Context, c catalog.SetPin) error {
 func (m *Manager) unpin(s *Spec) error {
 	ctx, cancel := context.WithTimeout(m.ctx, unpinTimeout)
 	defer cancel()
-	_, err := m.o.Node.Propose(ctx, catalog.RemovePin{Group: s.Group, Name: s.ID})
+	return m.removePin(ctx, s.Group, s.ID)
+}
+
+// removePin removes a pin if it exists.
+func (m *Manager) removePin(ctx context.Context, id redoubt.GroupID, name string) error {
+	_, err := m.o.Node.Propose(ctx, catalog.RemovePin{Group: id, Name: name})
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return nil
 	}

@@ -63,11 +63,11 @@ func (m *Manager) waitSource(ctx context.Context, j catalog.Job, limit time.Dura
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			hint := "is the source up, and does it reach the secondary? redoubt status there"
+			hint := "check that the host is running and can reach the secondary site: run redoubt status on the host"
 			if now.Total > now.Done {
-				hint = fmt.Sprintf("the link does not keep up with the writes: the secondary has %d of %d", now.Done, now.Total)
+				hint = fmt.Sprintf("the network link does not keep up with the writes: the secondary site has stored %d of %d", now.Done, now.Total)
 			}
-			return done{}, &redoubt.Error{Op: "wait for the source of", Object: string(j.Group), Err: fmt.Errorf("step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: hint}
+			return done{}, &redoubt.Error{Op: "wait for the host of group", Object: string(j.Group), Err: fmt.Errorf("the failover step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: hint}
 		}
 	}
 }
@@ -84,14 +84,14 @@ func (m *Manager) drained(ctx context.Context, j catalog.Job) (done, error) {
 		case g.Committed == want:
 			return done{note: "everything up to " + want.String() + " is stored"}, nil
 		case g.Epoch != j.Epoch || g.Committed.LSN > want.LSN:
-			return done{}, &redoubt.Error{Op: "drain", Object: string(j.Group), Err: fmt.Errorf("%s is stored, the source said that it stopped at %s: %w", g.Committed, want, redoubt.ErrState),
-				Hint: "a client wrote after the stop; the source goes on"}
+			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("writes are stored up to %s, but the host reported that it stopped at %s: %w", g.Committed, want, redoubt.ErrState),
+				Hint: "a client wrote after writes were stopped; the group stays on the host"}
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return done{}, &redoubt.Error{Op: "drain", Object: string(j.Group), Err: fmt.Errorf("%s of %s was stored in %s: %w", g.Committed, want, time.Duration(j.Limit), redoubt.ErrUnavailable),
-				Hint: "the link is too slow or broken; --stop-limit allows more time"}
+			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("writes were stored only up to %s instead of %s within %s: %w", g.Committed, want, time.Duration(j.Limit), redoubt.ErrUnavailable),
+				Hint: "the network link is too slow or down; use --stop-limit to allow more time"}
 		}
 	}
 }
@@ -116,8 +116,8 @@ func (m *Manager) compare(ctx context.Context, j catalog.Job) (done, error) {
 		return done{}, err
 	}
 	if !bytes.Equal(sum, j.Sum) {
-		return done{}, &redoubt.Error{Op: "compare", Object: string(j.Group), Err: fmt.Errorf("%d bytes in %d extents differ between the source and point %s: %w", n, len(xs), p, redoubt.ErrCorrupt),
-			Hint: "the source goes on; compare the whole disks before the next attempt"}
+		return done{}, &redoubt.Error{Op: "compare the last writes of group", Object: string(j.Group), Err: fmt.Errorf("the most recently written data (%d bytes in %d extents) differs between the host and recovery point %s: %w", n, len(xs), p, redoubt.ErrCorrupt),
+			Hint: "the group stays on the host; compare the whole disks with redoubt verify before you try again"}
 	}
 	return done{note: fmt.Sprintf("%d bytes in %d extents are equal on both sides", n, len(xs))}, nil
 }

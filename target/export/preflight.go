@@ -32,21 +32,21 @@ func (m *Manager) CheckState(ctx context.Context, id redoubt.GroupID, kind catal
 			return nil // Failback waits for that, and for its job
 		}
 		if g.State != catalog.StateReverseReplicating {
-			err = refused("failback", g)
+			err = refused("fail back group", g)
 		} else {
 			m.idle(ctx, id) // the job of reverse replication may have begun since the wait above
 		}
 	}
 	if j, ok := c.RunningJob(id); ok && (err == nil || g.State == catalog.StateFailingOver) {
-		return &redoubt.Error{Op: "change group", Object: string(id), Err: fmt.Errorf("job %d (%s, step %s) is under way: %w", j.ID, j.Kind, j.Step, redoubt.ErrState),
-			Hint: fmt.Sprintf("wait for it, or end it: redoubt job cancel %s %d", id, j.ID)}
+		return &redoubt.Error{Op: "change group", Object: string(id), Err: fmt.Errorf("job %d (%s, step %s) is still running: %w", j.ID, j.Kind, j.Step, redoubt.ErrState),
+			Hint: fmt.Sprintf("wait for the job to finish, or cancel it with redoubt job cancel %s %d", id, j.ID)}
 	}
 	return err
 }
 
 func plannedAllowed(g catalog.Group) error {
 	if g.State == catalog.StateReverseReplicating {
-		return &redoubt.Error{Op: "planned failover", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), Hint: "to move it back: redoubt failback " + string(g.ID)}
+		return &redoubt.Error{Op: "start a planned failover of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), Hint: "to move the group back to its host, run redoubt failback " + string(g.ID)}
 	}
 	return g.Permits(catalog.OpPlannedFailover)
 }
@@ -55,14 +55,14 @@ func plannedAllowed(g catalog.Group) error {
 func (m *Manager) unplannedKind(ctx context.Context, g catalog.Group) (catalog.PromoteKind, error) {
 	if g.Moved() {
 		if !m.gone(ctx, g) {
-			return 0, &redoubt.Error{Op: "unplanned failover", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
-				Hint: "production is at the secondary already, at " + g.Writer + "; redoubt failback moves it to the primary"}
+			return 0, &redoubt.Error{Op: "start an unplanned failover of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
+				Hint: "the group already runs at the secondary site, on " + g.Writer + "; run redoubt failback to move it back to its host"}
 		}
 		return catalog.PromoteElsewhere, nil
 	}
 	if g.State == catalog.StateFailoverCommitPending && m.gone(ctx, g) {
-		return 0, &redoubt.Error{Op: "failover unplanned of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
-			Hint: "if production at " + g.Writer + " is lost, " + wayOn(g) + "; " + g.Instead()}
+		return 0, &redoubt.Error{Op: "start an unplanned failover of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
+			Hint: "if the production disks on " + g.Writer + " are lost, " + wayOn(g) + "; " + g.Instead()}
 	}
 	return catalog.PromoteUnplanned, g.Permits(catalog.OpUnplannedFailover)
 }
@@ -75,8 +75,8 @@ func (m *Manager) reversesByItself(g catalog.Group) bool {
 // CheckCopies refuses a planned failover of a group whose last comparison found differences.
 func (m *Manager) CheckCopies(g catalog.Group) error {
 	if verified, _ := m.o.Store.Verified(&g); verified.Last != nil && verified.Last.Differing > 0 && g.State == catalog.StateProtected {
-		return &redoubt.Error{Op: "planned failover", Object: string(g.ID), Err: fmt.Errorf("%d blocks of 4 KiB differ between the sites: %w", verified.Last.Differing, redoubt.ErrState),
-			Hint: fmt.Sprintf("first make them equal: redoubt repair %[1]s keeps the secondary's content, redoubt resync %[1]s keeps the source's. An unplanned failover does not wait", g.ID)}
+		return &redoubt.Error{Op: "start a planned failover of group", Object: string(g.ID), Err: fmt.Errorf("%d blocks of 4 KiB differ between the sites: %w", verified.Last.Differing, redoubt.ErrState),
+			Hint: fmt.Sprintf("first make both copies equal: redoubt repair %[1]s keeps the secondary site's content, redoubt resync %[1]s keeps the host's. An unplanned failover does not require this", g.ID)}
 	}
 	return nil
 }

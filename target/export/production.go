@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -84,8 +85,8 @@ func (p *production) ship() {
 		if errors.As(err, &fenced) {
 			p.disks.SetReadOnly(redoubt.ErrFenced)
 		}
-		p.log.Error("shipping into the history stopped", "err", err, "hint", redoubt.Hint(err))
-		p.wait(senderRetry)
+		p.log.Error("replication from the production disks to the secondary site's storage stopped; retrying", "err", err, "hint", redoubt.Hint(err))
+		_ = uptime.Sleep(p.ctx, senderRetry)
 	}
 }
 
@@ -111,15 +112,6 @@ func (p *production) hello(reverse bool) ship.Hello {
 	return ship.Hello{
 		Group: p.Group, UUID: p.UUID, Source: string(p.m.o.ID), Epoch: p.Epoch, Lineage: p.lineage,
 		Head: head.LSN, HeadTime: p.journal.HeadTime(), Tail: p.journal.Tail(), Disks: p.Disks, Reverse: reverse,
-	}
-}
-
-func (p *production) wait(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-p.ctx.Done():
 	}
 }
 

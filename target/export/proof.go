@@ -23,6 +23,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -35,7 +37,7 @@ const (
 
 // ErrProductionDiffers is the cause of Proof.Err when production does not hold what its stored
 // history has at the same position.
-var ErrProductionDiffers = fmt.Errorf("production's files are damaged: %w", redoubt.ErrCorrupt)
+var ErrProductionDiffers = fmt.Errorf("the files of the production disks are damaged: %w", redoubt.ErrCorrupt)
 
 // Proof says how far it is proven that the old primary equals production and the stored history.
 type Proof struct {
@@ -48,7 +50,7 @@ type Proof struct {
 
 // prover is the state of the proof of one reverse replication.
 type prover struct {
-	wake chan struct{} // holds one when a proof is wanted
+	wake bell.Bell // rung when a proof is wanted
 
 	mu       sync.Mutex
 	proof    Proof
@@ -76,10 +78,7 @@ func (pr *prover) lapse() {
 	pr.lapses++
 	pr.proof.Proven, pr.proof.Err = time.Time{}, nil
 	pr.mu.Unlock()
-	select {
-	case pr.wake <- struct{}{}:
-	default:
-	}
+	pr.wake.Ring()
 }
 
 // require sets whether the next failback needs a new proof or goes without.
@@ -114,7 +113,8 @@ func (r *reverse) heedDoubts() {
 
 // keepProven makes a proof whenever there is none, until the stream ends.
 func (r *reverse) keepProven() {
-	for retry := time.Duration(0); r.ctx.Err() == nil; {
+	retry := backoff.Delay{Min: 5 * poll, Max: maxProofRetry}
+	for r.ctx.Err() == nil {
 		r.heedDoubts()
 		wait := askEvery
 		switch s := r.p.reverseStatus(); {
@@ -122,19 +122,13 @@ func (r *reverse) keepProven() {
 			wait = 5 * poll
 		case s.Proof.Proven.IsZero():
 			if err := r.prove(); err != nil {
-				retry = min(maxProofRetry, max(5*poll, 2*retry))
-				wait = retry
+				wait = retry.Next()
 			} else {
-				retry, wait = 0, 0
+				retry.Reset()
+				wait = 0
 			}
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-r.prover.wake:
-		case <-r.ctx.Done():
-		}
-		timer.Stop()
+		r.prover.wake.Wait(r.ctx, time.After(wait))
 	}
 }
 
@@ -150,7 +144,7 @@ func (r *reverse) prove() error {
 		equal, err = r.compareWithOldPrimary()
 	}
 	if err != nil && r.ctx.Err() == nil && !failedBefore {
-		r.p.log.Warn("the old primary is not yet proven equal to production", "err", err, "hint", redoubt.Hint(err))
+		r.p.log.Warn("cannot prove yet that the host's disks equal the production disks", "err", err, "hint", redoubt.Hint(err))
 	}
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
@@ -183,11 +177,11 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	}
 	branch, err := c.Save(differing)
 	if errors.Is(err, redoubt.ErrVersion) {
-		r.p.log.Warn("the old primary runs an older redoubtd, which cannot save the blocks that are overwritten")
+		r.p.log.Warn("the host runs an older redoubtd, which cannot save the blocks that reverse replication overwrites")
 	} else if err != nil {
 		return false, err
 	}
-	r.p.log.Warn("the old primary differs from production and is repaired", "position", found.At.String(), "blocks", found.Differing, "branch", branch)
+	r.p.log.Warn("the host's disks differ from the production disks; sending the blocks that differ", "position", found.At.String(), "blocks", found.Differing, "branch", branch)
 	r.prover.change(func(pr *Proof) { pr.Branch = branch })
 	if err := r.ship(differing); err != nil {
 		return false, err
@@ -196,7 +190,7 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	var base redoubt.Position
 	if _, err := fmt.Sscanf(branch, "%d-after-%d", &base.Epoch, &base.LSN); err == nil {
 		if err := r.p.m.pinBranch(r.ctx, r.p.Group, branchPin(branch), base); err != nil {
-			r.p.log.Warn("the point under the old primary's branch could not be pinned", "point", base.String(), "err", err)
+			r.p.log.Warn("cannot pin the recovery point at which the host's branch starts", "point", base.String(), "err", err)
 		}
 	}
 	return false, nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -72,8 +73,8 @@ func (m *Manager) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, erro
 	}
 	if begins {
 		if g.SourceAddr == "" {
-			return Resync{}, &redoubt.Error{Op: "reverse replicate", Object: string(id), Err: redoubt.ErrInvalid,
-				Hint: "the source has not said where it listens: set listen and advertise in its redoubtd.yaml and restart it"}
+			return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(id), Err: redoubt.ErrInvalid,
+				Hint: "the host has not reported an address to connect to; set listen and advertise in its redoubtd.yaml and restart redoubtd on the host"}
 		}
 		release := m.hold(id)
 		var job catalog.JobRef
@@ -145,7 +146,7 @@ func (m *Manager) reverseReady() {
 				return // asked again at the next tick
 			}
 			if _, err := m.Reverse(By(ctx, "the planned failover"), id); err != nil && ctx.Err() == nil {
-				m.o.Logger.Warn("reverse replication did not begin by itself", "group", string(id), "err", err, "hint", redoubt.Hint(err))
+				m.o.Logger.Warn("cannot start reverse replication automatically", "group", string(id), "err", err, "hint", redoubt.Hint(err))
 			}
 		})
 	}
@@ -164,7 +165,7 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 		return nil, err
 	}
 	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: "source/" + g.Source}
-	r.prover.wake = make(chan struct{}, 1)
+	r.prover.wake = bell.New()
 	if r.resync, err = p.loadResync(); err != nil {
 		return nil, err
 	}
@@ -209,7 +210,7 @@ func (r *reverse) run(ctx context.Context) {
 		r.err = err
 		r.mu.Unlock()
 		p.log.Error("reverse replication stopped", "err", err, "hint", redoubt.Hint(err))
-		p.wait(senderRetry)
+		_ = uptime.Sleep(p.ctx, senderRetry)
 	}
 }
 
@@ -262,7 +263,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
 	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) { // never stored, or not retained
-		p.log.Warn("the history does not tell what differs at the old primary", "err", err)
+		p.log.Warn("the stored history does not show which blocks differ on the host; comparing the disks instead", "err", err)
 		return byHashes(parted)
 	}
 	if err != nil {
@@ -289,7 +290,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	r.resync = &resync
 	r.mu.Unlock()
 	r.once.Do(func() { close(r.begun) })
-	p.log.Info("reverse replication begins", "bytes", resync.Bytes, "fork", resync.Fork.String(), "orphans", resync.Orphans)
+	p.log.Info("reverse replication started", "bytes", resync.Bytes, "fork", resync.Fork.String(), "orphans", resync.Orphans)
 	return resync.Start, nil
 }
 
@@ -304,7 +305,7 @@ func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.
 		err = r.p.m.pinBranch(ctx, r.p.Group, name, at)
 	}
 	if err != nil {
-		r.p.log.Warn("the point under the old primary's branch could not be pinned", "point", at.String(), "err", err)
+		r.p.log.Warn("cannot pin the recovery point at which the host's branch starts", "point", at.String(), "err", err)
 	}
 }
 
@@ -385,8 +386,8 @@ func (r *reverse) await(ctx context.Context) (Resync, error) {
 			r.mu.Lock()
 			err := r.err
 			r.mu.Unlock()
-			return Resync{}, &redoubt.Error{Op: "reach the old primary at", Object: r.address(), Err: errors.Join(redoubt.ErrUnavailable, err),
-				Hint: "reverse replication begins by itself when the old primary answers; `redoubt status` shows it. If redoubtd runs there, open its port in the firewall"}
+			return Resync{}, &redoubt.Error{Op: "reach the host at", Object: r.address(), Err: errors.Join(redoubt.ErrUnavailable, err),
+				Hint: "reverse replication starts automatically when the host responds, as `redoubt status` shows. If redoubtd is running on the host, open its port in the firewall"}
 		case <-time.After(100 * time.Millisecond):
 			r.mu.Lock()
 			err, s := r.err, r.sender

@@ -38,10 +38,10 @@ func (s stamp) encode() []byte {
 func parseStamp(b []byte) (stamp, error) {
 	le := binary.LittleEndian
 	if len(b) != stampSize || string(b[:8]) != stampMagic || redoubt.Checksum(b[:28]) != le.Uint32(b[28:]) {
-		return stamp{}, fmt.Errorf("the stamp at its end is not valid: %w", redoubt.ErrCorrupt)
+		return stamp{}, fmt.Errorf("the trailer at the end of the data file is not valid: %w", redoubt.ErrCorrupt)
 	}
 	if v := le.Uint32(b[8:]); v != stampVersion {
-		return stamp{}, fmt.Errorf("stamp of version %d: %w", v, redoubt.ErrVersion)
+		return stamp{}, fmt.Errorf("the data file's trailer has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	return stamp{syncs: le.Uint64(b[12:]), lsn: redoubt.LSN(le.Uint64(b[20:]))}, nil
 }

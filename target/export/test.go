@@ -113,7 +113,7 @@ func (m *Manager) Cleanup(id redoubt.GroupID, test string) (ids []string, freed 
 		}
 	}
 	if len(ended)+len(ids) == 0 && test != "" {
-		return nil, 0, &redoubt.Error{Op: "clean up test failover", Object: test, Err: redoubt.ErrNotFound, Hint: "`redoubt export list` names what is open"}
+		return nil, 0, &redoubt.Error{Op: "clean up test failover", Object: test, Err: redoubt.ErrNotFound, Hint: "run `redoubt export list` to see the open test failovers"}
 	}
 	for _, in := range ended {
 		m.removeMachine(in)

@@ -68,7 +68,7 @@ func (m *Manager) FindUnstored(ctx context.Context, group redoubt.GroupID, id st
 	}
 	u, err := unstoredTable.Get(m.o.Node.Catalog(), id)
 	if err == nil && (u == nil || u.Group != group) {
-		err = &redoubt.Error{Op: "find branch", Object: string(group) + "/" + id, Err: redoubt.ErrNotFound, Hint: "`redoubt branch list` names the branches"}
+		err = &redoubt.Error{Op: "find branch", Object: string(group) + "/" + id, Err: redoubt.ErrNotFound, Hint: "run `redoubt branch list` to see the branches"}
 	}
 	return u, err
 }
@@ -86,7 +86,7 @@ func (m *Manager) retire(dir string, s Spec) error {
 	if err := os.Rename(dir, kept); err != nil {
 		return err
 	}
-	m.o.Logger.Warn("a former production has writes that were never stored; they are kept", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
+	m.o.Logger.Warn("production disks that are no longer in use have unreplicated writes; they are kept as a branch", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
 	return vfs.OS.SyncDir(filepath.Dir(dir))
 }
 
@@ -188,7 +188,7 @@ func (m *Manager) publish(ctx context.Context, dir string) error {
 	} else if err := m.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {
 		return err
 	} else if err != nil {
-		m.o.Logger.Warn("the point that unstored writes follow cannot be pinned", "group", string(u.Group), "branch", u.ID, "err", err)
+		m.o.Logger.Warn("cannot pin the recovery point at which a branch of unreplicated writes starts", "group", string(u.Group), "branch", u.ID, "err", err)
 	}
 	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, u) })
 }
@@ -201,7 +201,7 @@ func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
 	}
 	if problem != "" {
 		return Tail{}, &redoubt.Error{Op: "open branch", Object: string(u.Group) + "/" + u.ID, Err: fmt.Errorf("%s: %w", problem, redoubt.ErrState),
-			Hint: fmt.Sprintf("its files are in %s on node %s; each disk-N.data has the written blocks at their offsets on the disk", u.Dir, u.Node)}
+			Hint: fmt.Sprintf("the branch's files are in %s on node %s; each disk-N.data has the written blocks at their offsets on the disk", u.Dir, u.Node)}
 	}
 	return Tail{ID: u.ID, After: u.After, Head: u.Head, Base: u.Base, Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
 		dir := m.unstoredDir(u)
@@ -248,6 +248,6 @@ func (m *Manager) DropUnstored(ctx context.Context, u *Unstored) error {
 	if err := vfs.OS.SyncDir(filepath.Dir(dir)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	m.o.Logger.Warn("unstored writes were deleted on an operator's order", "group", string(u.Group), "branch", u.ID, "writes", u.Writes)
+	m.o.Logger.Warn("deleted a branch of unreplicated writes at an operator's request", "group", string(u.Group), "branch", u.ID, "writes", u.Writes)
 	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, nil) })
 }

@@ -40,7 +40,7 @@ func (p *production) keepVerified() {
 		if every := p.verifyEvery(); every > 0 && time.Since(began) >= min(every, limit) {
 			began, limit = time.Now(), every
 			if err := p.verifyOwnChunks(every / 2); err != nil && p.ctx.Err() == nil {
-				p.log.Warn("verification of production failed", "err", err, "hint", redoubt.Hint(err))
+				p.log.Warn("verification of the production disks failed", "err", err, "hint", redoubt.Hint(err))
 				limit = firstVerification
 			}
 		}
@@ -101,10 +101,10 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 	switch {
 	case err != nil:
 	case part.Blocks != all:
-		err = &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy lacks a disk or has a smaller one: %w", redoubt.ErrState)}
+		err = &redoubt.Error{Op: "compare the disks of group", Object: string(p.Group), Err: fmt.Errorf("the copy that the production disks are compared with lacks a disk, or has a smaller one: %w", redoubt.ErrState)}
 	case part.Behind && part.Differing == 0:
-		err = &redoubt.Error{Op: "compare group", Object: string(p.Group), Err: fmt.Errorf("the other copy does not keep up with the writes: %w", redoubt.ErrUnavailable),
-			Hint: "it is tried again; fewer writes or a faster link help"}
+		err = &redoubt.Error{Op: "compare the disks of group", Object: string(p.Group), Err: fmt.Errorf("the copy that the production disks are compared with does not keep up with the writes: %w", redoubt.ErrUnavailable),
+			Hint: "the comparison is retried automatically; fewer writes or a faster network link help it finish"}
 	}
 	return part, err
 }
@@ -121,10 +121,10 @@ func (p *production) compareWithHistory(ctx context.Context, o compare.Options) 
 	defer c.Close()
 	found, err := p.verify(ctx, c, o)
 	if err == nil && found.Differing > 0 {
-		err = &redoubt.Error{Op: "compare production with the recovery point", Object: found.At.String(),
+		err = &redoubt.Error{Op: "compare the production disks with recovery point", Object: found.At.String(),
 			Err: fmt.Errorf("%d blocks of 4 KiB differ: %w", found.Differing, ErrProductionDiffers),
-			Hint: "check the storage of " + p.dir + ". The recovery points have what clients wrote. To return to it: redoubt reverse " + string(p.Group) +
-				", redoubt failback " + string(p.Group) + " --unproven, and then redoubt repair " + string(p.Group) + " if the old primary differs"}
+			Hint: "check the storage of " + p.dir + ". The recovery points still have what the clients wrote. To return to that data, run redoubt reverse " + string(p.Group) +
+				", redoubt failback " + string(p.Group) + " --unproven, and then redoubt repair " + string(p.Group) + " if the host's disks differ"}
 	}
 	if errors.Is(err, ErrProductionDiffers) {
 		p.damaged.Store(&err)

@@ -114,7 +114,7 @@ func (c *Collector) round(seen map[redoubt.GroupID]look, first bool) {
 		err = c.reportErased(c.ctx)
 	}
 	if err != nil && c.ctx.Err() == nil {
-		c.o.Logger.Warn("dead shards are not collected; tried again", "err", err, "hint", redoubt.Hint(err))
+		c.o.Logger.Warn("cannot delete shards that are no longer needed; will retry", "err", err, "hint", redoubt.Hint(err))
 		clear(seen)
 	}
 }

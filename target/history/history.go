@@ -49,9 +49,17 @@ func New(o Options) *History {
 func (h *History) Group(id redoubt.GroupID) (catalog.Group, error) {
 	g, ok := h.o.Catalog.Group(id)
 	if !ok {
-		return catalog.Group{}, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "redoubt group list shows the groups"}
+		return catalog.Group{}, &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run redoubt group list to see the groups"}
 	}
 	return g, nil
+}
+
+// CurrentGroup is Group with all changes that were committed before the call.
+func (h *History) CurrentGroup(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
+	if err := h.o.Cluster.Barrier(ctx); err != nil {
+		return catalog.Group{}, err
+	}
+	return h.Group(id)
 }
 
 // Clock is the time that retention reckons with: that of the newest

@@ -41,10 +41,7 @@ type run struct {
 // List returns the group's recovery points. It answers for everything that was
 // committed before the call.
 func (h *History) List(ctx context.Context, id redoubt.GroupID) (*Listing, error) {
-	if err := h.o.Cluster.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	g, err := h.Group(id)
+	g, err := h.CurrentGroup(ctx, id)
 	if err != nil {
 		return nil, err
 	}

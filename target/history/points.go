@@ -60,7 +60,7 @@ func (l *Listing) at(ctx context.Context, i int) (Point, error) {
 	}
 	sg, ok := l.segment(b, i)
 	if !ok {
-		return Point{}, &redoubt.Error{Op: "list points of group", Object: string(l.g.ID), Err: redoubt.ErrUnavailable, Hint: "its history changed meanwhile: try again"}
+		return Point{}, &redoubt.Error{Op: "list the recovery points of group", Object: string(l.g.ID), Err: redoubt.ErrUnavailable, Hint: "the group's history changed while it was being listed; try again"}
 	}
 	p := l.point(&sg, redoubt.Position{Epoch: b.epoch, LSN: min(sg.Last, b.to)}, sg.LastTime)
 	p.First, p.Since = max(sg.First, b.from), sg.FirstTime
@@ -116,10 +116,7 @@ func (l *Listing) name(p *Point) {
 // Bookmarks lists the bookmarks on the history that leads to the current state
 // whose points are there, newest first, at most limit of them.
 func (h *History) Bookmarks(ctx context.Context, id redoubt.GroupID, limit int) ([]catalog.Bookmark, error) {
-	if err := h.o.Cluster.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	if _, err := h.Group(id); err != nil {
+	if _, err := h.CurrentGroup(ctx, id); err != nil {
 		return nil, err
 	}
 	past, _ := h.o.Catalog.Timeline(id)

@@ -13,21 +13,18 @@ import (
 // Changed returns what was written in the stretch: per disk, sorted and merged.
 func (h *History) Changed(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch) (map[redoubt.DiskID][]redoubt.Extent, error) {
 	e, from, to := st.Epoch, st.From, st.To
-	if err := h.o.Cluster.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	g, err := h.Group(id)
+	g, err := h.CurrentGroup(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	f, ok := g.Lineage.Find(e)
 	head, _ := h.o.Catalog.Head(id, e)
 	if !ok || from < f.At || to > head || from > to {
-		return nil, &redoubt.Error{Op: "list changes of group", Object: string(id),
-			Err: fmt.Errorf("(%d, %d] of epoch %d, which has (%d, %d]: %w", from, to, e, f.At, head, redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id),
+			Err: fmt.Errorf("the writes after LSN %d up to %d are not all in epoch %d, which has those after LSN %d up to %d: %w", from, to, e, f.At, head, redoubt.ErrInvalid)}
 	}
 	if r := h.o.Catalog.Retention(id); !r.Has(g.Written(redoubt.Position{Epoch: e, LSN: to})) {
-		return nil, &redoubt.Error{Op: "list changes of group", Object: string(id), Err: fmt.Errorf("point %d:%d: %w", e, to, redoubt.ErrNotFound), Hint: "it is not retained"}
+		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id), Err: fmt.Errorf("recovery point %d:%d: %w", e, to, redoubt.ErrNotFound), Hint: "the retention policy has not kept this recovery point"}
 	}
 	if from == to {
 		return map[redoubt.DiskID][]redoubt.Extent{}, nil
@@ -35,7 +32,7 @@ func (h *History) Changed(ctx context.Context, id redoubt.GroupID, st redoubt.St
 	first, ok1 := h.o.Catalog.FindSegment(id, e, from+1)
 	last, ok2 := h.o.Catalog.FindSegment(id, e, to)
 	if !ok1 || !ok2 {
-		return nil, &redoubt.Error{Op: "list changes of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "it is not retained"}
+		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the retention policy has not kept this recovery point"}
 	}
 	return h.o.Index.Extents(ctx, index.Range{Series: shards.SeriesOf(&g, e), First: first.Ordinal, Last: last.Ordinal, From: from, To: to,
 		WholeFirst: first.First == from+1, WholeLast: last.Last == to})
@@ -93,5 +90,5 @@ func (h *History) writesOf(ctx context.Context, sr index.Series, ordinal uint64,
 }
 
 func notKept(id redoubt.GroupID, e redoubt.Epoch, lsn redoubt.LSN) error {
-	return &redoubt.Error{Op: "list writes of group", Object: string(id), Err: fmt.Errorf("write %d:%d: %w", e, lsn, redoubt.ErrNotFound), Hint: "retention has pruned it"}
+	return &redoubt.Error{Op: "list the writes of group", Object: string(id), Err: fmt.Errorf("the write at position %d:%d: %w", e, lsn, redoubt.ErrNotFound), Hint: "the retention policy has pruned this write"}
 }

@@ -23,7 +23,6 @@ const (
 	blockHeader = 12
 	blockTarget = 4096 // a block is full when its entries reach this
 	maxBlock    = 2 * blockTarget
-	maxVarints  = 10*8 + 8 // bytes of the longest entry
 
 	kindLeaf  = 0
 	kindInner = 1
@@ -160,17 +159,17 @@ func blockSum(b []byte, file uint64, place int64) uint32 {
 func decodeBlock(b []byte, file uint64, place int64) (*block, error) {
 	le := binary.LittleEndian
 	if len(b) < blockHeader || uint64(le.Uint32(b[4:])) != uint64(len(b)) {
-		return nil, corrupt("block length")
+		return nil, corrupt("an index block has an invalid length")
 	}
 	if le.Uint32(b) != blockSum(b[4:], file, place) {
-		return nil, corrupt("block checksum")
+		return nil, corrupt("an index block does not match its checksum")
 	}
 	count := int(le.Uint16(b[8:]))
 	r := reader{b: b[blockHeader:]}
 	out := &block{}
 	if b[10] == kindInner {
 		if count > len(r.b)/4 {
-			return nil, corrupt("block count")
+			return nil, corrupt("an index block has an invalid number of entries")
 		}
 		out.inner = make([]child, 0, count)
 		for range count {
@@ -178,7 +177,7 @@ func decodeBlock(b []byte, file uint64, place int64) (*block, error) {
 		}
 	} else {
 		if count > len(r.b)/3 {
-			return nil, corrupt("block count")
+			return nil, corrupt("an index block has an invalid number of entries")
 		}
 		out.leaf = make([]flat, 0, count)
 		var p flat
@@ -191,7 +190,7 @@ func decodeBlock(b []byte, file uint64, place int64) (*block, error) {
 		}
 	}
 	if r.bad || len(r.b) != 0 {
-		return nil, corrupt("block entries")
+		return nil, corrupt("an index block has invalid entries")
 	}
 	return out, nil
 }

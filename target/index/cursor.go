@@ -79,7 +79,7 @@ func (c *runCursor) seek(ctx context.Context, d redoubt.DiskID, off uint64) erro
 			return err
 		}
 		if len(c.path) > 16 {
-			return corrupt("tree too deep")
+			return corrupt("the index tree has too many levels")
 		}
 	}
 	c.leaf = b.leaf
@@ -127,7 +127,7 @@ func (c *runCursor) nextLeaf(ctx context.Context) error {
 			return nil
 		}
 		if level+1 == len(c.path) {
-			return corrupt("tree of uneven depth")
+			return corrupt("the index tree has leaves at different depths")
 		}
 		c.path[level+1] = step{b.inner, 0}
 	}

@@ -35,7 +35,7 @@ func Verify(fs vfs.FS, dir string) (Report, error) {
 			n, err := verifyRun(x, r)
 			rep.Entries += n
 			if errors.Is(err, redoubt.ErrCorrupt) {
-				rep.Damage = append(rep.Damage, fmt.Sprintf("%s: run at %d: %v", name, r.off, err))
+				rep.Damage = append(rep.Damage, fmt.Sprintf("%s: index section at offset %d: %v", name, r.off, err))
 			} else if err != nil {
 				return err
 			}
@@ -62,13 +62,13 @@ func verifyRun(x *Index, r *run) (uint64, error) {
 			break
 		}
 		if n > 0 && !before(&prev, &f) {
-			return n, corrupt("entries out of order")
+			return n, corrupt("index entries are out of order")
 		}
 		prev = f
 		n++
 	}
 	if n != r.entries {
-		return n, corrupt(fmt.Sprintf("%d entries instead of %d", n, r.entries))
+		return n, corrupt(fmt.Sprintf("an index section has %d entries instead of %d", n, r.entries))
 	}
 	return n, nil
 }

@@ -12,11 +12,11 @@ import (
 
 func frameLen(b []byte) (int, error) {
 	if len(b) < blockHeader {
-		return 0, corrupt("short block")
+		return 0, corrupt("an index block is truncated")
 	}
 	n := int(binary.LittleEndian.Uint32(b[4:]))
 	if n < blockHeader || n > maxBlock || n > len(b) {
-		return 0, corrupt("block length")
+		return 0, corrupt("an index block has an invalid length")
 	}
 	return n, nil
 }
@@ -51,7 +51,7 @@ func (x *Index) absent() error {
 func readFull(f vfs.File, b []byte, off int64) error {
 	if n, err := f.ReadAt(b, off); n < len(b) {
 		if size, serr := f.Size(); serr == nil && off+int64(len(b)) > size {
-			return corrupt("run passes the end of the file")
+			return corrupt("an index section extends past the end of the file")
 		}
 		return vfs.Lost(err)
 	}
@@ -67,7 +67,7 @@ type blockKey struct {
 // the disk.
 func (x *Index) block(r *run, at uint64, n uint32) (*block, error) {
 	if n < blockHeader || n > maxBlock || at+uint64(n) > sector+r.bodyLen {
-		return nil, corrupt("pointer to a block")
+		return nil, corrupt("a pointer to an index block is invalid")
 	}
 	place := r.off + int64(at)
 	return x.blocks.Load(blockKey{r.file, place}, func() (*block, int64, error) {

@@ -36,7 +36,7 @@ func encodeFooter(rs []*run) []byte {
 func eachListed(in io.Reader, size int64, count func(n int), fn func(*run)) error {
 	le := binary.LittleEndian
 	if size < footerHead+4 {
-		return corrupt("footer")
+		return corrupt("the index file's footer is damaged")
 	}
 	sum := &summed{r: in, left: size - 4}
 	r := bufio.NewReaderSize(sum, int(min(size, footerPiece)))
@@ -45,11 +45,11 @@ func eachListed(in io.Reader, size int64, count func(n int), fn func(*run)) erro
 		return cutShort(err)
 	}
 	if string(head[:4]) != footerMagic {
-		return corrupt("footer")
+		return corrupt("the index file's footer is damaged")
 	}
 	v, n := le.Uint16(head[4:]), int64(le.Uint32(head[8:]))
 	if v == version && n > (size-footerHead-4)/(runFixed+4) {
-		return corrupt("footer count")
+		return corrupt("the index file's footer has an invalid number of entries")
 	}
 	_, _ = r.Discard(footerHead) // they are there
 	var fault error              // is one of the program that wrote it only if the checksum is right
@@ -68,10 +68,10 @@ func eachListed(in io.Reader, size int64, count func(n int), fn func(*run)) erro
 		return cutShort(err)
 	}
 	if le.Uint32(end[:]) != sum.crc {
-		return corrupt("footer")
+		return corrupt("the index file's footer is damaged")
 	}
 	if v != version {
-		return fmt.Errorf("footer version %d: %w", v, redoubt.ErrVersion)
+		return fmt.Errorf("the index file's footer has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	return fault
 }
@@ -119,7 +119,7 @@ func (s *summed) Read(p []byte) (int, error) {
 
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return corrupt("footer cut short")
+		return corrupt("the index file's footer is truncated")
 	}
 	return err
 }

@@ -84,7 +84,7 @@ func decodeRun(b []byte) (*run, []byte, error) {
 func (r *run) decode(b []byte) ([]byte, error) {
 	n, err := runLen(b)
 	if err == nil && binary.LittleEndian.Uint32(b[n:]) != redoubt.Checksum(b[:n]) {
-		err = corrupt("run header")
+		err = corrupt("the header of an index section is damaged")
 	}
 	if err != nil {
 		return nil, err
@@ -95,11 +95,11 @@ func (r *run) decode(b []byte) ([]byte, error) {
 // runLen returns the length of a run header without its checksum.
 func runLen(b []byte) (int, error) {
 	if len(b) < runFixed+4 || string(b[:4]) != runMagic {
-		return 0, corrupt("no run")
+		return 0, corrupt("no index section starts at this offset")
 	}
 	n := runFixed + int(b[6]) + int(b[7])
 	if len(b) < n+4 {
-		return 0, corrupt("run header")
+		return 0, corrupt("the header of an index section is damaged")
 	}
 	return n, nil
 }
@@ -109,7 +109,7 @@ func (r *run) decodeChecked(b []byte, n int) ([]byte, error) {
 	le := binary.LittleEndian
 	g := int(b[6])
 	if v := le.Uint16(b[4:]); v != version {
-		return nil, fmt.Errorf("run version %d: %w", v, redoubt.ErrVersion)
+		return nil, fmt.Errorf("an index section has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	if string(b[runFixed:runFixed+g]) != string(r.Group) {
 		r.Group = redoubt.GroupID(b[runFixed : runFixed+g])
@@ -121,7 +121,7 @@ func (r *run) decodeChecked(b []byte, n int) ([]byte, error) {
 	r.start, r.count, r.file, r.off, r.bodyLen = le.Uint64(b[16:]), le.Uint64(b[24:]), le.Uint64(b[32:]), int64(le.Uint64(b[40:])), le.Uint64(b[48:])
 	r.rootAt, r.rootLen, r.tag, r.entries = le.Uint64(b[56:]), le.Uint32(b[64:]), le.Uint32(b[68:]), le.Uint64(b[72:])
 	if r.bodyLen > 1<<50 || r.off < 0 || r.rootLen > maxBlock || r.rootAt > r.bodyLen+sector || r.count == 0 {
-		return nil, corrupt("run lengths")
+		return nil, corrupt("the header of an index section has invalid lengths")
 	}
 	return b[n+4:], nil
 }
@@ -141,9 +141,9 @@ func checkFileHeader(b []byte, n uint64) error {
 	case len(b) < sector || string(b[:8]) != fileMagic || le.Uint32(b[sector-4:]) != redoubt.Checksum(b[:sector-4]):
 		return corrupt("not an index file")
 	case le.Uint16(b[8:]) != version:
-		return fmt.Errorf("index version %d: %w", le.Uint16(b[8:]), redoubt.ErrVersion)
+		return fmt.Errorf("the index file has format version %d: %w", le.Uint16(b[8:]), redoubt.ErrVersion)
 	case le.Uint64(b[16:]) != n:
-		return corrupt("file of another number")
+		return corrupt("the number in the index file's header does not match the file name")
 	}
 	return nil
 }

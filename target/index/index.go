@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/cache"
 )
@@ -62,7 +64,7 @@ type Index struct {
 
 	headers *cache.Cache[spot, *run]
 
-	wake    [lanes]chan struct{}
+	wake    [lanes]bell.Bell
 	ctx     context.Context
 	cancel  context.CancelFunc
 	stopped sync.WaitGroup
@@ -97,27 +99,13 @@ const (
 // taken over as they are; a file that is no index file is removed, since all of
 // it can be built again.
 func Open(dir string, o Options) (*Index, error) {
-	if o.FanBits == 0 {
-		o.FanBits = 2
-	}
-	if o.FileSize == 0 {
-		o.FileSize = 256 << 20
-	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = 64 << 20
-	}
-	if o.BigRun == 0 {
-		o.BigRun = 1 << 20
-	}
-	if o.RetryAfter == 0 {
-		o.RetryAfter = 2 * time.Second
-	}
-	if o.Reclaim == 0 {
-		o.Reclaim = 10 * time.Minute
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.FanBits = cmp.Or(o.FanBits, 2)
+	o.FileSize = cmp.Or(o.FileSize, 256<<20)
+	o.CacheBytes = cmp.Or(o.CacheBytes, 64<<20)
+	o.BigRun = cmp.Or(o.BigRun, 1<<20)
+	o.RetryAfter = cmp.Or(o.RetryAfter, 2*time.Second)
+	o.Reclaim = cmp.Or(o.Reclaim, 10*time.Minute)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	x := &Index{o: o, dir: dir, files: map[uint64]*file{}, runs: newTable(o.FanBits), series: map[Series]*state{},
 		blocks: cache.New[blockKey, *block](o.CacheBytes * 5 / 8), heads: cache.New[headKey, []flat](o.CacheBytes / 4), headers: cache.New[spot, *run](o.CacheBytes / 8)}
 	x.idle = sync.NewCond(&x.mu)
@@ -137,7 +125,7 @@ func Open(dir string, o Options) (*Index, error) {
 		return fail(err)
 	}
 	for i := range x.wake {
-		x.wake[i] = make(chan struct{}, 1)
+		x.wake[i] = bell.New()
 		x.stopped.Add(1)
 		go x.merger(i)
 	}
@@ -231,7 +219,7 @@ func (x *Index) load(n uint64, out *listed) error {
 		}
 	})
 	if errors.Is(err, redoubt.ErrCorrupt) || err == nil && len(out.runs) == 0 {
-		x.o.Logger.Warn("index file holds no run; its runs are built again", "file", name, "sealed", sealed, "err", err)
+		x.o.Logger.Warn("an index file is empty or damaged; removing it and rebuilding its contents", "file", name, "sealed", sealed, "err", err)
 		return errors.Join(f.Close(), x.o.FS.Remove(name))
 	}
 	if err != nil {
@@ -337,10 +325,7 @@ func (x *Index) Count(s Series) uint64 {
 
 func (x *Index) poke() {
 	for _, c := range x.wake {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		c.Ring()
 	}
 }
 
@@ -388,9 +373,7 @@ func (x *Index) closeFiles() error {
 	defer x.mu.Unlock()
 	var first error
 	for n, f := range x.files {
-		if err := f.Close(); err != nil && first == nil {
-			first = err
-		}
+		first = cmp.Or(first, f.Close())
 		delete(x.files, n)
 	}
 	return first

@@ -32,11 +32,7 @@ func (x *Index) merger(number int) {
 			x.latch(err)
 		}
 		timer.Reset(wait)
-		select {
-		case <-x.ctx.Done():
-		case <-x.wake[number]:
-		case <-timer.C:
-		}
+		x.wake[number].Wait(x.ctx, timer.C)
 	}
 	if err := l.seal(); err != nil {
 		x.latch(err)
@@ -150,7 +146,7 @@ func (x *Index) checked(k known) stream {
 }
 
 // errRetry: a child was rotten; once it is built again the merge can go on.
-var errRetry = errors.New("a part of the merge is damaged")
+var errRetry = errors.New("one of the index sections being merged is damaged")
 
 func cancelled(ctx context.Context, s stream) stream {
 	n := 0
@@ -174,16 +170,11 @@ func (x *Index) finished(j job, err error) {
 		delete(st.retry, j.size)
 	} else if there && x.ctx.Err() == nil {
 		st.retry[j.size] = time.Now().Add(x.o.RetryAfter)
-		x.o.Logger.Warn("index merge failed; it is tried again", "group", j.s.Group, "epoch", j.s.Epoch, "first", j.start, "count", j.size, "err", err)
+		x.o.Logger.Warn("cannot merge index sections; will retry", "group", j.s.Group, "epoch", j.s.Epoch, "first", j.start, "count", j.size, "err", err)
 	}
 	x.idle.Broadcast()
 	// A merge makes one of the next size possible, perhaps for the other lane.
-	for i := range x.wake {
-		select {
-		case x.wake[i] <- struct{}{}:
-		default:
-		}
-	}
+	x.poke()
 }
 
 // latch stops merging after a failed sync: what the files hold is then
@@ -193,7 +184,7 @@ func (x *Index) latch(err error) {
 	defer x.mu.Unlock()
 	if x.failed == nil && !errors.Is(err, redoubt.ErrClosed) {
 		x.failed = err
-		x.o.Logger.Error("index cannot be written; no run is merged until it is reopened", "dir", x.dir, "err", err)
+		x.o.Logger.Error("cannot write the index; index merging stops until redoubtd is restarted", "dir", x.dir, "err", err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -188,12 +189,7 @@ func (p *Prefix) Lookup(ctx context.Context, d redoubt.DiskID, e redoubt.Extent)
 		}
 		return known{}, nil
 	})
-	slices.SortFunc(out, func(a, b Piece) int {
-		if a.Extent.Off < b.Extent.Off {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(out, func(a, b Piece) int { return cmp.Compare(a.Extent.Off, b.Extent.Off) })
 	return out, err
 }
 

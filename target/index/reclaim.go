@@ -16,7 +16,7 @@ import (
 
 // errMoved: a run was read from a file that is not there any more. The table
 // knows its new place.
-var errMoved = errors.New("the run lies in another file now")
+var errMoved = errors.New("the index section has moved to another file")
 
 const (
 	reclaimBelow = 50   // percent of a file that is still needed, from which it stays
@@ -34,7 +34,7 @@ func (x *Index) reclaimer() {
 		case <-x.ctx.Done():
 		case <-tick.C:
 			if err := x.reclaim(l); err != nil && x.ctx.Err() == nil {
-				x.o.Logger.Warn("index space was not taken back; it is tried again", "dir", x.dir, "err", err)
+				x.o.Logger.Warn("cannot reclaim unused space in the index; will retry", "dir", x.dir, "err", err)
 			}
 		}
 	}

@@ -100,7 +100,7 @@ func (x *Index) scrubBlocks(ctx context.Context, r *run, wait func(context.Conte
 		buf = buf[n:]
 	}
 	if entries != r.entries {
-		return stale, corrupt(fmt.Sprintf("%d entries instead of %d", entries, r.entries))
+		return stale, corrupt(fmt.Sprintf("an index section has %d entries instead of %d", entries, r.entries))
 	}
 	return stale, nil
 }

@@ -206,10 +206,10 @@ func (x *Index) readHeader(k known) (*run, error) {
 		return nil, err
 	}
 	if (runKey{r.Series, r.start, r.count}) != k.runKey || r.file != uint64(k.file) || r.off != off {
-		return nil, corrupt("run of another place")
+		return nil, corrupt("the index section at this offset is not the expected one")
 	}
 	if tag := x.tag(r.Series, r.start+r.count-1); tag != 0 && r.tag != 0 && tag != r.tag {
-		return nil, corrupt("run of another history")
+		return nil, corrupt("the index section is from before the catalog was restored, and describes different writes")
 	}
 	return r, nil
 }
@@ -246,7 +246,7 @@ func (x *Index) drop(k known, reason error) {
 		if s := x.series[k.Series]; s != nil {
 			s.next[k.count] = min(s.next[k.count], k.start)
 		}
-		x.o.Logger.Error("index run is damaged; it is built again", "group", k.Group, "epoch", k.Epoch, "first", k.start, "count", k.count, "err", reason)
+		x.o.Logger.Error("an index section is damaged; rebuilding it", "group", k.Group, "epoch", k.Epoch, "first", k.start, "count", k.count, "err", reason)
 	}
 	x.mu.Unlock()
 	x.poke()

@@ -3,6 +3,8 @@ package pace
 import (
 	"context"
 	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Easy lets a look through the whole history take a quarter of a processor at
@@ -27,12 +29,7 @@ func (e *Easy) Step(ctx context.Context) bool {
 	}
 	work := time.Since(e.since)
 	e.spent += work
-	t := time.NewTimer(3 * work)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	_ = uptime.Sleep(ctx, 3*work)
 	e.since = time.Now()
 	return ctx.Err() == nil
 }
@@ -52,11 +49,6 @@ const startTicks = 10
 // AfterStart waits for startTicks of the given length. It reports whether ctx
 // goes on.
 func AfterStart(ctx context.Context, tick time.Duration) bool {
-	t := time.NewTimer(startTicks * tick)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	_ = uptime.Sleep(ctx, startTicks*tick)
 	return ctx.Err() == nil
 }

@@ -30,11 +30,11 @@ func Rate(l Load) (rate int64, why string) {
 	free := max(least, l.Most-l.Ingest)
 	switch {
 	case l.Ingest == 0 && l.Lag == 0:
-		return l.Most, "no ingest"
+		return l.Most, "no writes are being replicated"
 	case l.Lag > l.Bound:
-		return max(least, min(free, l.Rate/2)), fmt.Sprintf("ingest lags %s, above %s", l.Lag.Round(time.Millisecond), l.Bound)
+		return max(least, min(free, l.Rate/2)), fmt.Sprintf("slowed down: incoming writes wait %s, above the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
 	case l.Lag > l.Bound/2:
-		return max(least, min(free, l.Rate)), fmt.Sprintf("ingest lags %s, near %s", l.Lag.Round(time.Millisecond), l.Bound)
+		return max(least, min(free, l.Rate)), fmt.Sprintf("not speeding up: incoming writes wait %s, near the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
 	}
-	return max(least, min(free, l.Rate+max(1, l.Most/8))), "what ingest leaves"
+	return max(least, min(free, l.Rate+max(1, l.Most/8))), "the bandwidth that replication leaves free"
 }

@@ -70,7 +70,10 @@ func (p *Peers) learn(n redoubt.NodeID, why string, at time.Time) (mended bool) 
 	old, was := p.failed[n]
 	switch {
 	case why != "":
-		p.failed[n] = failure{why, later(at, old.known)}
+		if at.Before(old.known) {
+			at = old.known
+		}
+		p.failed[n] = failure{why, at}
 	case was && !at.Before(old.known): // else it was asked before it failed
 		delete(p.failed, n)
 		mended = true
@@ -78,18 +81,11 @@ func (p *Peers) learn(n redoubt.NodeID, why string, at time.Time) (mended bool) 
 	p.mu.Unlock()
 	switch {
 	case why != "" && !was:
-		p.o.Logger.Error("node takes no shards, its log has failed; going on without it", "node", n, "reason", why)
+		p.o.Logger.Error("a node cannot store shards because its shard log has failed; continuing without that node", "node", n, "reason", why)
 	case mended:
-		p.o.Logger.Info("node takes shards again", "node", n)
+		p.o.Logger.Info("node accepts shards again", "node", n)
 	}
 	return mended
-}
-
-func later(a, b time.Time) time.Time {
-	if a.Before(b) {
-		return b
-	}
-	return a
 }
 
 // reason makes one short line of a text.

@@ -90,7 +90,7 @@ func (p *Peers) GiveUp(n redoubt.NodeID, reason error) {
 	}
 	p.mu.Unlock()
 	if !known {
-		p.o.Logger.Warn("node does not answer; going on without it", "node", n, "err", reason)
+		p.o.Logger.Warn("node does not respond; continuing without it", "node", n, "err", reason)
 	}
 }
 
@@ -158,7 +158,7 @@ func (p *Peers) ask(ctx context.Context, n catalog.NodeInfo) {
 	}
 	c, err := readCondition(b)
 	if err != nil {
-		p.o.Logger.Warn("what a node says of itself is not understood", "node", n.ID, "err", err)
+		p.o.Logger.Warn("cannot decode node status", "node", n.ID, "err", err)
 	}
 	p.learnRoom(n.ID, c.Room)
 	p.learnFaults(n.ID, c.faults())
@@ -167,7 +167,7 @@ func (p *Peers) ask(ctx context.Context, n catalog.NodeInfo) {
 	delete(p.down, n.ID)
 	p.mu.Unlock()
 	if was {
-		p.o.Logger.Info("node answers again", "node", n.ID, "after", p.o.Now().Sub(since))
+		p.o.Logger.Info("node responds again", "node", n.ID, "after", p.o.Now().Sub(since))
 	}
 	if mended := err == nil && p.learn(n.ID, c.Failed, asked); (was || mended) && p.o.Back != nil {
 		p.o.Back()

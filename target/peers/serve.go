@@ -58,10 +58,10 @@ func (p *Peers) targetsOnly(method string, h Handler) rpc.Handler {
 // alive.
 func (p *Peers) allowed(ctx context.Context, method string, peer pki.Identity) error {
 	if peer.Role != pki.RoleTarget {
-		return &redoubt.Error{Op: "call " + method, Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only nodes of the secondary site may call it"}
+		return &redoubt.Error{Op: "call " + method, Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only nodes of the secondary site may make this request"}
 	}
 	if p.ctx.Err() != nil {
-		return &redoubt.Error{Op: "call store", Object: string(p.o.Self), Err: errors.Join(redoubt.ErrClosed, redoubt.ErrUnavailable)}
+		return &redoubt.Error{Op: "call the storage service of node", Object: string(p.o.Self), Err: errors.Join(redoubt.ErrClosed, redoubt.ErrUnavailable)}
 	}
 	if p.o.Belongs != nil {
 		return p.o.Belongs(ctx, peer.Name)

@@ -25,11 +25,11 @@ func Encode(v any) []byte {
 // ErrCorrupt: that is not what the body holds.
 func Decode(b []byte, v any) ([]byte, error) {
 	if len(b) < 4 {
-		return nil, fmt.Errorf("short request: %w", redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("a message between nodes is truncated: %w", redoubt.ErrCorrupt)
 	}
 	n := binary.LittleEndian.Uint32(b)
 	if n > maxMeta || uint64(n) > uint64(len(b)-4) {
-		return nil, fmt.Errorf("request of %d bytes says %d: %w", len(b), n, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("a message between nodes has %d bytes, but declares a header of %d bytes: %w", len(b), n, redoubt.ErrCorrupt)
 	}
 	if err := json.Unmarshal(b[4:4+n], v); err != nil {
 		return nil, fmt.Errorf("%w: %w", err, redoubt.ErrCorrupt)

@@ -76,7 +76,7 @@ func (m *mover) takeOver(in []catalog.Incoming) {
 	ctx, cancel := context.WithTimeout(r.ctx, tellTimeout)
 	defer cancel()
 	if _, err := r.o.Cluster.Propose(ctx, done); err != nil && r.ctx.Err() == nil {
-		r.o.Logger.Warn("moved shards not recorded; tried again", "shards", len(done.Shards), "err", err)
+		r.o.Logger.Warn("cannot record moved shards in the catalog; will retry", "shards", len(done.Shards), "err", err)
 	}
 }
 
@@ -98,12 +98,12 @@ func (m *mover) fetch(in *catalog.Incoming) bool {
 			r.movedBytes.Add(uint64(sg.ShardSize))
 			return true
 		} else if r.ctx.Err() == nil {
-			r.o.Logger.Debug("shard not copied from its home; it is rebuilt", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "node", in.From, "err", err)
+			r.o.Logger.Debug("cannot copy a shard from its current node; rebuilding it from the other shards instead", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "node", in.From, "err", err)
 		}
 	}
 	err := r.rebuildShard(r.ctx, sr, sg, i)
 	if err != nil && r.ctx.Err() == nil {
-		r.o.Logger.Debug("moving shard not rebuilt; tried again", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "err", err)
+		r.o.Logger.Debug("cannot rebuild a shard that is moving to this node; will retry", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "err", err)
 	}
 	return err == nil
 }
@@ -139,7 +139,7 @@ func (m *mover) letGo() {
 	})
 	if err != nil {
 		if r.ctx.Err() == nil {
-			r.o.Logger.Warn("moved shards not looked for; tried again", "err", err)
+			r.o.Logger.Warn("cannot list the shards that have moved to other nodes; will retry", "err", err)
 		}
 		return
 	}
@@ -147,7 +147,7 @@ func (m *mover) letGo() {
 		n := min(len(gone), moveBatch)
 		if err := r.o.Log.Delete(r.ctx, gone[:n]...); err != nil {
 			if r.ctx.Err() == nil {
-				r.o.Logger.Warn("moved shards not deleted; tried again", "shards", len(gone), "err", err)
+				r.o.Logger.Warn("cannot delete shards that have moved to other nodes; will retry", "shards", len(gone), "err", err)
 			}
 			return
 		}

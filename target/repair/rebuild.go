@@ -121,12 +121,12 @@ func (r *Repairer) collect(ctx context.Context, sr index.Series, sg *catalog.Seg
 			ask()
 		}
 		if open == 0 {
-			return nil, fmt.Errorf("%d of %d shards: %w: %w", have, sg.K, redoubt.ErrUnavailable, last)
+			return nil, fmt.Errorf("only %d of the %d required shards can be read: %w: %w", have, sg.K, redoubt.ErrUnavailable, last)
 		}
 		a := <-answers
 		open--
 		if a.err != nil {
-			last = fmt.Errorf("shard %d on %s: %w", a.i, sg.Nodes[a.i], a.err)
+			last = fmt.Errorf("shard %d on node %s: %w", a.i, sg.Nodes[a.i], a.err)
 			continue
 		}
 		shards[a.i] = a.b

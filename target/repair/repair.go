@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -46,7 +48,7 @@ type Options struct {
 type Repairer struct {
 	o    Options
 	ctx  context.Context // ends the work
-	kick chan struct{}
+	kick bell.Bell
 	pace *pace.Pacer
 	in   pace.Meter // ingest into this node's log
 	out  pace.Meter // what was rebuilt
@@ -88,7 +90,7 @@ const (
 // New returns the Repairer of a node. Nothing is done before Start; all of it ends
 // with ctx.
 func New(ctx context.Context, o Options) *Repairer {
-	return &Repairer{o: o, ctx: ctx, kick: make(chan struct{}, 1), pace: pace.New(o.Most), helping: make(chan struct{}, helpMost),
+	return &Repairer{o: o, ctx: ctx, kick: bell.New(), pace: pace.New(o.Most), helping: make(chan struct{}, helpMost),
 		todo: newBacklog(), reads: map[redoubt.NodeID]int{}, rotten: map[segment.ID]bool{}, seen: map[index.Series]uint64{}}
 }
 
@@ -123,7 +125,7 @@ func (r *Repairer) Rotten(id segment.ID, forget func() error) error {
 		r.asked = append(r.asked, id)
 	}
 	r.mu.Unlock()
-	r.poke()
+	r.kick.Ring()
 	return err
 }
 
@@ -132,26 +134,13 @@ func (r *Repairer) SweepSoon() {
 	r.mu.Lock()
 	r.again = true
 	r.mu.Unlock()
-	r.poke()
-}
-
-func (r *Repairer) poke() {
-	select {
-	case r.kick <- struct{}{}:
-	default:
-	}
+	r.kick.Ring()
 }
 
 func (r *Repairer) loop() {
 	t := time.NewTicker(r.o.Tick)
 	defer t.Stop()
-	for {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-r.kick:
-		case <-t.C:
-		}
+	for r.kick.Wait(r.ctx, t.C) {
 		r.look()
 		if !r.hopeless() {
 			r.work()
@@ -261,22 +250,20 @@ func (r *Repairer) unread(sr index.Series, sg *catalog.Segment, err error) {
 	r.lastErr, r.again = err, true
 	r.mu.Unlock()
 	if first {
-		r.o.Logger.Warn("not known whether a shard is stored; looked again", "segment", shards.SegmentName(sr, sg.Ordinal), "err", err)
+		r.o.Logger.Warn("cannot check whether a shard is stored on this node; will retry", "segment", shards.SegmentName(sr, sg.Ordinal), "err", err)
 	}
 }
 
 // tell records which shards are durable here, or lost. What could not be told
 // is found again by a sweep.
 func (r *Repairer) tell(refs []catalog.ShardOf, lost bool) {
-	for len(refs) > 0 {
-		part := refs[:min(len(refs), catalog.MaxBatch)]
-		refs = refs[len(part):]
+	for part := range slices.Chunk(refs, catalog.MaxBatch) {
 		ctx, cancel := context.WithTimeout(r.ctx, tellTimeout)
 		_, err := r.o.Cluster.Propose(ctx, catalog.ReportShards{Node: r.o.Self, Shards: part, Lost: lost})
 		cancel()
 		if err != nil {
 			if r.ctx.Err() == nil {
-				r.o.Logger.Warn("state of shards not recorded; tried again", "shards", len(part), "lost", lost, "err", err)
+				r.o.Logger.Warn("cannot record stored or missing shards in the catalog; will retry", "shards", len(part), "lost", lost, "err", err)
 			}
 			r.mu.Lock()
 			r.again = true
@@ -374,7 +361,7 @@ func (r *Repairer) failure(m *missing, err error) {
 	if first {
 		level = slog.LevelWarn
 	}
-	r.o.Logger.Log(r.ctx, level, "shard not rebuilt; tried again", "segment", shards.SegmentName(m.series, m.ordinal), "shard", m.shard, "err", err)
+	r.o.Logger.Log(r.ctx, level, "cannot rebuild a shard; will retry", "segment", shards.SegmentName(m.series, m.ordinal), "shard", m.shard, "err", err)
 }
 
 func (r *Repairer) settle(m *missing) {

@@ -88,14 +88,14 @@ func (s *Site) copyIndex() error {
 			continue
 		}
 		if err != nil {
-			s.o.Logger.Warn("an index cannot be read", "dir", from, "error", err)
+			s.o.Logger.Warn("cannot read a node's index directory; skipping it", "dir", from, "error", err)
 			continue
 		}
 		for _, e := range files {
 			if err := copyFile(filepath.Join(s.o.Scratch, e.Name()), filepath.Join(from, e.Name())); vfs.IsNoSpace(err) {
-				return &redoubt.Error{Op: "copy index", Object: s.o.Scratch, Err: err, Hint: "free space: it needs as much as " + from}
+				return &redoubt.Error{Op: "copy the index to", Object: s.o.Scratch, Err: err, Hint: "free up space; the copy needs as much as " + from}
 			} else if err != nil {
-				s.o.Logger.Warn("a file of the index cannot be read", "file", e.Name(), "error", err)
+				s.o.Logger.Warn("cannot read an index file; skipping it", "file", e.Name(), "error", err)
 			}
 		}
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/gc"
 	"github.com/redoubt-dr/redoubt/target/index"
@@ -58,7 +59,7 @@ type Scrubber struct {
 	ctx  context.Context // ends the work
 	path string
 	pace *pace.Pacer
-	now  chan struct{} // begin a pass at once
+	now  bell.Bell // begin a pass at once
 
 	mu    sync.Mutex
 	state State
@@ -79,10 +80,10 @@ const (
 // New returns the Scrubber of a node, which goes on where it was; what it does ends
 // with ctx.
 func New(ctx context.Context, o Options) *Scrubber {
-	c := &Scrubber{o: o, ctx: ctx, path: filepath.Join(o.Dir, FileName), pace: pace.New(o.Bytes), now: make(chan struct{}, 1), stale: map[segment.ID]time.Time{}}
+	c := &Scrubber{o: o, ctx: ctx, path: filepath.Join(o.Dir, FileName), pace: pace.New(o.Bytes), now: bell.New(), stale: map[segment.ID]time.Time{}}
 	st, err := Load(o.FS, c.path)
 	if err != nil {
-		o.Logger.Warn("place of the scrub not known; it begins again", "file", c.path, "err", err)
+		o.Logger.Warn("cannot read the scrub's saved progress; the scrub starts from the beginning", "file", c.path, "err", err)
 	}
 	c.state = st
 	return c
@@ -99,7 +100,7 @@ func (c *Scrubber) Loop() {
 			err := c.pass(c.ctx)
 			c.save()
 			if err != nil && c.ctx.Err() == nil && !errors.Is(err, errAnew) {
-				c.o.Logger.Warn("scrub interrupted; it goes on soon", "err", err)
+				c.o.Logger.Warn("scrub interrupted by an error; it continues in a minute", "err", err)
 				c.sleep(retryAfter)
 			}
 			continue
@@ -155,7 +156,7 @@ func (c *Scrubber) begin() bool {
 	c.state.Running, c.state.Started = true, c.o.Now().UnixNano()
 	c.state.File, c.state.Off, c.state.Done, c.state.Found = 0, 0, 0, Findings{}
 	c.gone = c.o.Repair.Gone()
-	c.o.Logger.Info("scrub begins", "pass", c.state.Pass)
+	c.o.Logger.Info("scrub started", "pass", c.state.Pass)
 	return true
 }
 
@@ -191,7 +192,7 @@ func (c *Scrubber) pass(ctx context.Context) error {
 		st.Running, st.Finished, st.Last = false, c.o.Now().UnixNano(), st.Found
 	})
 	f := c.snapshot().Last
-	c.o.Logger.Info("scrub is through", "shards", f.Shards, "bytes", f.Bytes, "rotten", f.Rotten, "missing", f.Missing, "orphans", f.Orphans, "deleted", f.Deleted, "files", f.Files, "runs", f.Runs)
+	c.o.Logger.Info("scrub finished", "shards", f.Shards, "bytes", f.Bytes, "rotten", f.Rotten, "missing", f.Missing, "orphans", f.Orphans, "deleted", f.Deleted, "files", f.Files, "runs", f.Runs)
 	return nil
 }
 
@@ -199,11 +200,11 @@ func (c *Scrubber) pass(ctx context.Context) error {
 func (c *Scrubber) file(ctx context.Context, n uint64, off int64) error {
 	reason, err := c.o.Log.ScrubFile(n)
 	if reason != nil {
-		c.o.Logger.Error("shard log file is damaged; its footer is rewritten", "file", n, "reason", reason, "err", err)
+		c.o.Logger.Error("a shard log file has a damaged header or footer; rewriting it from the file's records", "file", n, "reason", reason, "err", err)
 		c.change(func(st *State) { st.Found.Files++ })
 	}
 	if err != nil && ctx.Err() == nil {
-		c.o.Logger.Warn("shard log file not verified", "file", n, "err", err)
+		c.o.Logger.Warn("cannot verify a shard log file", "file", n, "err", err)
 	}
 	shards, err := c.o.Log.InFile(n)
 	if err != nil {
@@ -275,10 +276,10 @@ func (c *Scrubber) deleteStale(ctx context.Context) {
 			continue
 		}
 		if err := c.o.Log.Delete(ctx, id); err != nil {
-			c.o.Logger.Warn("unneeded shard not deleted", "shard", id.String(), "err", err)
+			c.o.Logger.Warn("cannot delete a shard that is no longer needed", "shard", id.String(), "err", err)
 			return
 		}
-		c.o.Logger.Info("shard deleted that no manifest will name", "shard", id.String())
+		c.o.Logger.Info("deleted a shard that belongs to no stored segment", "shard", id.String())
 		c.change(func(st *State) { st.Found.Deleted++ })
 	}
 }
@@ -298,7 +299,7 @@ func (c *Scrubber) countMissing() {
 	c.change(func(st *State) { st.Found.Missing += rest })
 }
 
-var errAnew = errors.New("a new pass is wished for")
+var errAnew = errors.New("a new scrub pass was requested")
 
 // wait lets n bytes pass, or ends the pass for a new one.
 func (c *Scrubber) wait(ctx context.Context, n int64) error {
@@ -326,7 +327,7 @@ func (c *Scrubber) snapshot() State {
 func (c *Scrubber) save() {
 	st := c.snapshot()
 	if err := vfs.WriteAtomic(c.o.FS, c.path, st.encode()); err != nil {
-		c.o.Logger.Warn("place of the scrub not saved; after a restart it begins at the last one", "file", c.path, "err", err)
+		c.o.Logger.Warn("cannot save the scrub's progress; after a restart it continues from the last saved position", "file", c.path, "err", err)
 	}
 	c.saved = time.Now()
 }

@@ -60,13 +60,13 @@ func decodeState(b []byte) (State, error) {
 	var st State
 	line, sum, ok := bytes.Cut(b, []byte("\n"))
 	if !ok || len(b) > maxState || !bytes.Equal(sum, fmt.Appendf(nil, "%08x\n", redoubt.Checksum(line))) {
-		return st, fmt.Errorf("scrub state: %w", redoubt.ErrCorrupt)
+		return st, fmt.Errorf("the scrub's progress file does not match its checksum: %w", redoubt.ErrCorrupt)
 	}
 	if err := json.Unmarshal(line, &st); err != nil {
-		return State{}, fmt.Errorf("scrub state: %w: %w", redoubt.ErrCorrupt, err)
+		return State{}, fmt.Errorf("the scrub's progress file cannot be decoded: %w: %w", redoubt.ErrCorrupt, err)
 	}
 	if st.Version != version {
-		return State{}, fmt.Errorf("scrub state of version %d: %w", st.Version, redoubt.ErrVersion)
+		return State{}, fmt.Errorf("the scrub's progress file has format version %d: %w", st.Version, redoubt.ErrVersion)
 	}
 	return st, nil
 }
@@ -87,7 +87,7 @@ func Load(fsys vfs.FS, path string) (State, error) {
 		return State{}, err
 	}
 	if size > maxState {
-		return State{}, fmt.Errorf("scrub state of %d bytes: %w", size, redoubt.ErrCorrupt)
+		return State{}, fmt.Errorf("the scrub's progress file has %d bytes, which is too large: %w", size, redoubt.ErrCorrupt)
 	}
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, 0); n < len(b) {

@@ -40,12 +40,9 @@ func (c *Scrubber) Stats() Stats {
 // the scrub is switched off.
 func (c *Scrubber) Now() error {
 	if c.o.Bytes < 0 {
-		return &redoubt.Error{Op: "scrub", Object: string(c.o.Self), Err: redoubt.ErrState, Hint: "target.scrub.rate is 0: set a rate and restart redoubtd"}
+		return &redoubt.Error{Op: "scrub node", Object: string(c.o.Self), Err: redoubt.ErrState, Hint: "scrubbing is turned off because target.scrub.rate is 0; set a rate and restart redoubtd"}
 	}
-	select {
-	case c.now <- struct{}{}:
-	default: // it is wished for already
-	}
+	c.now.Ring()
 	return nil
 }
 

@@ -12,12 +12,12 @@ import (
 
 // errNoRoom: the file system is full. What was asked for is refused, what is
 // stored is as it was, and nothing is latched.
-var errNoRoom = errors.New("no room")
+var errNoRoom = errors.New("no free space")
 
 // noRoom refuses what needs so many bytes more than there are.
 func noRoom(op, name string, bytes int64, err error) error {
 	return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("%w: %w", errNoRoom, err),
-		Hint: fmt.Sprintf("free %d bytes on the node's file system: it goes on by itself, and the missing shards are rebuilt", bytes)}
+		Hint: fmt.Sprintf("free up %d bytes on the node's file system; the node then continues automatically and rebuilds the missing shards", bytes)}
 }
 
 // zeroPiece is the bytes of zeros that one write reserves where the file system
@@ -44,11 +44,11 @@ func (w *writer) begin(least int64, freeing bool) error {
 			return errors.Join(err, rerr)
 		}
 		if !freeing || least > w.l.o.FileSize {
-			return noRoom("make shard log file", name, size, err)
+			return noRoom("create shard log file", name, size, err)
 		}
 		full := err
 		if f, err = w.l.spend(name, n); errors.Is(err, fs.ErrNotExist) {
-			return noRoom("make shard log file", name, size, full)
+			return noRoom("create shard log file", name, size, full)
 		}
 		w.lent = true
 	}

@@ -116,7 +116,7 @@ func (l *Log) moveOut(ctx context.Context, file uint64, throttle func(n int64)) 
 		}
 		switch {
 		case errors.Is(err, redoubt.ErrCorrupt): // as good as gone: repair rebuilds it
-			l.o.Logger.Error("shard is corrupt; it is rebuilt from the others", "shard", i.ID.String(), "err", err)
+			l.o.Logger.Error("a stored shard is corrupt; it will be rebuilt from the other shards", "shard", i.ID.String(), "err", err)
 			if err := l.Forget(i.ID); err != nil {
 				return err
 			}
@@ -139,7 +139,7 @@ func (l *Log) moveOut(ctx context.Context, file uint64, throttle func(n int64)) 
 func (l *Log) removeFile(n uint64) error {
 	left, err := l.InFile(n)
 	if err == nil && len(left) > 0 { // put there again? a sealed file takes nothing: a bug, not a race
-		err = fmt.Errorf("shard %s is live: %w", left[0].ID, redoubt.ErrState)
+		err = fmt.Errorf("the file still holds shard %s, which is in use: %w", left[0].ID, redoubt.ErrState)
 	}
 	if err != nil {
 		return &redoubt.Error{Op: "remove shard log file", Object: logFiles.Name(l.dir, n), Err: err}

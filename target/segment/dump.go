@@ -81,7 +81,7 @@ func walk(fs vfs.FS, dir string, fn func(name string, n uint64, f vfs.File, s *s
 		return &redoubt.Error{Op: "read shard log", Object: dir, Err: err}
 	}
 	if len(numbers) == 0 {
-		return &redoubt.Error{Op: "read shard log", Object: dir, Err: redoubt.ErrNotFound, Hint: "there are no *.shards files; a node's are in DATA_DIR/target/shards"}
+		return &redoubt.Error{Op: "read shard log", Object: dir, Err: redoubt.ErrNotFound, Hint: "the directory has no *.shards files; a node keeps them in DATA_DIR/target/shards"}
 	}
 	for _, n := range numbers {
 		name := logFiles.Name(dir, n)

@@ -37,11 +37,11 @@ func checkFileHeader(b []byte, n uint64) error {
 	case len(b) < sector || string(b[:8]) != fileMagic:
 		return corrupt("not a shard log file")
 	case le.Uint32(b[sector-4:]) != redoubt.Checksum(b[:sector-4]):
-		return corrupt("file header checksum")
+		return corrupt("the file header does not match its checksum")
 	case le.Uint16(b[8:]) != version:
-		return fmt.Errorf("shard log version %d: %w", le.Uint16(b[8:]), redoubt.ErrVersion)
+		return fmt.Errorf("the shard log has format version %d: %w", le.Uint16(b[8:]), redoubt.ErrVersion)
 	case le.Uint64(b[16:]) != n:
-		return corrupt(fmt.Sprintf("file says it is number %d", le.Uint64(b[16:])))
+		return corrupt(fmt.Sprintf("the file header has file number %d, which does not match the file name", le.Uint64(b[16:])))
 	}
 	return nil
 }

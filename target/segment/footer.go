@@ -185,7 +185,7 @@ func decodeEntry(b []byte, file uint64) (h header, series uint32, err error) {
 		Size: le.Uint32(b[40:]), HeadLen: le.Uint32(b[44:]), ShardLen: le.Uint32(b[48:]), ChunkSize: chunkSize}
 	h.Epoch, h.Ordinal, h.Shard, h.CRC = redoubt.Epoch(le.Uint64(b[4:])), le.Uint64(b[12:]), b[20], le.Uint32(b[24:])
 	if h.Len > maxHeader || h.HeadLen > MaxHead || h.ShardLen > MaxShard || h.Offset < sector || h.Type != typeShard && h.Type != typeTombstone {
-		return h, 0, corrupt("footer entry")
+		return h, 0, corrupt("the file's footer has an invalid entry")
 	}
 	return h, le.Uint32(b), nil
 }
@@ -194,7 +194,7 @@ func decodeEntry(b []byte, file uint64) (h header, series uint32, err error) {
 func checkPage(b []byte, file uint64, i int) ([]byte, error) {
 	le := binary.LittleEndian
 	if len(b) < pageHead || le.Uint32(b) != partSum(file, i, b[4:]) || pageHead+int(le.Uint16(b[4:]))*entryLen != len(b) {
-		return nil, corrupt(fmt.Sprintf("footer page %d", i))
+		return nil, corrupt(fmt.Sprintf("page %d of the file's footer is damaged", i))
 	}
 	return b[pageHead:], nil
 }
@@ -224,14 +224,14 @@ func decodeTail(b []byte, file uint64, off, n int64) (g geometry, ok bool) {
 func decodeFooter(b []byte, file uint64, off int64) ([]*header, error) {
 	le := binary.LittleEndian
 	if len(b) < footerFixed || string(b[:4]) != footerMagic || le.Uint32(b[len(b)-4:]) != redoubt.Checksum(b[:len(b)-4]) {
-		return nil, corrupt("footer")
+		return nil, corrupt("the file's footer is damaged")
 	}
 	if v := le.Uint16(b[4:]); v != footerVersion {
-		return nil, fmt.Errorf("footer version %d: %w", v, redoubt.ErrVersion)
+		return nil, fmt.Errorf("the file's footer has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	g, ok := decodeTail(b[len(b)-tailLen-4:len(b)-4], file, off, int64(len(b)))
 	if !ok {
-		return nil, corrupt("footer tail")
+		return nil, corrupt("the end of the file's footer is damaged")
 	}
 	at, n := g.directory()
 	d, err := decodeDirectory(b[at:at+int64(n)], file, &g)
@@ -254,7 +254,7 @@ func decodeFooter(b []byte, file uint64, off int64) ([]*header, error) {
 		}
 	}
 	if string(encodeFooter(file, off, hs).bytes) != string(b) {
-		return nil, corrupt("footer order")
+		return nil, corrupt("the parts of the file's footer do not agree")
 	}
 	slices.SortFunc(hs, func(a, b *header) int { return cmp.Compare(a.Offset, b.Offset) })
 	return hs, nil

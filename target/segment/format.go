@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -122,7 +123,7 @@ func (h *header) encode() []byte {
 // its header is. It returns ErrCorrupt for anything that is no record.
 func headerLen(b []byte) (int, error) {
 	if len(b) < fixedLen || !bytes.Equal(b[:4], []byte(recordMagic)) {
-		return 0, corrupt("no record")
+		return 0, corrupt("no record starts at this offset")
 	}
 	le := binary.LittleEndian
 	n := le.Uint32(b[12:])
@@ -133,14 +134,14 @@ func headerLen(b []byte) (int, error) {
 		if n >= fixedLen+4 && n <= maxHeader {
 			return int(n), nil
 		}
-		return 0, corrupt("header length")
+		return 0, corrupt("a record header has an invalid length")
 	}
 	if chunk < 4096 || chunk&(chunk-1) != 0 || shardLen > MaxShard || le.Uint32(b[64:]) > MaxHead {
-		return 0, corrupt("lengths")
+		return 0, corrupt("a record header has invalid lengths")
 	}
 	want := fixedLen + int(b[10]) + int(b[11]) + 4*chunks(shardLen, chunk) + 4
 	if uint64(n) != uint64(want) {
-		return 0, corrupt("header length")
+		return 0, corrupt("a record header has an invalid length")
 	}
 	return want, nil
 }
@@ -152,15 +153,15 @@ func decodeHeader(b []byte) (*header, error) {
 		return nil, err
 	}
 	if len(b) < n {
-		return nil, corrupt("short header")
+		return nil, corrupt("a record header is truncated")
 	}
 	b = b[:n]
 	le := binary.LittleEndian
 	if le.Uint32(b[n-4:]) != redoubt.Checksum(b[:n-4]) {
-		return nil, corrupt("header checksum")
+		return nil, corrupt("a record header does not match its checksum")
 	}
 	if v := le.Uint16(b[4:]); v != version {
-		return nil, fmt.Errorf("record version %d: %w", v, redoubt.ErrVersion)
+		return nil, fmt.Errorf("a record has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	h := &header{Type: b[6], K: b[8], M: b[9], Len: uint32(n),
 		File: le.Uint64(b[16:]), Offset: int64(le.Uint64(b[24:])), Durable: int64(le.Uint64(b[32:])),
@@ -169,10 +170,10 @@ func decodeHeader(b []byte) (*header, error) {
 	h.ID = ID{Group: redoubt.GroupID(b[fixedLen : fixedLen+g]), UUID: string(b[fixedLen+g : fixedLen+g+u]),
 		Epoch: redoubt.Epoch(le.Uint64(b[40:])), Ordinal: le.Uint64(b[48:]), Shard: b[7], CRC: le.Uint32(b[56:])}
 	if h.Type != typeShard && h.Type != typeTombstone {
-		return nil, corrupt("record type")
+		return nil, corrupt("a record has an unknown type")
 	}
 	if err := h.ID.validate(); err != nil {
-		return nil, corrupt("names")
+		return nil, corrupt("a record header has an invalid group name or UUID")
 	}
 	h.Chunks = make([]uint32, chunks(h.ShardLen, h.ChunkSize))
 	for i := range h.Chunks {
@@ -183,16 +184,10 @@ func decodeHeader(b []byte) (*header, error) {
 
 // same reports whether h and o hold the same content.
 func (h *header) same(o *header) bool {
-	if h.ID != o.ID || h.K != o.K || h.M != o.M || h.Size != o.Size || h.HeadLen != o.HeadLen || h.ShardLen != o.ShardLen ||
-		h.HeadCRC != o.HeadCRC || len(h.Chunks) != len(o.Chunks) {
-		return false
-	}
-	for i, c := range h.Chunks {
-		if c != o.Chunks[i] {
-			return false
-		}
-	}
-	return true
+	sameCode := h.K == o.K && h.M == o.M
+	sameLengths := h.Size == o.Size && h.HeadLen == o.HeadLen && h.ShardLen == o.ShardLen
+	sameSums := h.HeadCRC == o.HeadCRC && slices.Equal(h.Chunks, o.Chunks)
+	return h.ID == o.ID && sameCode && sameLengths && sameSums
 }
 
 func corrupt(what string) error { return fmt.Errorf("%s: %w", what, redoubt.ErrCorrupt) }

@@ -29,7 +29,7 @@ func (id ID) validate() error {
 		return err
 	}
 	if len(id.UUID) > maxUUID {
-		return &redoubt.Error{Op: "check shard", Object: id.String(), Err: fmt.Errorf("UUID of %d bytes: %w", len(id.UUID), redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "check shard", Object: id.String(), Err: fmt.Errorf("the group's UUID has %d bytes, which is too long: %w", len(id.UUID), redoubt.ErrInvalid)}
 	}
 	return nil
 }

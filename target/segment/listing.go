@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"sort"
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -172,16 +173,7 @@ func (l *Log) eachOf(t *listing, id *ID, fn func(hit) bool) error {
 
 // lastOf returns the place of the last entry that is not behind k, or -1.
 func lastOf(es []byte, k key) int {
-	from, to := 0, len(es)/entryLen
-	for from < to {
-		m := (from + to) / 2
-		if readKey(es[m*entryLen:]).compare(k) > 0 {
-			to = m
-		} else {
-			from = m + 1
-		}
-	}
-	return from - 1
+	return sort.Search(len(es)/entryLen, func(i int) bool { return readKey(es[i*entryLen:]).compare(k) > 0 }) - 1
 }
 
 // openFooter reads where the parts of a sealed file's footer lie, and sums it
@@ -212,7 +204,7 @@ func openFooter(f vfs.File, number uint64, size int64) (g geometry, s *summary, 
 }
 
 // errStale says that a listing was replaced, or its file is gone.
-var errStale = errors.New("listing is replaced")
+var errStale = errors.New("the record list of a shard log file was replaced while it was being read")
 
 // recover lists a file from its records, since what was read of its listing
 // does not hold. The next search finds the new one.
@@ -226,7 +218,7 @@ func (l *Log) recover(t *listing, reason error) error {
 		return errStale
 	}
 	if t.mem != nil {
-		return fmt.Errorf("listing in memory: %w", reason) // a bug: it was made here
+		return fmt.Errorf("internal error: the in-memory record list of a shard log file is invalid: %w", reason) // a bug: it was made here
 	}
 	s := &scan{end: sector}
 	if err := s.records(t.file, t.file.number, t.off, t.off); err != nil {
@@ -234,7 +226,7 @@ func (l *Log) recover(t *listing, reason error) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.note(t.file, append(s.damage, Damage{Off: t.off, Reason: "footer: " + reason.Error()}))
+	l.note(t.file, append(s.damage, Damage{Off: t.off, Reason: "cannot read the file's footer: " + reason.Error()}))
 	anew, _ := inMemory(t.file, s.headers, t.off)
 	l.relist(t.file, anew)
 	return nil
@@ -268,6 +260,6 @@ func (l *Log) note(f *logFile, ds []Damage) {
 	for _, d := range ds {
 		d.File = logFiles.Name(l.dir, f.number)
 		l.damaged = append(l.damaged, d)
-		l.o.Logger.Error("shard log is damaged; the shards there will be rebuilt", "file", d.File, "off", d.Off, "len", d.Len, "reason", d.Reason)
+		l.o.Logger.Error("part of a shard log file is damaged; the shards in that part will be rebuilt", "file", d.File, "off", d.Off, "len", d.Len, "reason", d.Reason)
 	}
 }

@@ -92,22 +92,22 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 		return err
 	}
 	if l.o.ReadOnly {
-		return &redoubt.Error{Op: "put shard", Object: s.ID.String(), Err: redoubt.ErrReadOnly}
+		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrReadOnly}
 	}
 	if len(s.Data) > MaxShard || len(s.Head) > MaxHead {
-		return &redoubt.Error{Op: "put shard", Object: s.ID.String(), Err: fmt.Errorf("%d + %d bytes: %w", len(s.Head), len(s.Data), redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: fmt.Errorf("the shard is too large (%d bytes of metadata and %d bytes of data): %w", len(s.Head), len(s.Data), redoubt.ErrInvalid)}
 	}
 	h := newHeader(s)
 	p, ok, err := l.find(s.ID)
 	if err != nil {
-		return &redoubt.Error{Op: "put shard", Object: s.ID.String(), Err: err}
+		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 	}
 	if ok {
 		if old, err := l.header(p); err == nil {
 			if old.same(h) {
 				return nil
 			}
-			return &redoubt.Error{Op: "put shard", Object: s.ID.String(), Err: redoubt.ErrExists}
+			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrExists}
 		}
 		if err := l.Forget(s.ID); err != nil {
 			return err

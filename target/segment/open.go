@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"os"
@@ -20,15 +21,9 @@ const openAtOnce = 16
 // file the end of its footer is read; a file that was not sealed is scanned, its
 // torn tail is cut, and it is sealed. The caller keeps other processes away from dir.
 func Open(dir string, o Options) (*Log, error) {
-	if o.FileSize == 0 {
-		o.FileSize = 256 << 20
-	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = 16 << 20
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.FileSize = cmp.Or(o.FileSize, 256<<20)
+	o.CacheBytes = cmp.Or(o.CacheBytes, 16<<20)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	fail := func(err error) (*Log, error) {
 		return nil, &redoubt.Error{Op: "open shard log", Object: dir, Err: err}
 	}
@@ -155,10 +150,10 @@ func (l *Log) loadOther(out *loaded, size int64, headerErr error) error {
 		out.list, out.summary = inMemory(f, s.headers, s.end)
 		return nil
 	}
-	l.o.Logger.Info("shard log file was not sealed; scanned it", "file", logFiles.Name(l.dir, n), "records", len(s.headers), "end", s.end)
+	l.o.Logger.Info("a shard log file was not closed cleanly; recovered its records by scanning it", "file", logFiles.Name(l.dir, n), "records", len(s.headers), "end", s.end)
 	foot, err := sealFile(f, n, s.end, s.headers)
 	if vfs.IsNoSpace(err) { // of an earlier version, whose footer had no room of its own
-		l.o.Logger.Warn("no room to seal a shard log file; the scrub or the next start does it", "file", logFiles.Name(l.dir, n), "err", err)
+		l.o.Logger.Warn("no free space to write the footer of a shard log file; the scrub or the next start will write it", "file", logFiles.Name(l.dir, n), "err", err)
 		out.list, out.summary = inMemory(f, s.headers, s.end)
 		return nil
 	} else if err != nil {
@@ -194,7 +189,7 @@ func scanFile(f vfs.File, n uint64, size int64) (*scan, error) {
 	case errors.Is(err, redoubt.ErrVersion):
 		return nil, err
 	case errors.Is(err, redoubt.ErrCorrupt):
-		s.damage = append(s.damage, Damage{Off: size, Reason: "footer: " + err.Error()})
+		s.damage = append(s.damage, Damage{Off: size, Reason: "cannot read the file's footer: " + err.Error()})
 	case err != nil:
 		return nil, err
 	case ok:
@@ -278,7 +273,7 @@ func readHeader(f vfs.File, n uint64, pos, size int64) (*header, error) {
 	}
 	if want > len(b) {
 		if int64(want) > size-pos {
-			return nil, corrupt("header passes the end")
+			return nil, corrupt("a record header extends past the end of the file")
 		}
 		b = make([]byte, want)
 		if err := readFull(f, b, pos); err != nil {
@@ -290,10 +285,10 @@ func readHeader(f vfs.File, n uint64, pos, size int64) (*header, error) {
 		return nil, err
 	}
 	if h.File != n || h.Offset != pos {
-		return nil, corrupt("record of another place")
+		return nil, corrupt("the record at this offset belongs to a different file or offset")
 	}
 	if pos+h.total() > roundUp(size) {
-		return nil, corrupt("record passes the end")
+		return nil, corrupt("a record extends past the end of the file")
 	}
 	return h, nil
 }
@@ -313,13 +308,13 @@ func (h *header) checkParts(b []byte) error {
 	}
 	bind := h.ID.bind()
 	if headSum(bind, b[:h.HeadLen]) != h.HeadCRC {
-		return corrupt("head")
+		return corrupt("the segment's table of writes does not match its checksum")
 	}
 	data := b[h.HeadLen:]
 	for i, want := range h.Chunks {
 		at := i * int(h.ChunkSize)
 		if chunkSum(bind, i, data[at:min(at+int(h.ChunkSize), len(data))]) != want {
-			return corrupt("chunk")
+			return corrupt("the shard's data does not match its checksum")
 		}
 	}
 	return nil

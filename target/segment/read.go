@@ -54,7 +54,7 @@ func (l *Log) readRange(id ID, p place, off, n uint32) (slab.Part, error) {
 		return slab.Part{}, &redoubt.Error{Op: "read shard", Object: id.String(), Err: err}
 	}
 	if uint64(off)+uint64(n) > uint64(p.shardLen) {
-		return fail(fmt.Errorf("range %d+%d of %d bytes: %w", off, n, p.shardLen, redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the byte range %d+%d lies outside the shard of %d bytes: %w", off, n, p.shardLen, redoubt.ErrInvalid))
 	}
 	if n == 0 {
 		return slab.Part{}, nil
@@ -64,7 +64,7 @@ func (l *Log) readRange(id ID, p place, off, n uint32) (slab.Part, error) {
 		return fail(err)
 	}
 	if h.ID != id {
-		return fail(corrupt("record of another shard " + h.ID.String()))
+		return fail(corrupt("the record belongs to a different shard, " + h.ID.String()))
 	}
 	cs := h.ChunkSize
 	first, last := off/cs, (off+n-1)/cs
@@ -94,7 +94,7 @@ func (h *header) verify(id ID, first, last uint32, b []byte) error {
 	for c := first; c <= last; c++ {
 		part := b[(c-first)*h.ChunkSize : min(int((c-first+1)*h.ChunkSize), len(b))]
 		if chunkSum(bind, int(c), part) != h.Chunks[c] {
-			return corrupt(fmt.Sprintf("chunk %d", c))
+			return corrupt(fmt.Sprintf("chunk %d of the shard does not match its checksum", c))
 		}
 	}
 	return nil
@@ -103,13 +103,13 @@ func (h *header) verify(id ID, first, last uint32, b []byte) error {
 // ReadHead returns the head of the delta that was stored beside the shard,
 // verified.
 func (l *Log) ReadHead(id ID) ([]byte, error) {
-	return l.stable("read head", id, func(p place) ([]byte, error) { return l.readHead(id, p) })
+	return l.stable("read the table of writes stored with shard", id, func(p place) ([]byte, error) { return l.readHead(id, p) })
 }
 
 func (l *Log) readHead(id ID, p place) ([]byte, error) {
 	h, err := l.header(p)
 	if err == nil && h.ID != id {
-		err = corrupt("record of another shard " + h.ID.String())
+		err = corrupt("the record belongs to a different shard, " + h.ID.String())
 	}
 	var b []byte
 	if err == nil {
@@ -117,10 +117,10 @@ func (l *Log) readHead(id ID, p place) ([]byte, error) {
 		err = l.readAt(p, b, p.off+int64(h.Len))
 	}
 	if err == nil && headSum(id.bind(), b) != h.HeadCRC {
-		err = corrupt("head")
+		err = corrupt("the segment's table of writes does not match its checksum")
 	}
 	if err != nil {
-		return nil, &redoubt.Error{Op: "read head", Object: id.String(), Err: err}
+		return nil, &redoubt.Error{Op: "read the table of writes stored with shard", Object: id.String(), Err: err}
 	}
 	return b, nil
 }
@@ -150,7 +150,7 @@ func (l *Log) header(p place) (*header, error) {
 			return nil, 0, err
 		}
 		if h.File != p.file || h.Offset != p.off || h.ShardLen != p.shardLen || h.HeadLen != p.headLen {
-			return nil, 0, corrupt("record of another place")
+			return nil, 0, corrupt("the record at this offset belongs to a different file or offset")
 		}
 		return h, int64(200 + 4*len(h.Chunks)), nil
 	})
@@ -175,7 +175,7 @@ func readFull(f vfs.File, b []byte, off int64) error {
 		return nil
 	}
 	if size, serr := f.Size(); serr == nil && off+int64(len(b)) > size {
-		return corrupt("record passes the end of the file")
+		return corrupt("a record extends past the end of the file")
 	}
 	return err
 }

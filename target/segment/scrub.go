@@ -57,12 +57,12 @@ func (l *Log) Scrub(id ID) error {
 	h, err := decodeHeader(b)
 	switch {
 	case errors.Is(err, redoubt.ErrVersion):
-		err = corrupt("record version") // it was ours when it was entered into the map
+		err = corrupt("a record has an unexpected format version") // it was ours when it was entered into the map
 	case err != nil:
 	case h.ID != id || h.Type != typeShard:
-		err = corrupt("record of another shard " + h.ID.String())
+		err = corrupt("the record belongs to a different shard, " + h.ID.String())
 	case h.File != p.file || h.Offset != p.off || h.Len != p.headerLen || h.ShardLen != p.shardLen || h.HeadLen != p.headLen || h.Size != p.size || h.K != p.k || h.M != p.m:
-		err = corrupt("record of another place")
+		err = corrupt("the record at this offset belongs to a different file or offset")
 	default:
 		err = h.checkParts(b[h.Len:])
 	}
@@ -127,7 +127,7 @@ func (l *Log) scrubFile(n uint64) (reason error, err error) {
 	case err != nil && !errors.Is(err, redoubt.ErrCorrupt) && !errors.Is(err, redoubt.ErrVersion):
 		return nil, err
 	case !sealed:
-		reason = fmt.Errorf("footer: %w", cmp.Or(err, corrupt("trailer")))
+		reason = fmt.Errorf("cannot read the file's footer: %w", cmp.Or(err, corrupt("the file's trailer is missing or damaged")))
 	}
 	if header != nil {
 		reason = errors.Join(header, reason)

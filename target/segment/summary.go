@@ -80,34 +80,34 @@ func (s *summary) encodeSummary() []byte {
 func decodeSummary(b []byte, file uint64) (*summary, error) {
 	le := binary.LittleEndian
 	if len(b) < 12 || le.Uint32(b[len(b)-4:]) != partSum(file, partSummary, b[:len(b)-4]) {
-		return nil, corrupt("footer summary")
+		return nil, corrupt("the summary in the file's footer is damaged")
 	}
 	n := int(le.Uint32(b))
 	b = b[4 : len(b)-4]
 	if n > len(b)/2 {
-		return nil, corrupt("footer series")
+		return nil, corrupt("the file's footer has an invalid list of groups")
 	}
 	s := &summary{series: make([]seriesName, 0, n)}
 	for range n {
 		if len(b) < 2 || len(b) < 2+int(b[0])+int(b[1]) {
-			return nil, corrupt("footer series")
+			return nil, corrupt("the file's footer has an invalid list of groups")
 		}
 		g, u := int(b[0]), int(b[1])
 		name := seriesName{redoubt.GroupID(b[2 : 2+g]), string(b[2+g : 2+g+u])}
 		if (ID{Group: name.group, UUID: name.uuid}).validate() != nil {
-			return nil, corrupt("footer series")
+			return nil, corrupt("the file's footer has an invalid list of groups")
 		}
 		s.series = append(s.series, name)
 		b = b[2+g+u:]
 	}
 	if len(b) < 4 || int64(le.Uint32(b))*spanLen != int64(len(b)-4) {
-		return nil, corrupt("footer spans")
+		return nil, corrupt("the file's footer has an invalid list of segment ranges")
 	}
 	for b = b[4:]; len(b) > 0; b = b[spanLen:] {
 		p := span{series: le.Uint32(b), epoch: redoubt.Epoch(le.Uint64(b[4:])), lo: le.Uint64(b[12:]), hi: le.Uint64(b[20:]),
 			shards: le.Uint32(b[28:]), tombs: le.Uint32(b[32:]), bytes: int64(le.Uint64(b[36:]))}
 		if int(p.series) >= n || p.lo > p.hi || p.bytes < 0 {
-			return nil, corrupt("footer span")
+			return nil, corrupt("the file's footer has an invalid segment range")
 		}
 		s.spans = append(s.spans, p)
 	}
@@ -156,7 +156,7 @@ type directory struct {
 func decodeDirectory(b []byte, file uint64, g *geometry) (*directory, error) {
 	keys := b[:g.dirLen-4]
 	if binary.LittleEndian.Uint32(b[len(keys):]) != partSum(file, partDirectory, keys) {
-		return nil, corrupt("footer directory")
+		return nil, corrupt("the page directory in the file's footer is damaged")
 	}
 	s, err := decodeSummary(b[g.dirLen:], file)
 	if err != nil {
@@ -188,7 +188,7 @@ func (d *directory) page(k key) int {
 func (d *directory) entry(b []byte, file uint64) (header, error) {
 	h, s, err := decodeEntry(b, file)
 	if err == nil && int(s) >= len(d.series) {
-		err = corrupt("footer entry")
+		err = corrupt("the file's footer has an invalid entry")
 	}
 	if err == nil {
 		h.Group, h.UUID = d.series[s].group, d.series[s].uuid

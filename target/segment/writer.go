@@ -61,7 +61,7 @@ type writer struct {
 func (l *Log) submit(ctx context.Context, r *request) error {
 	r.err = make(chan error, 1)
 	if err := l.usable(); err != nil {
-		return &redoubt.Error{Op: "put shard", Object: r.h.ID.String(), Err: err}
+		return &redoubt.Error{Op: "store shard", Object: r.h.ID.String(), Err: err}
 	}
 	select {
 	case l.queue <- r:
@@ -178,7 +178,7 @@ func (w *writer) makeRoom(rs []*request) error {
 	freeing := frees(rs)
 	if w.lent && !freeing {
 		if err := w.l.keepSpare(); vfs.IsNoSpace(err) {
-			return noRoom("keep room to free more", w.l.dir, w.l.o.FileSize, err)
+			return noRoom("reserve space for compacting the shard log in", w.l.dir, w.l.o.FileSize, err)
 		} else if err != nil {
 			return err
 		}
@@ -230,7 +230,7 @@ func (w *writer) seal() error {
 	w.room = 0
 	foot, err := sealFile(w.f, w.number, w.end, w.listed)
 	if vfs.IsNoSpace(err) { // its records are durable, and whatever became of the footer is written again
-		return noRoom("seal shard log file", w.f.Name(), w.tally.bound(), err)
+		return noRoom("write the footer of shard log file", w.f.Name(), w.tally.bound(), err)
 	} else if err != nil {
 		return err
 	}
@@ -307,6 +307,6 @@ func (l *Log) fail(err error) {
 	defer l.mu.Unlock()
 	if l.failed == nil {
 		l.failed = err
-		l.o.Logger.Error("shard log failed; no shard is taken until it is reopened", "dir", l.dir, "err", err)
+		l.o.Logger.Error("the shard log has failed; this node stores no shards until redoubtd is restarted", "dir", l.dir, "err", err)
 	}
 }

@@ -22,7 +22,7 @@ func NewCoders() *Coders { return &Coders{m: map[[2]int]reedsolomon.Encoder{}} }
 
 func (c *Coders) get(k, m int) (reedsolomon.Encoder, error) {
 	if k < 1 || m < 0 || k+m > catalog.MaxShards {
-		return nil, &redoubt.Error{Op: "erasure code", Err: fmt.Errorf("%d+%d shards: %w", k, m, redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "set up erasure coding", Err: fmt.Errorf("%d data and %d parity shards are not a supported combination: %w", k, m, redoubt.ErrInvalid)}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

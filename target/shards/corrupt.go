@@ -20,9 +20,9 @@ func (s *Site) noticeRot(id segment.ID, err error) {
 // ForgetRotten forgets a shard of this node that was found rotten, for the reason
 // err, and has it built again.
 func (s *Site) ForgetRotten(id segment.ID, err error) {
-	s.o.Logger.Error("stored shard is corrupt; it is rebuilt from the others", "shard", id.String(), "err", err)
+	s.o.Logger.Error("a stored shard is corrupt; it will be rebuilt from the other shards", "shard", id.String(), "err", err)
 	s.rotten.Add(1)
 	if err := s.o.Rotten(id, func() error { return s.o.Log.Forget(id) }); err != nil {
-		s.o.Logger.Error("corrupt shard not forgotten; it is not served, and not rebuilt yet", "shard", id.String(), "err", err)
+		s.o.Logger.Error("cannot discard a corrupt shard; it is not served, but cannot be rebuilt yet", "shard", id.String(), "err", err)
 	}
 }

@@ -62,7 +62,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			}
 		}
 	}
-	return nil, &redoubt.Error{Op: "read head of segment", Object: SegmentName(sr, sg.Ordinal), Err: last, Hint: "are enough nodes up?"}
+	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: last, Hint: "check that enough nodes are running: redoubt node list"}
 }
 
 // parseHead parses a head and checks that it is the segment's.
@@ -72,7 +72,7 @@ func parseHead(b []byte, sr index.Series, sg *catalog.Segment) (*ship.Delta, err
 		return nil, err
 	}
 	if d.Group != sr.Group || d.Epoch != sg.Epoch || d.First != sg.First || d.Last != sg.Last || d.Size() != int(sg.Size) {
-		return nil, fmt.Errorf("head of another segment: %w", redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("the table of writes belongs to a different segment: %w", redoubt.ErrCorrupt)
 	}
 	return d, nil
 }

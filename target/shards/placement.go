@@ -130,8 +130,8 @@ func (c *layouts) place(nodes []catalog.NodeInfo, up func(redoubt.NodeID) bool, 
 		}
 	}
 	if len(alive)+len(dead) < shards {
-		return nil, &redoubt.Error{Op: "place segment", Err: fmt.Errorf("%d shards need as many active nodes, there are %d: %w", shards, len(alive)+len(dead), redoubt.ErrUnavailable),
-			Hint: "add a node: redoubt node add NAME"}
+		return nil, &redoubt.Error{Op: "choose the nodes for a segment", Err: fmt.Errorf("storing %d shards needs as many active nodes, but there are only %d: %w", shards, len(alive)+len(dead), redoubt.ErrUnavailable),
+			Hint: "add a node with redoubt node add NAME"}
 	}
 	if len(alive) < shards {
 		alive = append(alive, dead[:shards-len(alive)]...)

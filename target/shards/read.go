@@ -27,7 +27,7 @@ func (s *Site) readShard(ctx context.Context, sr index.Series, sg *catalog.Segme
 	}
 	b, err := s.o.Peers.ReadPart(ctx, sg.Nodes[i], methodRead, peers.Encode(readRequest{ID: id, Off: off, N: n}))
 	if err == nil && len(b.Data) != int(n) {
-		err = fmt.Errorf("%d bytes of %d: %w", len(b.Data), n, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the node returned %d bytes of the shard instead of %d: %w", len(b.Data), n, redoubt.ErrCorrupt)
 	}
 	return b, err
 }
@@ -40,7 +40,7 @@ func (s *Site) ReadForRepair(ctx context.Context, sr index.Series, sg *catalog.S
 	}
 	b, err := s.o.Peers.Call(ctx, sg.Nodes[i], methodRead, peers.Encode(readRequest{ID: ID(sr, sg, i), N: sg.ShardSize, Repair: true}))
 	if err == nil && len(b) != int(sg.ShardSize) {
-		err = fmt.Errorf("%d bytes of %d: %w", len(b), sg.ShardSize, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the node returned %d bytes of the shard instead of %d: %w", len(b), sg.ShardSize, redoubt.ErrCorrupt)
 	}
 	return b, err
 }
@@ -57,7 +57,7 @@ func (s *Site) ReadRange(ctx context.Context, sr index.Series, sg *catalog.Segme
 // ReadPart is ReadRange into recycled memory, which the caller frees.
 func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segment, off, n uint32, avoid func(shard int) bool) (slab.Part, error) {
 	if uint64(off)+uint64(n) > uint64(sg.Size) || sg.ShardSize == 0 {
-		return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: fmt.Errorf("range %d+%d of %d bytes: %w", off, n, sg.Size, redoubt.ErrCorrupt)}
+		return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: fmt.Errorf("the byte range %d+%d lies outside the segment of %d bytes: %w", off, n, sg.Size, redoubt.ErrCorrupt)}
 	}
 	var out []byte
 	for end := off + n; off < end; {
@@ -78,7 +78,7 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 				b, derr = s.readShard(ctx, sr, sg, i, from, part) // its node was thought to be down: the last resort
 			}
 			if derr != nil {
-				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: errors.Join(derr, err), Hint: "fewer than k shards can be read; bring nodes back"}
+				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: errors.Join(derr, err), Hint: "too few of the segment's shards can be read; start the nodes that are down"}
 			}
 		}
 		if part == n {
@@ -94,7 +94,7 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 	return slab.PartOf(out, out), nil
 }
 
-var errAvoided = fmt.Errorf("shard not read: %w", redoubt.ErrUnavailable)
+var errAvoided = fmt.Errorf("skipped a shard that is missing, suspect or on an unreachable node: %w", redoubt.ErrUnavailable)
 
 // WorthAsking reports whether the shard's node probably answers.
 func (s *Site) WorthAsking(sg *catalog.Segment, i int) bool {
@@ -144,7 +144,7 @@ func (s *Site) gather(ctx context.Context, sr index.Series, sg *catalog.Segment,
 		for range asked {
 			a := <-answers
 			if a.err != nil {
-				errs = append(errs, fmt.Errorf("shard %d on %s: %w", a.i, sg.Nodes[a.i], a.err))
+				errs = append(errs, fmt.Errorf("shard %d on node %s: %w", a.i, sg.Nodes[a.i], a.err))
 				continue
 			}
 			shards[a.i] = a.b
@@ -153,5 +153,5 @@ func (s *Site) gather(ctx context.Context, sr index.Series, sg *catalog.Segment,
 			}
 		}
 	}
-	return nil, fmt.Errorf("%d of %d shards: %w: %w", have, sg.K, redoubt.ErrUnavailable, errors.Join(errs...))
+	return nil, fmt.Errorf("only %d of the %d required shards can be read: %w: %w", have, sg.K, redoubt.ErrUnavailable, errors.Join(errs...))
 }

@@ -46,7 +46,7 @@ func (s *Site) servePut(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	s.ingested.Add(uint64(len(rest)))
 	if uint64(r.HeadLen) > uint64(len(rest)) {
-		return nil, fmt.Errorf("head of %d bytes in %d: %w", r.HeadLen, len(rest), redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("a request to store a shard declares %d bytes of metadata, but has only %d bytes: %w", r.HeadLen, len(rest), redoubt.ErrCorrupt)
 	}
 	err = s.putHere(ctx, &segment.Shard{ID: r.ID, K: r.K, M: r.M, Size: r.Size, Head: rest[:r.HeadLen], Data: rest[r.HeadLen:]})
 	if err == nil {

@@ -132,7 +132,7 @@ func (th *Thinner) freeBytes(ctx context.Context) (sum uint64, err error) {
 		}
 		b, err := th.o.Peers.Read(ctx, n.ID, methodSpace, peers.Encode(struct{}{}))
 		if err != nil {
-			th.o.Logger.Warn("free space of a node is not known", "node", n.ID, "err", err)
+			th.o.Logger.Warn("cannot get the free space of a node", "node", n.ID, "err", err)
 			continue
 		}
 		var free uint64

@@ -102,8 +102,8 @@ func (th *Thinner) askLeases(ctx context.Context, id redoubt.GroupID, pass uint6
 			ps, err = th.askNode(ctx, n, req)
 		}
 		if err != nil {
-			return nil, &redoubt.Error{Op: "ask which points are open on node", Object: string(n.ID), Err: err,
-				Hint: "no point is pruned until every node answers: bring it back or remove it"}
+			return nil, &redoubt.Error{Op: "list the open recovery points on node", Object: string(n.ID), Err: err,
+				Hint: "no recovery points are pruned until every node responds; start this node again or remove it"}
 		}
 		for _, p := range ps {
 			out[p] = true

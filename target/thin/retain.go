@@ -52,7 +52,7 @@ func (th *Thinner) noteRetain(id redoubt.GroupID, err error) {
 	}
 	th.mu.Unlock()
 	if err != nil && (before == nil || before.Error() != err.Error()) {
-		th.o.Logger.Warn("old points are not pruned; tried again", "group", id, "err", err, "hint", redoubt.Hint(err))
+		th.o.Logger.Warn("cannot prune old recovery points; will retry", "group", id, "err", err, "hint", redoubt.Hint(err))
 	}
 }
 
@@ -76,10 +76,7 @@ func (th *Thinner) Retain(ctx context.Context, id redoubt.GroupID) error {
 // Begin stores the next pass, if anything can go; it reports whether it did. Only the
 // group's owner does.
 func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) {
-	if err := th.o.Cluster.Barrier(ctx); err != nil {
-		return false, err
-	}
-	g, err := th.o.History.Group(id)
+	g, err := th.o.History.CurrentGroup(ctx, id)
 	if err != nil || g.Owner != th.o.Self || g.Baseline == 0 {
 		return false, err
 	}
@@ -137,7 +134,7 @@ func (th *Thinner) runPass(ctx context.Context, id redoubt.GroupID) error {
 			// Done before, with an answer that was lost, or the group moved on.
 			err = th.o.Cluster.Barrier(ctx)
 			if now, ok := th.o.Catalog.Group(id); err == nil && ok && now.OwnerTerm == g.OwnerTerm && now.Epoch == g.Epoch && r.Plan == th.o.Catalog.Retention(id).Plan {
-				return &redoubt.Error{Op: "carry out retention pass of group", Object: string(id), Err: redoubt.ErrState, Hint: "the catalog refuses the pass's next step"}
+				return &redoubt.Error{Op: "prune the recovery points of group", Object: string(id), Err: redoubt.ErrState, Hint: "the catalog refused the next pruning step"}
 			}
 		}
 		if err != nil {
@@ -209,10 +206,7 @@ func (th *Thinner) State(id redoubt.GroupID) (r catalog.Retention, stuck error, 
 // far it is from the one before, or for a group that is not protected this node's. It
 // returns what retention reckons with from now on.
 func (th *Thinner) ConfirmClock(ctx context.Context, id redoubt.GroupID) (time.Time, error) {
-	if err := th.o.Cluster.Barrier(ctx); err != nil {
-		return time.Time{}, err
-	}
-	g, err := th.o.History.Group(id)
+	g, err := th.o.History.CurrentGroup(ctx, id)
 	if err != nil {
 		return time.Time{}, err
 	}

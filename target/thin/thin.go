@@ -58,7 +58,7 @@ func (k *worker) step(ctx context.Context) error {
 		done.To = sg.Ordinal + 1
 	}
 	if done.To == done.From {
-		return &redoubt.Error{Op: "thin segments of group", Object: string(g.ID), Err: fmt.Errorf("segment %d: %w", w.From, redoubt.ErrNotFound)}
+		return &redoubt.Error{Op: "prune the segments of group", Object: string(g.ID), Err: fmt.Errorf("segment %d: %w", w.From, redoubt.ErrNotFound)}
 	}
 	_, err := k.th.o.Cluster.Propose(ctx, catalog.ThinSegments{Group: g.ID, OwnerTerm: g.OwnerTerm, Epoch: g.Epoch, ID: k.pass.ID, Done: done, Segments: out})
 	return err

@@ -3,6 +3,7 @@ package thin
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -21,10 +22,7 @@ type Tier struct {
 
 // Tiers sorts the group's points and stored bytes by the tiers of its policy.
 func (th *Thinner) Tiers(ctx context.Context, id redoubt.GroupID) ([]Tier, error) {
-	if err := th.o.Cluster.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	g, err := th.o.History.Group(id)
+	g, err := th.o.History.CurrentGroup(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -108,15 +106,12 @@ type PreviewDrop struct {
 // Preview says what the policy (nil: the group's own) keeps and drops, why, and
 // what it costs. It changes nothing.
 func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *catalog.Policy) (*Preview, error) {
-	if err := th.o.Cluster.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	g, err := th.o.History.Group(id)
+	g, err := th.o.History.CurrentGroup(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	if g.Baseline == 0 {
-		return nil, &redoubt.Error{Op: "plan retention of group", Object: string(id), Err: fmt.Errorf("the first copy is not complete: %w", redoubt.ErrState), Hint: "there is no recovery point yet"}
+		return nil, &redoubt.Error{Op: "preview the retention policy of group", Object: string(id), Err: fmt.Errorf("the first copy is not complete: %w", redoubt.ErrState), Hint: "there is no recovery point yet"}
 	}
 	o, err := th.decide(ctx, id, policy, th.o.History.Clock(&g))
 	if err != nil {
@@ -142,22 +137,22 @@ func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *cata
 
 // count adds up the reasons.
 func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) {
-	keep, drop := map[string]*PreviewKeep{}, map[string]*PreviewDrop{}
+	keepAt := map[string]int{} // each bookmark is a reason of its own, so there may be many
 	stay := func(reason string, n uint64) {
-		if keep[reason] == nil {
-			p.Keep = append(p.Keep, PreviewKeep{Reason: reason})
-			keep[reason] = &PreviewKeep{}
+		i, ok := keepAt[reason]
+		if !ok {
+			i, p.Keep = len(p.Keep), append(p.Keep, PreviewKeep{Reason: reason})
+			keepAt[reason] = i
 		}
-		keep[reason].Points += n
+		p.Keep[i].Points += n
 	}
-	go1 := func(at int64, n uint64) {
+	drop := func(at int64, n uint64) {
 		reason := p.Policy.Explain(at, p.Now)
-		d := drop[reason]
-		if d == nil {
-			p.Drop = append(p.Drop, PreviewDrop{Reason: reason})
-			d = &PreviewDrop{Oldest: at}
-			drop[reason] = d
+		i := slices.IndexFunc(p.Drop, func(d PreviewDrop) bool { return d.Reason == reason })
+		if i < 0 {
+			i, p.Drop = len(p.Drop), append(p.Drop, PreviewDrop{Reason: reason, Oldest: at})
 		}
+		d := &p.Drop[i]
 		d.Points, d.Oldest, d.Newest = d.Points+n, min(d.Oldest, at), max(d.Newest, at)
 	}
 	for _, f := range o.g.Lineage {
@@ -175,18 +170,10 @@ func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) 
 				stay("every write", 1)
 			}
 		}
-		p.countDropped(o, &c, th, go1)
+		p.countDropped(o, &c, th, drop)
 		for _, k := range o.keep[f.Epoch] {
 			stay(k.Reasons[0], 1)
 		}
-	}
-	for i := range p.Keep {
-		p.Keep[i].Points = keep[p.Keep[i].Reason].Points
-	}
-	for i := range p.Drop {
-		d := drop[p.Drop[i].Reason]
-		d.Reason = p.Drop[i].Reason
-		p.Drop[i] = *d
 	}
 }
 

@@ -24,7 +24,7 @@ type rawBlock struct {
 // that was made where the data entered Redoubt.
 func (b *rawBlock) entry(r index.Ref) ([]byte, error) {
 	if uint64(r.BlockOff)+uint64(r.Len) > uint64(len(b.data)) {
-		return nil, fmt.Errorf("entry %d+%d of a block of %d: %w", r.BlockOff, r.Len, len(b.data), redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("the write at bytes %d+%d lies outside its stored block of %d bytes: %w", r.BlockOff, r.Len, len(b.data), redoubt.ErrCorrupt)
 	}
 	data := b.data[r.BlockOff : r.BlockOff+r.Len]
 	key := uint64(r.BlockOff)<<32 | uint64(r.Len)
@@ -35,7 +35,7 @@ func (b *rawBlock) entry(r index.Ref) ([]byte, error) {
 		return data, nil
 	}
 	if redoubt.Checksum(data) != r.CRC {
-		return nil, fmt.Errorf("checksum of the write: %w", redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("a stored write does not match its checksum: %w", redoubt.ErrCorrupt)
 	}
 	b.mu.Lock()
 	b.checked[key] = true
@@ -50,7 +50,7 @@ func (b *rawBlock) copyPiece(q *index.Piece, dst []byte) error {
 		return err
 	}
 	if uint64(q.Ref.Skip)+q.Extent.Len > uint64(len(data)) {
-		return fmt.Errorf("piece %d+%d of an entry of %d: %w", q.Ref.Skip, q.Extent.Len, len(data), redoubt.ErrCorrupt)
+		return fmt.Errorf("the byte range %d+%d lies outside the stored write of %d bytes: %w", q.Ref.Skip, q.Extent.Len, len(data), redoubt.ErrCorrupt)
 	}
 	copy(dst, data[q.Ref.Skip:])
 	return nil
@@ -107,7 +107,7 @@ func (r *Reader) loadBlockOf(ctx context.Context, sr index.Series, sg catalog.Se
 // shard's chunks did: a shard is wrong as a whole. It tries without each of the
 // shards that the block was read from.
 func (r *Reader) blockWithout(ctx context.Context, sr index.Series, sg *catalog.Segment, ref ship.BlockRef, cause error) ([]byte, error) {
-	r.o.Logger.Error("block does not match its checksum; trying other shards", "segment", shards.SegmentName(sr, sg.Ordinal), "err", cause)
+	r.o.Logger.Error("a stored block does not match its checksum; trying other shards", "segment", shards.SegmentName(sr, sg.Ordinal), "err", cause)
 	for i := range int(sg.K) + int(sg.M) {
 		b, err := r.o.Shards.ReadRange(ctx, sr, sg, ref.Off, ref.Len, func(j int) bool { return j == i })
 		if err != nil {
@@ -117,5 +117,5 @@ func (r *Reader) blockWithout(ctx context.Context, sr index.Series, sg *catalog.
 			return raw, nil
 		}
 	}
-	return nil, &redoubt.Error{Op: "read block", Object: shards.SegmentName(sr, sg.Ordinal), Err: cause}
+	return nil, &redoubt.Error{Op: "read a block of segment", Object: shards.SegmentName(sr, sg.Ordinal), Err: cause}
 }

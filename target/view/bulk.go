@@ -107,7 +107,7 @@ func hasBlock(sr index.Series, sg *catalog.Segment, d *ship.Delta, b uint32) err
 	if int(b) < n {
 		return nil
 	}
-	return &redoubt.Error{Op: "read block", Object: shards.SegmentName(sr, sg.Ordinal), Err: fmt.Errorf("block %d of %d: %w", b, n, redoubt.ErrCorrupt)}
+	return &redoubt.Error{Op: "read a block of segment", Object: shards.SegmentName(sr, sg.Ordinal), Err: fmt.Errorf("block %d was requested, but the segment has only %d blocks: %w", b, n, redoubt.ErrCorrupt)}
 }
 
 // fetch reads and inflates the stretch's blocks and gives each to use, which must

@@ -42,7 +42,7 @@ func (v *View) EachData(ctx context.Context, d redoubt.DiskID, fn func(off uint6
 	case v.ctx.Err() != nil:
 		return &redoubt.Error{Op: "read point", Object: v.pos.String(), Err: redoubt.ErrClosed}
 	case err != nil && s.failed:
-		return &redoubt.Error{Op: "read point " + v.pos.String() + " disk", Object: d.String(), Err: err, Hint: redoubt.Hint(err)}
+		return &redoubt.Error{Op: "read point " + v.pos.String() + " of disk", Object: d.String(), Err: err, Hint: redoubt.Hint(err)}
 	}
 	return err
 }

@@ -60,7 +60,7 @@ func (v *View) disk(d redoubt.DiskID) (redoubt.Disk, error) {
 func (v *View) within(d redoubt.DiskID, e redoubt.Extent) (redoubt.Disk, error) {
 	disk, err := v.disk(d)
 	if err == nil && !e.Within(disk.Size) {
-		err = &redoubt.Error{Op: "read disk", Object: disk.Name, Err: fmt.Errorf("%s of %d bytes: %w", e, disk.Size, redoubt.ErrOutOfRange)}
+		err = &redoubt.Error{Op: "read disk", Object: disk.Name, Err: fmt.Errorf("the range %s was requested from a disk of %d bytes: %w", e, disk.Size, redoubt.ErrOutOfRange)}
 	}
 	return disk, err
 }
@@ -86,7 +86,7 @@ func (v *View) read(d redoubt.DiskID, e redoubt.Extent, fn func(ctx context.Cont
 	}
 	defer cancel()
 	if err := fn(ctx, disk); err != nil {
-		return &redoubt.Error{Op: "read point " + v.pos.String() + " disk", Object: disk.Name, Err: err}
+		return &redoubt.Error{Op: "read point " + v.pos.String() + " of disk", Object: disk.Name, Err: err}
 	}
 	return nil
 }
