@@ -100,7 +100,7 @@ func (c *handshake) followEpoch(ctx context.Context, e redoubt.Epoch, reason str
 			Hint: "if this host's disks are the right ones, protect them under another name (redoubt group delete " + string(g.ID) + " --force, then redoubt protect --group NAME; " +
 				"or rename the group in the configuration file and restart redoubtd); the old name keeps its recovery points. " +
 				"If the secondary site's disks are the right ones, stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/" + string(g.ID) +
-				", create a file named without-journal in its place, and start redoubtd; the data that differs is saved as a branch"}
+				", create the file without-journal in the group's directory, and start redoubtd; the data that differs is saved as a branch"}
 	}
 	ok, err := c.update(ctx, g, catalog.FollowEpoch{Group: g.ID, Epoch: g.Epoch, Source: e, Reason: reason, Now: c.now().UnixNano()})
 	if ok {

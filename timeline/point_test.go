@@ -107,20 +107,20 @@ func TestResolve(t *testing.T) {
 		{"2026-03-01T01:45:00Z", "2:105", ""},
 		{"2026-03-01T01:15:00Z", "1:75", ""},
 		{"2026-03-01T00:50:00Z", "1:40", ""}, // the last one that is left
-		{"2026-03-01T00:05:00Z", "it lies before the first write that is kept", "redoubt points"},
-		{"2026-03-01T09:00:00Z", "it is in the future", "now it is 2026-03-01T02:30:00Z"},
+		{"2026-03-01T00:05:00Z", "the requested time is before the oldest recovery point", "redoubt points"},
+		{"2026-03-01T09:00:00Z", "the requested time is in the future", "the current time is 2026-03-01T02:30:00Z"},
 		{"145", "2:145", ""},
 		{"lsn:100", "1:100", ""},
 		{"lsn:105", "2:105", ""}, // on the main line; 1:105 was left behind
 		{"1:105", "1:105", ""},
-		{"lsn:151", "nothing is committed after 2:150", ""},
-		{"lsn:135", "it lies in a gap (journal overflow)", "2:130 and 2:140"},
-		{"lsn:30", "it is not retained", "next to it are 1:20 and 1:40"},
-		{"lsn:15", "it is not retained", "the next point is 1:20"},
-		{"lsn:5", "it is not retained", "the next point is 1:20"},
-		{"2:50", "epoch 2 begins after LSN 100", "it may be 1:50"},
-		{"1:121", "nothing is committed after 1:120", ""},
-		{"14:30", "no epoch 14", "a time of day needs its date"},
+		{"lsn:151", "no writes are stored after 2:150", ""},
+		{"lsn:135", "lies in a gap without recovery points (journal overflow)", "2:130 and 2:140"},
+		{"lsn:30", "has not kept this recovery point", "nearest recovery points are 1:20 and 1:40"},
+		{"lsn:15", "has not kept this recovery point", "the next recovery point is 1:20"},
+		{"lsn:5", "has not kept this recovery point", "the next recovery point is 1:20"},
+		{"2:50", "epoch 2 begins after LSN 100", "you may mean position 1:50"},
+		{"1:121", "no writes are stored after 1:120", ""},
+		{"14:30", "no epoch 14", "if you meant a time of day, add its date"},
 		{"bookmark:upgrade", "2:145", ""},
 		{"bookmark:pruned", "not found", "redoubt points --bookmarks"},
 		{"bookmark:hidden", "not found", "redoubt points --bookmarks"},
@@ -161,10 +161,10 @@ func TestResolveInSpecialStates(t *testing.T) {
 		want, hint string
 	}{
 		{"latest while a gap is open", open, PointSpec{}, "2:130", ""},
-		{"a point in the open gap", open, PointSpec{LSN: 145}, "it lies in a gap (resynchronisation)", "the last point before it is 2:130"},
+		{"a point in the open gap", open, PointSpec{LSN: 145}, "lies in a gap without recovery points (resynchronisation)", "the last point before it is 2:130"},
 		{"latest during the first copy", func(s *Timeline) { s.Baseline = 0 }, PointSpec{}, "the first copy is not complete", "no recovery point yet"},
 		{"latest while a group that was protected again is copied", func(s *Timeline) { s.Tracks = append(s.Tracks, Track{Epoch: 2, Horizon: NoPoint}) }, PointSpec{}, "1:100", ""},
-		{"a point of that copy", func(s *Timeline) { s.Tracks = append(s.Tracks, Track{Epoch: 2, Horizon: NoPoint}) }, PointSpec{LSN: 145}, "it is not retained", "epoch 2 has no point yet"},
+		{"a point of that copy", func(s *Timeline) { s.Tracks = append(s.Tracks, Track{Epoch: 2, Horizon: NoPoint}) }, PointSpec{LSN: 145}, "has not kept this recovery point", "epoch 2 has no recovery point yet"},
 		{"chosen again after a failover", nil, PointSpec{LSN: 110, Before: pos(1, 120)}, "1:110", ""},
 		{"latest-app before the failover", nil, PointSpec{App: true, Before: pos(1, 120)}, "1:110", ""},
 		{"a bookmark of a set that is not complete", func(s *Timeline) { s.Exists = func(b *Bookmark) bool { return b.Position != pos(2, 145) } }, PointSpec{Bookmark: "upgrade"}, "1:20", ""},
@@ -177,6 +177,6 @@ func TestResolveInSpecialStates(t *testing.T) {
 		check(t, c.name, s, c.spec, c.want, c.hint, nil)
 	}
 	back := map[redoubt.Position]bool{pos(2, 145): true}
-	check(t, "a time of two states", shop(), at(142), "two states are of that time: 2:142, and 2:145", "2:142 or 2:145", back)
+	check(t, "a time of two states", shop(), at(142), "two recovery points have that time: 2:142, and 2:145", "2:142 or 2:145", back)
 	check(t, "a time after both", shop(), at(148), "2:148", "", back)
 }

@@ -29,7 +29,7 @@ func TestShippedScriptsNeedNoConfiguration(t *testing.T) {
 		}
 	}
 	_, err := (&Checker{o: Options{Name: "t1", Shipped: shipped}}).findScript("mine")
-	if !errors.Is(err, redoubt.ErrState) || !strings.Contains(err.Error(), "t1 has no folder of check scripts") {
+	if !errors.Is(err, redoubt.ErrState) || !strings.Contains(err.Error(), "t1 has no directory of check scripts") {
 		t.Errorf("without a folder: %v", err)
 	}
 }
