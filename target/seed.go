@@ -141,7 +141,7 @@ func (s *seeder) openSeed(ctx context.Context, p *SeedPart) (*stream, catalog.Gr
 func (s *seeder) checkSeed(g *catalog.Group, p *SeedPart) error {
 	switch {
 	case g.UUID != p.UUID:
-		return p.refuse(redoubt.ErrInvalid, "the seed was exported from a different group with the same name", "export a new seed on host "+g.Source)
+		return p.refuse(redoubt.ErrInvalid, "the seed was exported from another group with the same name", "export a new seed on host "+g.Source)
 	case g.Baseline != 0:
 		return p.refuse(redoubt.ErrState, "the group already has recovery points", "a seed can only replace the first copy of a group")
 	case g.State != catalog.StateInitialSync && g.State != catalog.StateResyncRequired:

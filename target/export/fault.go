@@ -47,7 +47,7 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		return peers.Fault{}
 	}
 	if errors.Is(err, errOlder) {
-		return fault(err, "the production disks are not served. Check that data_dir is the right directory, and restart redoubtd with its newest copy. If that copy is lost, "+wayOn(g), true)
+		return fault(err, "the production disks are not served. Check that data_dir is the right directory. Restart redoubtd with its newest copy. If that copy is lost, "+wayOn(g), true)
 	}
 	if errors.Is(err, errDamaged) {
 		return fault(fmt.Errorf("the production disks are not served: %w", err), "if you have a copy of the file as it was when redoubtd stopped, restore it and restart redoubtd. Otherwise "+wayOn(g), true)

@@ -34,7 +34,7 @@ func missing(dir string, here redoubt.NodeID, g catalog.Group) error {
 	if _, err := os.Stat(filepath.Join(own, specFile)); !errors.Is(err, fs.ErrNotExist) {
 		return nil // it is there, or reopen says why not
 	}
-	hint := "check that the directory's file system is mounted, then restart redoubtd. If the directory is lost, " + wayOn(g)
+	hint := "check that the directory's file system is mounted. Restart redoubtd once it is. If the directory is lost, " + wayOn(g)
 	return &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Hint: hint, Err: fmt.Errorf("this node should serve the production disks, but their directory %s is missing: %w", own, redoubt.ErrNotFound)}
 }
 
