@@ -56,7 +56,7 @@ var importTable = []importRule{
 	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/digest", "cluster")},
 	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/digest")},
 	{"target/barrier", []string{"."}},
-	{"target/pace", []string{"internal/base/meter", "internal/base/throttle"}},
+	{"target/pace", []string{"internal/base/meter", "internal/base/throttle", "internal/base/uptime"}},
 	{"target/peers", with(libraries, "cluster/catalog")},
 	{"target/cache", nil},
 	{"target/segment", with(libraries, "target/cache")},

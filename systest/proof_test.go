@@ -170,8 +170,8 @@ func TestFailbackFromDamagedProduction(t *testing.T) {
 	b.must(f.Close())
 	b.must(prod.Start())
 
-	b.healthSays(prod, "failed", "production's files are damaged")
-	b.refusal(prod, "production's files are damaged", "failback", groupName)
+	b.healthSays(prod, "failed", "the files of the production disks are damaged")
+	b.refusal(prod, "the files of the production disks are damaged", "failback", groupName)
 	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName, "--unproven"))
 	b.writable(3)
 	if got := b.hash(b.source("a")); got != want {

@@ -111,7 +111,7 @@ func TestBranchOfAForgottenEpoch(t *testing.T) {
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "test", groupName, "--branch", branch.Id))
 
 	b.restoreAndProduce(branch.HeadLsn - uint64(first.LSN))
-	b.refusal(prod, "another history", "failover", "test", groupName, "--branch", branch.Id)
+	b.refusal(prod, "different writes have since been stored", "failover", "test", groupName, "--branch", branch.Id)
 }
 
 func TestReceiptOfAForgottenEpoch(t *testing.T) {

@@ -29,7 +29,8 @@ import (
 //  4. If the group has no stream when Options.LifeGrace has passed, the claim succeeds.
 //
 // After step 1 or 4, a newcomer that descends from the accepted incarnation and has all stored
-// writes replaces it. Any other is recorded as Lost, and the group requires a resynchronisation.
+// writes replaces it. Any other is recorded as Lost, and the group requires a resynchronisation,
+// unless one has been ordered already.
 //
 // Invariants:
 //

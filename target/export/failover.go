@@ -92,7 +92,7 @@ func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time
 	}
 	spec := Spec{
 		Version: specVersion, Kind: KindFailover, Group: g.ID, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(g.ID, g.Promoted),
-		ID: epochID(g.Epoch), Point: g.Promoted, Epoch: g.Epoch, Time: when, Created: m.o.Now(),
+		ID: ProductionID(g.Epoch), Point: g.Promoted, Epoch: g.Epoch, Time: when, Created: m.o.Now(),
 		Hydrate: hydrate || m.o.Hydrate != HydrateNone,
 	}
 	dir := m.dir(spec)

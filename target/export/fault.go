@@ -42,7 +42,7 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		}
 		return peers.Fault{}
 	}
-	err := m.whyClosed(m.dir(Spec{Group: g.ID, ID: epochID(g.Epoch)}))
+	err := m.whyClosed(m.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)}))
 	if err == nil {
 		return peers.Fault{}
 	}

@@ -29,7 +29,7 @@ func (m *Manager) removeMachine(in *Instance) {
 }
 
 // ProductionID returns Spec.ID of a group's production in an epoch.
-func ProductionID(e redoubt.Epoch) string { return epochID(e) }
+func ProductionID(e redoubt.Epoch) string { return "epoch-" + e.String() }
 
 // Volume returns a disk by its name.
 func (in *Instance) Volume(disk string) (*blockdev.Volume, bool) { return in.disks.Volume(disk) }

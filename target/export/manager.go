@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -83,9 +84,7 @@ type Manager struct {
 // Open returns a Manager that opens again, in the background, what was open
 // when the node stopped.
 func Open(o Options) (*Manager, error) {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.HydrateRate <= 0 {
 		o.HydrateRate = 64 << 20
 	}

@@ -30,7 +30,7 @@ func missing(dir string, here redoubt.NodeID, g catalog.Group) error {
 	if g.Writer != catalog.TargetWriter(here) {
 		return nil
 	}
-	own := filepath.Join(dir, string(g.ID), epochID(g.Epoch))
+	own := filepath.Join(dir, string(g.ID), ProductionID(g.Epoch))
 	if _, err := os.Stat(filepath.Join(own, specFile)); !errors.Is(err, fs.ErrNotExist) {
 		return nil // it is there, or reopen says why not
 	}

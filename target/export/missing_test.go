@@ -22,8 +22,8 @@ func TestProductionIsMissed(t *testing.T) {
 	if err := missing(dir, "t2", g); err != nil {
 		t.Errorf("another node: %v", err)
 	}
-	own := filepath.Join(dir, "g", epochID(2))
-	if err := errors.Join(os.MkdirAll(own, 0o700), writeSpec(own, Spec{Group: "g", ID: epochID(2), Kind: KindFailover, Epoch: 2})); err != nil {
+	own := filepath.Join(dir, "g", ProductionID(2))
+	if err := errors.Join(os.MkdirAll(own, 0o700), writeSpec(own, Spec{Group: "g", ID: ProductionID(2), Kind: KindFailover, Epoch: 2})); err != nil {
 		t.Fatal(err)
 	}
 	if err := missing(dir, "t1", g); err != nil {

@@ -97,7 +97,7 @@ func (m *Manager) exported(ctx context.Context, g catalog.Group, j catalog.Job) 
 	if p, err := m.production(g.ID); err == nil && p.Epoch == g.Epoch {
 		return m.withPause(out, j), nil
 	}
-	if _, err := os.Stat(filepath.Join(m.dir(Spec{Group: g.ID, ID: epochID(g.Epoch)}), specFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(m.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)}), specFile)); err == nil {
 		return done{}, &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Err: fmt.Errorf("the production disks are still being opened: %w", redoubt.ErrUnavailable)}
 	}
 	_, when, err := m.o.Store.History().Resolve(ctx, g.ID, timeline.PointSpec{Position: g.Promoted, Before: g.Before})
@@ -139,5 +139,3 @@ func (r Resync) String() string {
 	}
 	return fmt.Sprintf("%s differs in %d bytes", r.Peer, r.Bytes)
 }
-
-func epochID(e redoubt.Epoch) string { return "epoch-" + e.String() }

@@ -130,7 +130,7 @@ func (m *Manager) reverseReady() {
 	defer m.mu.Unlock()
 	for id, p := range m.prod {
 		g, ok := m.o.Node.Catalog().Group(id)
-		if !ok || g.State != catalog.StateFailedOver || g.SourceAddr == "" || p.Epoch != g.Epoch || m.o.Node.Catalog().PlannedEpoch(id) != g.Epoch || m.asking[id] {
+		if due := ok && p.Epoch == g.Epoch && m.reversesByItself(g); !due || m.asking[id] {
 			continue
 		}
 		m.asking[id] = true

@@ -105,13 +105,10 @@ func (o *outlook) changes(ctx context.Context, th *Thinner) (out []catalog.Track
 // marksKept returns the new bookmarks that stay.
 func (o *outlook) marksKept(changes []catalog.TrackChange) (out []catalog.Mark) {
 	for _, m := range o.marks {
-		for i := range changes {
-			if c := &changes[i]; c.Epoch == m.Position.Epoch && m.Position.LSN < c.Horizon {
-				for _, k := range c.Keep {
-					if k.LSN == m.Position.LSN {
-						out = append(out, m)
-					}
-				}
+		for _, c := range changes {
+			belowHorizon := c.Epoch == m.Position.Epoch && m.Position.LSN < c.Horizon
+			if belowHorizon && slices.ContainsFunc(c.Keep, func(k catalog.Kept) bool { return k.LSN == m.Position.LSN }) {
+				out = append(out, m)
 			}
 		}
 	}

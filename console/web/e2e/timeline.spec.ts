@@ -38,7 +38,7 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
   await page.mouse.wheel(0, -400);
   await expect(page.getByText("in 30 min from")).toBeVisible();
   await goTo(page, "2001-01-01 14:03:07");
-  await expect(page.getByRole("alert")).toContainText("before the first write that is kept");
+  await expect(page.getByRole("alert")).toContainText("before the oldest recovery point");
   await goTo(page, "00:00");
   await expect(page).toHaveURL(/at=[\d-]+T00%3A00%3A00/);
   await goTo(page, `1:${mark.position.lsn - 1}`);
