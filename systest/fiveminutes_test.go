@@ -9,16 +9,17 @@ import (
 	"time"
 )
 
-// The README's first deployment, typed as it is printed into four clean machines.
+// The first deployments of the README and the tutorial, typed as it is printed into four clean machines.
 func TestFiveMinutes(t *testing.T) {
-	for i, way := range []struct {
+	for _, way := range []struct {
 		name     string
+		page     deploymentPage
 		commands int
-	}{{"through ssh", 4}, {"by hand", 9}} {
+	}{{"through ssh", readme, 4}, {"by hand", tutorial, 9}} {
 		t.Run(way.name, func(t *testing.T) {
-			commands := readmeCommands(t, i)
+			commands := firstDeployment(t, way.page)
 			if len(commands) != way.commands {
-				t.Errorf("the README has %d commands, and promises %d", len(commands), way.commands)
+				t.Errorf("the page has %d commands, want %d", len(commands), way.commands)
 			}
 			f := newFleet(t, "host1")
 			host := f["host1"]
@@ -54,19 +55,27 @@ func TestFiveMinutes(t *testing.T) {
 // typed is a command at a machine's prompt.
 type typed struct{ machine, line string }
 
-// readmeCommands returns a code block of the README's first deployment, from 0.
-func readmeCommands(t *testing.T, block int) (commands []typed) {
-	readme, err := os.ReadFile("../README.md")
+// deploymentPage is a section of the manual whose first code block sets up a site.
+type deploymentPage struct{ path, heading string }
+
+var (
+	readme   = deploymentPage{"../README.md", "Five minutes to the first protected disk"}
+	tutorial = deploymentPage{"../docs/start/tutorial.md", "1. Create the site and protect a disk"}
+)
+
+// firstDeployment returns the commands of that code block.
+func firstDeployment(t *testing.T, page deploymentPage) (commands []typed) {
+	text, err := os.ReadFile(page.path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(readme), "\n## Five minutes to the first protected disk\n")
+	_, section, _ := strings.Cut(string(text), "\n## "+page.heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	parts := strings.Split(section, "```\n")
-	if len(parts) <= 2*block+1 {
-		t.Fatalf("the README's first deployment has no code block %d", block)
+	if len(parts) < 3 {
+		t.Fatalf("%s has no code block under %q", page.path, page.heading)
 	}
-	for line := range strings.Lines(parts[2*block+1]) {
+	for line := range strings.Lines(parts[1]) {
 		machine, command, ok := strings.Cut(line, "# ")
 		if !ok {
 			t.Fatalf("no prompt: %s", line)

@@ -45,7 +45,7 @@ func TestPushInstallation(t *testing.T) {
 	}
 	f := newFleet(t, hosts...)
 	t1 := f["t1"]
-	f.typeIn(readmeCommands(t, 0)[:3])
+	f.typeIn(firstDeployment(t, readme)[:3])
 	sums := map[string]string{}
 	for _, h := range hosts {
 		sums[h] = f[h].image(disk)

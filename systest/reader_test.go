@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -18,24 +19,29 @@ import (
 
 // commandBlock is a block of commands in a page of the manual.
 type commandBlock struct {
-	heading  string
+	page     string // the file's name without .md
+	step     int    // the number of its heading, or 0
 	commands []typed
+	output   []string // the lines that the page shows as their output
 	ran      bool
 }
 
 var (
 	promptLine = regexp.MustCompile(`^(\w+)# +(.*?)( +# .*)?$`)
-	// likeCommand finds a command that is hidden in a block of output, or in an indented one.
+	// likeCommand finds a command at the start of a line of prose.
 	likeCommand = regexp.MustCompile(`^\s*(\w+# |\$ |sudo |redoubt )`)
+	// variable matches the words of an output that differ from run to run: numbers, times, IDs and paths.
+	variable = regexp.MustCompile(`\S*[0-9/]\S*`)
 )
 
-// readBlocks returns the command blocks of a page. A block of output is marked "```text".
+// readBlocks returns the command blocks of a page. A block marked "```text" is the output of the one before.
 func readBlocks(t *testing.T, path string) (blocks []*commandBlock) {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	heading, fence := "", ""
+	step, fence := 0, ""
+	var last *commandBlock
 	for line := range strings.SplitSeq(string(page), "\n") {
 		trimmed := strings.TrimSpace(line)
 		switch {
@@ -43,11 +49,15 @@ func readBlocks(t *testing.T, path string) (blocks []*commandBlock) {
 			fence = ""
 		case strings.HasPrefix(trimmed, "```"):
 			if fence = trimmed; fence != "```text" {
-				blocks = append(blocks, &commandBlock{heading: heading})
+				last = &commandBlock{page: strings.TrimSuffix(filepath.Base(path), ".md"), step: step}
+				blocks = append(blocks, last)
 			}
+		case fence == "```text":
+			last.output = append(last.output, line)
 		case fence == "" && strings.HasPrefix(line, "#"):
-			heading = strings.TrimLeft(line, "# ")
-		case fence == "" || fence == "```text":
+			number, _, _ := strings.Cut(strings.TrimLeft(line, "# "), ".")
+			step, _ = strconv.Atoi(number)
+		case fence == "":
 			if likeCommand.MatchString(line) {
 				t.Errorf("%s has a command outside a command block: %s", path, line)
 			}
@@ -56,11 +66,20 @@ func readBlocks(t *testing.T, path string) (blocks []*commandBlock) {
 			if m == nil {
 				t.Fatalf("%s: a command has no prompt such as t1#: %s", path, line)
 			}
-			last := blocks[len(blocks)-1]
 			last.commands = append(last.commands, typed{m[1], m[2]})
 		}
 	}
 	return blocks
+}
+
+// missingFrom returns the lines of the block's expected output that out lacks. A line may end in "...", which stands for any text.
+func (b *commandBlock) missingFrom(out string) []string {
+	shape := func(text string) string {
+		return strings.Join(strings.Fields(variable.ReplaceAllString(text, "#")), " ")
+	}
+	return slices.DeleteFunc(slices.Clone(b.output), func(line string) bool {
+		return strings.Contains(shape(out), shape(strings.TrimSuffix(line, "...")))
+	})
 }
 
 // reader types the commands of the manual into the machines of a bed, which start out bare.
@@ -71,14 +90,14 @@ type reader struct {
 	fill   map[string]string // what a reader would type in place of an example, such as TOKEN
 }
 
-func newReader(t *testing.T, pages ...string) *reader {
+func newReader(t *testing.T, runbooks ...string) *reader {
 	b := bareBed(t)
 	r := &reader{bed: b, host: b.site.Source, fill: map[string]string{}}
 	r.host.Name, b.site.Group = "host1", "shop"
 	b.must(os.MkdirAll(b.dir+"/srv/images", 0o700))
 	t.Cleanup(r.removeSpareList)
-	for _, page := range pages {
-		r.blocks = append(r.blocks, readBlocks(t, page)...)
+	for _, page := range runbooks {
+		r.blocks = append(r.blocks, readBlocks(t, "../docs/emergency/"+page+".md")...)
 	}
 	return r
 }
@@ -89,32 +108,42 @@ func (r *reader) removeSpareList() {
 	os.Remove(fmt.Sprintf("/var/lib/redoubt-devices/%x.list", sum[:16]))
 }
 
-// block returns the nth command block under a heading, from 0, and notes that it is run.
-func (r *reader) block(heading string, n int) []typed {
+// follow runs the given steps of a runbook, or all of them, and compares their output with the
+// page. After each command that contains a key of after, it calls that function with what the
+// command has printed. Every key must occur.
+func (r *reader) follow(page string, after map[string]func(out string), steps ...int) {
 	r.Helper()
-	under := slices.DeleteFunc(slices.Clone(r.blocks), func(b *commandBlock) bool { return b.heading != heading })
-	if n >= len(under) {
-		r.Fatalf("%q has no command block %d", heading, n)
-	}
-	under[n].ran = true
-	return under[n].commands
-}
-
-// follow runs a block. After each command that contains a key of after, it calls that function
-// with what the command has printed. Every key must occur.
-func (r *reader) follow(heading string, n int, after map[string]func(out string)) {
-	r.Helper()
-	for _, c := range r.block(heading, n) {
-		out := r.run(c)
-		for words, then := range after {
-			if strings.Contains(c.line, words) {
-				delete(after, words)
-				then(out)
+	for _, b := range r.blocks {
+		if b.page != page || len(steps) > 0 && !slices.Contains(steps, b.step) {
+			continue
+		}
+		b.ran = true
+		var printed strings.Builder
+		for _, c := range b.commands {
+			out := r.run(c)
+			printed.WriteString(out)
+			for words, then := range after {
+				if strings.Contains(c.line, words) {
+					delete(after, words)
+					then(out)
+				}
 			}
+		}
+		if missing := b.missingFrom(printed.String()); len(missing) > 0 {
+			r.Errorf("step %d of %s shows %q, but the commands printed:\n%s", b.step, page, missing, &printed)
 		}
 	}
 	for words := range after {
-		r.Fatalf("%q has no command with %q", heading, words)
+		r.Fatalf("%s has no command with %q", page, words)
+	}
+}
+
+// followedAll fails for each command block that was not run.
+func (r *reader) followedAll() {
+	for _, b := range r.blocks {
+		if !b.ran {
+			r.Errorf("the test does not run step %d of %s: %v", b.step, b.page, b.commands)
+		}
 	}
 }
 
@@ -125,7 +154,9 @@ func (r *reader) run(c typed) string {
 	r.must(err)
 	switch c.line {
 	case "systemctl stop redoubtd":
-		r.must(n.Stop(patience))
+		if n.Alive() {
+			r.must(n.Stop(patience))
+		}
 		return ""
 	case "systemctl start redoubtd":
 		r.boot(n)
@@ -210,17 +241,21 @@ func (r *reader) shows(out string, texts ...string) {
 	}
 }
 
-// setUpSite runs the README's first deployment without ssh, except for the installation of the
-// package. The image has 4 MiB.
+// setUpSite runs the tutorial's first step, except for the installation of the package. The
+// image has 4 MiB.
 func (r *reader) setUpSite() (image []byte) {
 	image = bytes.Repeat([]byte("original"), 512<<10)
 	r.must(os.WriteFile(r.dir+"/srv/images/data.img", image, 0o600))
-	for _, c := range readmeCommands(r.T, 1) {
+	r.protectImage()
+	return image
+}
+
+func (r *reader) protectImage() {
+	for _, c := range firstDeployment(r.T, tutorial) {
 		if c.line, _, _ = strings.Cut(c.line, " #"); !strings.HasPrefix(c.line, "apt install ") {
 			r.noteTokens(r.run(c))
 		}
 	}
-	return image
 }
 
 // noteTokens takes the tokens from what "site init" prints.

@@ -17,14 +17,14 @@ import (
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
-// The example values of docs/emergency/primary-lost.md.
+// The example values of the runbooks.
 const (
 	exampleTime   = "2026-03-01T12:00:00Z"
 	exampleBranch = "unstored-2-k7q2mx4a"
 	exampleSize   = "20G"
 )
 
-// drill is a reader of docs/emergency/primary-lost.md who knows what the disk must hold.
+// drill is a reader of the runbooks who knows what the disk must hold.
 type drill struct {
 	*reader
 	t1, t2 *site.Node
@@ -32,9 +32,9 @@ type drill struct {
 	writes int
 }
 
-// Every command block of docs/emergency/primary-lost.md is run as it is printed, on a site that the README has set up.
+// Every command block of the failover runbooks is run as it is printed, on a site that the tutorial has set up.
 func TestFailoverRunbooks(t *testing.T) {
-	r := newReader(t, "../docs/emergency/primary-lost.md")
+	r := newReader(t, "planned-failover", "primary-lost", "failback", "production-node-lost", "replace-host", "replace-disk")
 	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: r.setUpSite()}
 	d.run(typed{"t1", "redoubt host label host1 env=prod"})
 	gold, err := os.ReadFile("../packaging/policies/gold.yaml")
@@ -48,11 +48,7 @@ func TestFailoverRunbooks(t *testing.T) {
 		runbook()
 		t.Log("took", time.Since(began).Round(time.Millisecond))
 	}
-	for _, b := range d.blocks {
-		if !b.ran {
-			t.Errorf("the test does not run a block under %q: %v", b.heading, b.commands)
-		}
-	}
+	d.followedAll()
 	d.shows(d.run(typed{"host1", "redoubt config show shop"}), "label tier gold", "journal.max 16GiB policy gold", "memory 32MiB command")
 	d.shows(d.run(typed{"t1", "redoubt policy explain shop"}), "tier=gold")
 	d.leave()
@@ -61,11 +57,12 @@ func TestFailoverRunbooks(t *testing.T) {
 func (d *drill) practise() {
 	earlier := d.markTime()
 	d.write(d.host)
-	d.follow("Practise", 0, map[string]func(string){"failover test": func(out string) { d.opened(out, earlier) }})
+	d.opened(d.run(typed{"t1", "redoubt failover test shop --at " + exampleTime}), earlier)
+	d.run(typed{"t1", "redoubt failover cleanup shop"})
 }
 
 func (d *drill) moveOnPurpose() {
-	d.follow("Move on purpose", 0, map[string]func(string){"failover commit": func(string) { d.write(d.t1) }})
+	d.follow("planned-failover", map[string]func(string){"failover commit": func(string) { d.write(d.t1) }})
 	d.atHome()
 }
 
@@ -73,7 +70,7 @@ func (d *drill) loseSiteAndReturn() {
 	d.loseSite()
 	d.boot(d.host)
 	d.inStateAt(d.host, "Fenced")
-	d.follow("Back to the primary", 0, nil)
+	d.follow("failback", nil)
 	d.atHome()
 }
 
@@ -83,7 +80,7 @@ func (d *drill) loseSite() {
 	earlier := d.markTime()
 	d.write(d.host)
 	d.host.Kill()
-	d.follow("The site is lost", 0, map[string]func(string){
+	d.follow("primary-lost", map[string]func(string){
 		"failover unplanned": func(out string) { d.opened(out, d.image) },
 		"failover change":    func(out string) { d.opened(out, earlier) },
 	})
@@ -113,7 +110,7 @@ func (d *drill) loseProduction() {
 		out, _ := d.try(typed{"t2", "redoubt status shop"})
 		return strings.Contains(out, "node t1, which serves them, does not respond")
 	})
-	d.follow("The node that has production is lost", 0, nil)
+	d.follow("production-node-lost", nil, 1, 2, 3)
 	d.holds(d.served(d.t2), d.image)
 
 	d.boot(d.t1)
@@ -122,7 +119,7 @@ func (d *drill) loseProduction() {
 		d.fill[exampleBranch] = regexp.MustCompile(`unstored-\d\S+`).FindString(out)
 		return d.fill[exampleBranch] != ""
 	})
-	d.follow("The node that has production is lost", 1, nil)
+	d.follow("production-node-lost", nil, 4)
 	d.imageIs(d.dir+"/shop.img", hashOf(unstored))
 }
 
@@ -136,7 +133,7 @@ func (d *drill) replaceHost() {
 	d.must(err)
 
 	waits := []string{"data (4.0 MiB)", "redoubt group adopt shop data=" + image}
-	d.follow("A new host", 0, map[string]func(string){
+	d.follow("replace-host", map[string]func(string){
 		"token create": func(out string) { d.fill["TOKEN"] = strings.TrimSpace(out) },
 		"join": func(out string) {
 			d.shows(out, waits...)
@@ -166,11 +163,11 @@ func (d *drill) replaceDisk() {
 	d.loseSite()
 	d.boot(d.host)
 	d.fill[exampleSize] = fmt.Sprint(len(d.image))
-	d.follow("A new disk", 0, nil)
+	d.follow("replace-disk", nil)
 	d.atHome()
 }
 
-// leave runs the section "Leave" of docs/guides/nodes.md, up to the removal of the package.
+// leave runs the first commands of docs/guides/remove.md, up to the removal of the package.
 func (d *drill) leave() {
 	d.write(d.host)
 	d.unused("shop")
@@ -179,15 +176,14 @@ func (d *drill) leave() {
 	for _, b := range branches.Branches {
 		d.run(typed{"host1", "redoubt branch drop shop " + b.Id})
 	}
-	page, err := os.ReadFile("../docs/guides/nodes.md")
+	page, err := os.ReadFile("../docs/guides/remove.md")
 	d.must(err)
-	_, section, _ := bytes.Cut(page, []byte("\n## Leave\n"))
+	_, section, _ := bytes.Cut(page, []byte("\n## Remove Redoubt\n"))
 	section, _, _ = bytes.Cut(section, []byte("\n## "))
 	d.must(os.WriteFile(d.dir+"/leave.md", section, 0o600))
-	d.blocks = readBlocks(d.T, d.dir+"/leave.md")
 	forget := typed{"t1", "redoubt group forget shop"}
 	d.refuses(forget, "the group is still in use (Protected)")
-	for _, c := range d.block("", 0) {
+	for _, c := range readBlocks(d.T, d.dir+"/leave.md")[0].commands {
 		if c == forget { // the page says to repeat it
 			d.until(func() bool {
 				_, err := d.try(c)

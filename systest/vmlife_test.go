@@ -109,9 +109,9 @@ type lifeBed struct {
 // typeReadme runs what the README's section on machines has at a prompt.
 func (b *lifeBed) typeReadme(prompt string, h *virt.Host) {
 	b.Helper()
-	readme, err := os.ReadFile("../README.md")
+	page, err := os.ReadFile(readme.path)
 	b.must(err)
-	line := regexp.MustCompile(`(?m)^` + prompt + `# +redoubt (.* ` + vmName + `\b.*)`).FindStringSubmatch(string(readme))[1]
+	line := regexp.MustCompile(`(?m)^` + prompt + `# +redoubt (.* ` + vmName + `\b.*)`).FindStringSubmatch(string(page))[1]
 	out, err := b.typed(h, strings.Fields(strings.Replace(line, "--screenshot ", "--screenshot "+b.dir+"/", 1))...).CombinedOutput()
 	b.Logf("%s# redoubt %s\n%s", prompt, line, out)
 	b.must(err)

@@ -97,7 +97,7 @@ var tiers = []*group{
 				TestDeletedPointsAreGone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
 				TestDisksComeAndGo TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
-				TestFailoverRunbooks TestStartingOver
+				TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
 				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal
 				TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled
