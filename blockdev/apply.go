@@ -76,15 +76,7 @@ func giveWay() {
 	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, loopNice)
 }
 
-// signal wakes who repeats on ch; one signal that waits is enough.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
-func (g *Group) kickApplier() { signal(g.kick) }
+func (g *Group) kickApplier() { g.kick.Ring() }
 
 // round writes everything up to the present head to the backings and frees its
 // memory: reads find it in the backings' page cache. Making it durable there is

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -60,25 +61,15 @@ type GroupOptions struct {
 }
 
 func (o *GroupOptions) setDefaults(journalMax int64) {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.MemoryLimit == 0 {
-		o.MemoryLimit = 256 << 20
-	}
+	o.MemoryLimit = cmp.Or(o.MemoryLimit, 256<<20)
 	o.MemoryLimit = max(o.MemoryLimit, 4<<20)
-	if o.ApplyInterval <= 0 {
-		o.ApplyInterval = 500 * time.Millisecond
-	}
-	if o.SyncInterval <= 0 {
-		o.SyncInterval = 10 * time.Second
-	}
-	if o.LargeWrite <= 0 {
-		o.LargeWrite = 32 << 10
-	}
+	o.ApplyInterval = cmp.Or(max(o.ApplyInterval, 0), 500*time.Millisecond)
+	o.SyncInterval = cmp.Or(max(o.SyncInterval, 0), 10*time.Second)
+	o.LargeWrite = cmp.Or(max(o.LargeWrite, 0), 32<<10)
 	if o.SyncBytes <= 0 {
 		o.SyncBytes = min(journalMax/2, 2<<30)
 	}
@@ -92,8 +83,8 @@ type Group struct {
 	o       GroupOptions
 	lineup  atomic.Pointer[lineup] // replaced under mu
 	chunks  chunkPool
-	kick    chan struct{} // asks the applier for a round now
-	syncNow chan struct{} // asks the syncer
+	kick    bell.Bell     // asks the applier for a round now
+	syncNow bell.Bell     // asks the syncer
 	stop    chan struct{} // closed when both shall end
 	ends    sync.WaitGroup
 	opened  time.Time
@@ -136,7 +127,7 @@ func OpenGroup(j *journal.Journal, members []Member, o GroupOptions) (*Group, er
 	o.setDefaults(j.Stats().MaxBytes)
 	g := &Group{
 		j: j, log: o.Logger, o: o, opened: time.Now(),
-		kick: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), stop: make(chan struct{}),
+		kick: bell.New(), syncNow: bell.New(), stop: make(chan struct{}),
 		changed: make(chan struct{}), readOnly: asReadOnly(o.ReadOnly), room: roomFor(&o, j.Stats()),
 	}
 	g.chunks.keep = int(o.MemoryLimit / 2 / largeChunk)

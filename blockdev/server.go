@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,31 +63,15 @@ type ServerOptions struct {
 }
 
 func (o *ServerOptions) setDefaults() {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.HandshakeTimeout <= 0 {
-		o.HandshakeTimeout = 10 * time.Second
-	}
-	if o.MaxConns <= 0 {
-		o.MaxConns = 256
-	}
-	if o.MaxHandshakes <= 0 {
-		o.MaxHandshakes = 2 * o.MaxConns
-	}
-	if o.IdleAfter <= 0 {
-		o.IdleAfter = 10 * time.Second
-	}
-	if o.StallTimeout <= 0 {
-		o.StallTimeout = 2 * time.Minute
-	}
-	if o.SlowReads <= 0 {
-		o.SlowReads = 16
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.HandshakeTimeout = cmp.Or(max(o.HandshakeTimeout, 0), 10*time.Second)
+	o.MaxConns = cmp.Or(max(o.MaxConns, 0), 256)
+	o.MaxHandshakes = cmp.Or(max(o.MaxHandshakes, 0), 2*o.MaxConns)
+	o.IdleAfter = cmp.Or(max(o.IdleAfter, 0), 10*time.Second)
+	o.StallTimeout = cmp.Or(max(o.StallTimeout, 0), 2*time.Minute)
+	o.SlowReads = cmp.Or(max(o.SlowReads, 0), 16)
 	o.SlowBytes = max(o.SlowBytes, MaxPayload)
-	if o.ReadMemory <= 0 {
-		o.ReadMemory = 256 << 20
-	}
+	o.ReadMemory = cmp.Or(max(o.ReadMemory, 0), 256<<20)
 }
 
 // Server speaks NBD. Exports may be added and removed while it runs. All
@@ -269,16 +254,14 @@ func (s *Server) spawn(c *conn) {
 	c.log, c.done = s.log.With("peer", peerName(c.raw)), make(chan struct{})
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	s.conns[c] = true
-	s.wg.Add(1)
-	go func() {
-		defer s.wg.Done()
+	s.wg.Go(func() {
 		defer close(c.done)
 		c.run()
 		s.mu.Lock()
 		s.dismiss(c) // first, so that a client that sees the end can come again
 		s.mu.Unlock()
 		c.giveUp()
-	}()
+	})
 }
 
 // Conns returns the number of connections, also of those in their handshake.

@@ -8,7 +8,7 @@ func (g *Group) syncer() {
 	g.repeat(g.o.SyncInterval, g.syncNow, "sync disks", g.syncBackings)
 }
 
-func (g *Group) kickSyncer() { signal(g.syncNow) }
+func (g *Group) kickSyncer() { g.syncNow.Ring() }
 
 // syncBackings makes everything that was written before the call durable. Only
 // one runs at a time.

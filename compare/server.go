@@ -51,18 +51,18 @@ type Server struct {
 	log   *slog.Logger
 	ctx   context.Context
 	end   context.CancelFunc
-	slots chan struct{}
 
 	acceptor netmux.Acceptor
 
 	mu      sync.Mutex
-	perPeer map[pki.Identity]int // connections that have a slot
+	clients int                  // connections that are being served
+	perPeer map[pki.Identity]int // the same, by peer
 }
 
 // NewServer returns a server that does nothing until Serve.
 func NewServer(st Store, log *slog.Logger) *Server {
 	ctx, end := context.WithCancel(context.Background())
-	return &Server{store: st, log: log, ctx: ctx, end: end, slots: make(chan struct{}, maxClients), perPeer: map[pki.Identity]int{}}
+	return &Server{store: st, log: log, ctx: ctx, end: end, perPeer: map[pki.Identity]int{}}
 }
 
 // Serve accepts until l or the server is closed, then returns nil. Connections
@@ -148,7 +148,7 @@ func (p *serverConn) run() error {
 	}
 }
 
-// admit gives peer a slot until release.
+// admit counts a connection of peer against the limits until release.
 func (s *Server) admit(peer pki.Identity) (release func(), err error) {
 	busy := func(n int, whose string) error {
 		return &redoubt.Error{Op: "compare disks", Err: fmt.Errorf("%d disk comparisons%s are already running, which is the limit: %w", n, whose, redoubt.ErrUnavailable), Hint: "the comparison is retried automatically"}
@@ -158,11 +158,10 @@ func (s *Server) admit(peer pki.Identity) (release func(), err error) {
 	if s.perPeer[peer] >= maxPerPeer {
 		return nil, busy(maxPerPeer, " for "+peer.String())
 	}
-	select {
-	case s.slots <- struct{}{}:
-	default:
+	if s.clients >= maxClients {
 		return nil, busy(maxClients, "")
 	}
+	s.clients++
 	s.perPeer[peer]++
 	return func() {
 		s.mu.Lock()
@@ -170,7 +169,7 @@ func (s *Server) admit(peer pki.Identity) (release func(), err error) {
 		if s.perPeer[peer]--; s.perPeer[peer] == 0 {
 			delete(s.perPeer, peer)
 		}
-		<-s.slots
+		s.clients--
 	}, nil
 }
 

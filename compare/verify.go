@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Writes tells what is written to the disks here.
@@ -217,9 +218,7 @@ func (v *verification) begin(ctx context.Context) error {
 		if waited >= v.o.Settle {
 			return err
 		}
-		select {
-		case <-time.After(settlePause):
-		case <-ctx.Done():
+		if uptime.Sleep(ctx, settlePause) != nil {
 			return ctx.Err()
 		}
 	}

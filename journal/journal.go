@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -75,7 +76,7 @@ type Journal struct {
 	late     bool  // the journal was just made: the first checkpoint opens its index
 	indexErr error // the first error of the index, which is out of use since
 
-	kick chan struct{}
+	kick bell.Bell
 	stop chan struct{}
 	done chan struct{}
 }
@@ -182,12 +183,7 @@ func (j *Journal) tell() {
 }
 
 // wake makes the keeper look for work.
-func (j *Journal) wake() {
-	select {
-	case j.kick <- struct{}{}:
-	default:
-	}
-}
+func (j *Journal) wake() { j.kick.Ring() }
 
 // Close syncs what was appended, saves the index and releases the folder. The
 // journal's records stay. It returns the latched failure, if there is one.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -39,7 +40,7 @@ func Open(dir string, o Options) (*Journal, error) {
 
 func open(dir string, o Options) (_ *Journal, err error) {
 	j := &Journal{o: o, dir: dir, fs: o.FS, now: o.Now, log: o.Logger,
-		kick: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{})}
+		kick: bell.New(), stop: make(chan struct{}), done: make(chan struct{})}
 	j.cond.L = &j.mu
 	j.wr.page = make([]byte, pageSize)
 	defer func() {

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -58,15 +59,9 @@ func (o Options) withDefaults(dir string) (Options, error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.MaxBytes == 0 {
-		o.MaxBytes = DefaultMaxBytes
-	}
-	if o.slack == 0 {
-		o.slack = dirtySlack
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.MaxBytes = cmp.Or(o.MaxBytes, DefaultMaxBytes)
+	o.slack = cmp.Or(o.slack, dirtySlack)
 	if o.SegmentSize == 0 {
 		o.SegmentSize = min(DefaultSegmentSize, max(MinSegmentSize, padded(o.MaxBytes/4)))
 	}

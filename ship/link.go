@@ -2,7 +2,6 @@ package ship
 
 import (
 	"context"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -57,8 +56,6 @@ func (l *limitedWriter) Uncork() error {
 	}
 	return nil
 }
-
-var _ io.Writer = (*limitedWriter)(nil)
 
 // Bounds of the automatic choice, in bytes per second of what the link takes.
 const (

@@ -91,25 +91,13 @@ const (
 )
 
 func (o SenderOptions) withDefaults() SenderOptions {
-	if o.MaxDelta <= 0 {
-		o.MaxDelta = defaultMaxDelta
-	}
+	o.MaxDelta = cmp.Or(max(o.MaxDelta, 0), defaultMaxDelta)
 	o.MaxDelta = min(o.MaxDelta, largestMaxDelta)
-	if o.Window <= 0 {
-		o.Window = 8
-	}
-	if o.MaxDelay <= 0 {
-		o.MaxDelay = 100 * time.Millisecond
-	}
-	if o.Heartbeat <= 0 {
-		o.Heartbeat = defaultHeartbeat
-	}
-	if o.PeerTimeout <= 0 {
-		o.PeerTimeout = defaultPeerTimeout
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Window = cmp.Or(max(o.Window, 0), 8)
+	o.MaxDelay = cmp.Or(max(o.MaxDelay, 0), 100*time.Millisecond)
+	o.Heartbeat = cmp.Or(max(o.Heartbeat, 0), defaultHeartbeat)
+	o.PeerTimeout = cmp.Or(max(o.PeerTimeout, 0), defaultPeerTimeout)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}

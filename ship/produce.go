@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // parcel is a delta and how far the journal must be durable before it may leave.
@@ -193,12 +194,8 @@ func (p *producer) letGo() {
 func (p *producer) gather(due time.Time) error {
 	wait := min(settle, time.Until(due))
 	if wait > 0 {
-		t := time.NewTimer(wait)
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-p.x.ctx.Done():
-			return context.Cause(p.x.ctx)
+		if err := uptime.Sleep(p.x.ctx, wait); err != nil {
+			return err
 		}
 	}
 	ctx, cancel := context.WithDeadline(p.x.ctx, due)

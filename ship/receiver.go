@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -68,15 +69,9 @@ func NewReceiver(o ReceiverOptions) *Receiver {
 	if o.MaxDelta <= 0 || o.MaxDelta > MaxDeltaSize {
 		o.MaxDelta = MaxDeltaSize
 	}
-	if o.Heartbeat <= 0 {
-		o.Heartbeat = defaultHeartbeat
-	}
-	if o.PeerTimeout <= 0 {
-		o.PeerTimeout = defaultPeerTimeout
-	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Heartbeat = cmp.Or(max(o.Heartbeat, 0), defaultHeartbeat)
+	o.PeerTimeout = cmp.Or(max(o.PeerTimeout, 0), defaultPeerTimeout)
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	ctx, end := context.WithCancel(context.Background())
 	return &Receiver{o: o, ctx: ctx, end: end, shares: shares{of: map[pki.Identity]*share{}}, sessions: map[streamKey]*inbound{}}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 	"github.com/redoubt-dr/redoubt/journal"
 )
@@ -279,14 +280,14 @@ func (x *session) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	t := time.NewTimer(500 * time.Millisecond)
-	defer t.Stop()
-	select {
-	case <-x.ctx.Done():
-		return context.Cause(x.ctx)
-	case <-t.C:
-		return &redoubt.Error{Op: "replicate to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
+	if cause := uptime.Sleep(x.ctx, 500*time.Millisecond); cause != nil {
+		return cause
 	}
+	return x.unavailable(err)
+}
+
+func (x *session) unavailable(err error) error {
+	return &redoubt.Error{Op: "replicate to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
 }
 
 // sendHeartbeats sends the journal's head and the clock about once a second.
@@ -325,7 +326,7 @@ func (x *session) readReplies() error {
 			if errors.As(err, &ne) && ne.Timeout() {
 				err = fmt.Errorf("%w for %s", errSilent, x.s.o.PeerTimeout)
 			}
-			return &redoubt.Error{Op: "replicate to", Object: x.conn.RemoteAddr().String(), Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}
+			return x.unavailable(err)
 		}
 		x.s.noteContact()
 		if err := x.handleFrame(typ, b); err != nil {

@@ -131,10 +131,7 @@ func (r *Relay) change(f func()) {
 	defer r.mu.Unlock()
 	f()
 	for _, u := range r.uplinks {
-		select {
-		case u.wake <- struct{}{}:
-		default:
-		}
+		u.wake.Ring()
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
@@ -17,7 +18,7 @@ import (
 type uplink struct {
 	*Relay
 	addr string
-	wake chan struct{} // the hosts have changed
+	wake bell.Bell // the hosts have changed
 	end  context.CancelFunc
 	wg   sync.WaitGroup
 }
@@ -38,7 +39,7 @@ func (r *Relay) keepUplinks(ctx context.Context) {
 		for _, addr := range nodes {
 			if r.uplinks[addr] == nil {
 				ctx, end := context.WithCancel(ctx)
-				u := &uplink{Relay: r, addr: addr, wake: make(chan struct{}, 1), end: end}
+				u := &uplink{Relay: r, addr: addr, wake: bell.New(), end: end}
 				r.uplinks[addr] = u
 				wg.Go(func() { u.run(ctx) })
 			}
