@@ -24,9 +24,9 @@ func (s *Server) Adopt(h handover.Conn) error {
 	case h.FD < 0:
 		return fail(fmt.Errorf("the client's socket was not passed on to the new process: %w", redoubt.ErrNotFound), "check that FileDescriptorStoreMax in the systemd unit is large enough")
 	case !ok:
-		return fail(errNoExport, "the configuration has changed; the NBD client must reconnect")
+		return fail(errNoExport, "the export is no longer configured; the NBD client must reconnect")
 	case e.Volume.Disk().Size != h.Size:
-		return fail(fmt.Errorf("the disk has %d bytes, but the NBD client expects %d: %w", e.Volume.Disk().Size, h.Size, redoubt.ErrState), "the NBD client must reconnect")
+		return fail(fmt.Errorf("the disk has %d bytes, but the NBD client expects %d bytes: %w", e.Volume.Disk().Size, h.Size, redoubt.ErrState), "the NBD client must reconnect")
 	}
 	if err := plausible(h); err != nil {
 		return fail(err, "")
@@ -66,7 +66,7 @@ func (s *Server) adopt(nc net.Conn, e Export, h handover.Conn) error {
 	case s.closed || s.retiring:
 		return redoubt.ErrClosed
 	case s.between != nil || s.exports[e.Name].Era != e.Era:
-		return eraOver(e.Name, "export generation "+e.Era+" has ended", "the NBD client must reconnect")
+		return eraOver(e.Name, "export generation "+e.Era+" has ended, so the content of the disk may have changed", "the NBD client must reconnect")
 	case s.admitted >= s.o.MaxConns:
 		return fmt.Errorf("the limit of %d NBD connections is reached: %w", s.admitted, redoubt.ErrState)
 	}

@@ -66,7 +66,7 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 		case h.Type == protocol.NEGOTIATION_TYPE_REPLY_ERR_UNKNOWN:
 			return fail(redoubt.ErrNotFound)
 		default:
-			return fail(fmt.Errorf("the NBD server refused with error %#x %.200q: %w", h.Type, data, redoubt.ErrInvalid))
+			return fail(fmt.Errorf("the NBD server refused the request with error %#x %.200q: %w", h.Type, data, redoubt.ErrInvalid))
 		}
 	}
 }

@@ -46,7 +46,7 @@ func (s *Server) Begin(era func(export string) string, change func()) {
 		if _, ok := next[c.export.Name]; ok {
 			gone = append(gone, c)
 			if c.joined && c.who.PID == 0 {
-				c.complain("disconnecting an NBD client, because the disk gets a different writer", "export", c.export.Name, "era", c.export.Era,
+				c.complain("disconnecting an NBD client, because the disk is changing to a different writer, as in a failover or failback", "export", c.export.Name, "era", c.export.Era,
 					"hint", "stop the client: if it reconnects automatically, redoubtd cannot distinguish it from a new client")
 			}
 			c.sendAway()

@@ -159,9 +159,9 @@ func checkMember(m Member, known []*Volume) error {
 	}
 	switch size := m.Backing.Size(); {
 	case m.Disk.ID == 0 || slices.ContainsFunc(known, func(v *Volume) bool { return v.disk.info.ID == m.Disk.ID }):
-		return fail(fmt.Errorf("disk number %d is 0 or used twice: %w", m.Disk.ID, redoubt.ErrInvalid), "")
+		return fail(fmt.Errorf("the internal disk number %d is invalid: it must be unique and not 0: %w", m.Disk.ID, redoubt.ErrInvalid), "")
 	case size != m.Disk.Size || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize:
-		return fail(fmt.Errorf("the image has %d bytes, but the protected disk has %d: %w", size, m.Disk.Size, redoubt.ErrState),
+		return fail(fmt.Errorf("the image has %d bytes, but the protected disk has %d bytes: %w", size, m.Disk.Size, redoubt.ErrState),
 			"a protected disk must not be resized outside Redoubt")
 	}
 	for _, v := range known {

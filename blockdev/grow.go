@@ -13,7 +13,7 @@ import (
 func (g *Group) checkShape(w *redoubt.Write, data int) error {
 	d, size := g.byID(w.Disk), w.Extent.Off
 	if w.Disk == 0 || d == nil && w.Kind != redoubt.KindLeave || w.Extent.Len != 0 || data > 0 || size == 0 || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize {
-		return &redoubt.Error{Op: "apply the " + w.Kind.String() + " record", Object: w.LSN.String(), Err: fmt.Errorf("the change of disk %d, with a size of %d bytes, is not valid: %w", w.Disk, size, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "apply the " + w.Kind.String() + " record", Object: w.LSN.String(), Err: fmt.Errorf("the journal record that adds, resizes or removes disk %d is invalid (disk size %d bytes): %w", w.Disk, size, redoubt.ErrInvalid)}
 	}
 	return nil
 }

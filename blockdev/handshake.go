@@ -184,7 +184,7 @@ func (c *conn) choose(name string, transmission bool) error {
 		}
 	}
 	if err != nil && !errors.Is(err, redoubt.ErrNotFound) {
-		c.complain("NBD client refused", "export", name, "err", err, "hint", redoubt.Hint(err))
+		c.complain("refused an NBD client", "export", name, "err", err, "hint", redoubt.Hint(err))
 	}
 	return err
 }

@@ -54,7 +54,7 @@ func OpenImage(path string, wantSize uint64) (*Image, error) {
 	}
 	f, err := os.OpenFile(path, flags, 0)
 	if errors.Is(err, unix.EBUSY) {
-		return fail(fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device is mounted or used by another program; stop that, and use Redoubt's NBD export instead")
+		return fail(fmt.Errorf("%w: %w", redoubt.ErrState, err), "the device is mounted or used by another program; unmount it or stop the program, and use Redoubt's NBD export instead")
 	}
 	if err != nil {
 		return fail(err, "")

@@ -111,7 +111,7 @@ func (a attachedDevice) same(backend string, size uint64) error {
 	case a.backend != "" && a.backend != backend:
 		return fmt.Errorf("the device was attached to %q, not to %q: %w", a.backend, backend, redoubt.ErrState)
 	case size < a.size, size > a.size && a.backend == "":
-		return fmt.Errorf("the device was attached to a disk of %d bytes, but this disk has %d: %w", a.size, size, redoubt.ErrState)
+		return fmt.Errorf("the device was attached to a disk of %d bytes, but this disk has %d bytes: %w", a.size, size, redoubt.ErrState)
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func deviceIndex(dev string) (int, error) {
 	s, ok := strings.CutPrefix(dev, "/dev/nbd")
 	n, err := strconv.ParseUint(s, 10, 20)
 	if !ok || err != nil {
-		return 0, &redoubt.Error{Op: "check device", Object: dev, Hint: "the device must be /dev/nbd0, /dev/nbd1 and so on", Err: redoubt.ErrInvalid}
+		return 0, &redoubt.Error{Op: "check device", Object: dev, Hint: "the device must be an NBD device, such as /dev/nbd0", Err: redoubt.ErrInvalid}
 	}
 	return int(n), nil
 }

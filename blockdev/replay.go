@@ -45,7 +45,7 @@ func (g *Group) replay() error {
 		return err
 	}
 	if g.head < head {
-		return &redoubt.Error{Op: "replay journal", Object: g.head.String(), Err: fmt.Errorf("the journal's records end before its last LSN, %d: %w", head, redoubt.ErrCorrupt)}
+		return &redoubt.Error{Op: "replay journal", Object: g.head.String(), Err: fmt.Errorf("the journal should have records up to LSN %d, but the last ones are missing: %w", head, redoubt.ErrCorrupt)}
 	}
 	g.log.Info("journal replayed", "applied", g.applied, "head", g.head, "bytes", g.backlog.bytes)
 	return nil
@@ -56,7 +56,7 @@ func (g *Group) replay() error {
 func (g *Group) recall(w *redoubt.Write, at journal.Place) error {
 	// The parts of a copied extent share an LSN.
 	if w.LSN != g.head+1 && (w.LSN != g.head || g.head == g.applied) {
-		return &redoubt.Error{Op: "replay journal", Object: w.LSN.String(), Err: fmt.Errorf("the journal's next record is not the expected LSN %d: %w", g.head+1, redoubt.ErrGap)}
+		return &redoubt.Error{Op: "replay journal", Object: w.LSN.String(), Err: fmt.Errorf("the journal's next record does not have the expected LSN %d: %w", g.head+1, redoubt.ErrGap)}
 	}
 	if !slices.Contains(g.o.Gone, w.Disk) {
 		if err := g.check(w, at.Len()); err != nil {

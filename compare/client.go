@@ -84,7 +84,7 @@ func (c *Client) take(want uint8) ([]byte, error) {
 		case typ == frameAlive:
 			continue
 		case typ != want:
-			return nil, wire.BadFrame("received message type %d instead of %d", typ, want)
+			return nil, wire.BadFrame("the peer sent a message of type %d, but type %d was expected", typ, want)
 		}
 		c.hashBytes += uint64(len(b)) + wire.HeaderLen
 		return b, nil
@@ -188,7 +188,7 @@ func (c *Client) ask(slot int, d redoubt.DiskID, ws []want) ([]byte, error) {
 		n += w.answerLen()
 	}
 	if len(b) != n {
-		return nil, wire.BadFrame("the peer sent %d bytes of checksums instead of %d", len(b), n)
+		return nil, wire.BadFrame("the peer sent %d bytes of checksums instead of %d bytes", len(b), n)
 	}
 	return b, nil
 }

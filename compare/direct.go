@@ -33,7 +33,7 @@ func (d *direct) write(typ uint8, body []byte) error {
 
 func (d *direct) take(want uint8) ([]byte, error) {
 	if len(d.answers) == 0 || d.answers[0].typ != want {
-		return nil, wire.BadFrame("internal error: no response of type %d is pending", want)
+		return nil, wire.BadFrame("internal error: the disk comparison expected a response of type %d, but there is none", want)
 	}
 	body := d.answers[0].body
 	d.answers = d.answers[1:]

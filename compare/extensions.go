@@ -117,11 +117,11 @@ func (p *serverConn) save(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if p.toSave = append(p.toSave, r.Extents...); len(p.toSave) > MaxSaved || p.slot[slotBase] == nil {
-		return nil, wire.BadFrame("cannot save %d disk ranges: there are too many, or no disks are open", len(p.toSave))
+		return nil, wire.BadFrame("the peer asked to save %d disk ranges as a branch, but that exceeds the limit, or the comparison has no open disks", len(p.toSave))
 	}
 	saver, ok := p.slot[slotBase].image.(Saver)
 	if !ok {
-		return nil, wire.BadFrame("the peer asked to save differing blocks, which this daemon does not do")
+		return nil, wire.BadFrame("the peer asked to save the differing blocks as a branch, which this daemon does not support")
 	}
 	if r.More {
 		return nil, nil
@@ -136,7 +136,7 @@ func (p *serverConn) save(b []byte) ([]byte, error) {
 func (c *Client) Read(slot int, x DiskExtent) ([]byte, error) {
 	b, err := c.call(frameRead, readRequest{Slot: slot, DiskExtent: x}, frameData)
 	if err == nil && uint64(len(b)) != x.Extent.Len {
-		err = wire.BadFrame("the peer returned %d bytes instead of %d", len(b), x.Extent.Len)
+		err = wire.BadFrame("the peer returned %d bytes of disk data instead of %d bytes", len(b), x.Extent.Len)
 	}
 	return slices.Clone(b), err
 }
@@ -147,14 +147,14 @@ func (p *serverConn) read(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if r.Slot < 0 || r.Slot >= slots {
-		return nil, wire.BadFrame("the comparison request names the invalid slot %d", r.Slot)
+		return nil, wire.BadFrame("the comparison request refers to an open set of disks by the invalid number %d", r.Slot)
 	}
 	o, disk, err := p.diskInSlot(uint8(r.Slot), r.Disk)
 	if err != nil {
 		return nil, err
 	}
 	if !o.readable || r.Extent.Len > MaxRead || !r.Extent.Within(disk.Size) {
-		return nil, wire.BadFrame("the peer may not read range %s of disk %s", r.Extent, disk.Name)
+		return nil, wire.BadFrame("the peer is not allowed to read range %s of disk %s", r.Extent, disk.Name)
 	}
 	data := make([]byte, r.Extent.Len)
 	return data, o.image.Read(p.ctx, disk.ID, data, r.Extent.Off)

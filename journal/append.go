@@ -75,7 +75,7 @@ func (j *Journal) AppendReplica(e redoubt.Epoch, ws []redoubt.Write) error {
 	j.appendMu.Lock()
 	defer j.appendMu.Unlock()
 	if e != j.epoch {
-		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("epoch %d is not allowed, because the journal is in epoch %d: %w", e, j.epoch, redoubt.ErrFenced)}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("the writes belong to epoch %d, but the journal is in epoch %d: %w", e, j.epoch, redoubt.ErrFenced)}
 	}
 	last := j.wr.head
 	for i := range ws {

@@ -19,7 +19,7 @@ func (j *Journal) SetEpoch(e redoubt.Epoch) error {
 		return err
 	}
 	if e <= j.epoch {
-		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("epoch %d is not allowed, because the journal is in epoch %d: %w", e, j.epoch, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("the new epoch %d is not later than the current epoch of the journal, %d: %w", e, j.epoch, redoubt.ErrInvalid)}
 	}
 	if err := j.syncAll(); err != nil {
 		return err

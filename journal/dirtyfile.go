@@ -122,7 +122,7 @@ func decodeDirty(b []byte, id journalID, number uint32) (blockMap, error) {
 		return nil, fmt.Errorf("the changed-block map has the unsupported format version %d: %w", v, redoubt.ErrVersion)
 	}
 	if le.Uint32(b[12:]) != number || journalID(b[16:32]) != id {
-		return bad("the file has the wrong number or belongs to another journal")
+		return bad("the file's header has the wrong file number or the ID of another journal")
 	}
 	m := blockMap{}
 	for at := dirtyHeader; at < len(b); {

@@ -83,7 +83,7 @@ func (in *inspector) header(s *seen) error {
 		return err
 	}
 	if size != s.size {
-		s.skip, s.missized = fmt.Sprintf("has %d bytes instead of %d", size, s.size), true
+		s.skip, s.missized = fmt.Sprintf("the segment file has %d bytes instead of %d", size, s.size), true
 		s.size = size
 		return nil
 	}
@@ -142,7 +142,7 @@ func (in *inspector) walk(s *seen, visit func(h *batchHead, payload []byte, bad 
 		return err
 	}
 	if _, seq, _, err := decodeHeader(page); err != nil || seq != s.seq {
-		s.skip = "was reused while it was being read"
+		s.skip = "the segment file was reused while it was being read"
 	}
 	return failed
 }

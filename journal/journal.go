@@ -150,7 +150,7 @@ func (j *Journal) Err() error {
 // tried again before a new Open has verified it.
 func (j *Journal) fail(op, object string, cause error) error {
 	e := &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("%w: %w", redoubt.ErrFailed, cause),
-		Hint: "check the disk and the kernel log, then restart: the journal is verified when it is opened"}
+		Hint: "check the disk and the kernel log, then restart redoubtd: the journal is verified when it is opened"}
 	if j.failure.CompareAndSwap(nil, e) {
 		j.log.Error("journal failed", "dir", j.dir, "op", op, "object", object, "err", cause)
 	}

@@ -100,7 +100,7 @@ func (j *Journal) takeSpares(op string, n int) error {
 			continue
 		case can < n:
 			return &redoubt.Error{Op: op, Object: j.dir, Err: fmt.Errorf("all %d journal segments of %d bytes are in use, by records from LSN %d on: %w", len(j.chain), j.o.SegmentSize, j.tail, redoubt.ErrJournalFull),
-				Hint: "the journal frees space once writes are in the image and replicated; run redoubt status to see which is behind"}
+				Hint: "the journal frees space once writes are in the image and replicated; run redoubt status to see whether the image or replication is behind"}
 		}
 		j.wake()
 		j.cond.Wait()

@@ -53,7 +53,7 @@ func scanHeads(pg *pager, id journalID, s *segment, e *extent, limit int64, visi
 		}
 		h, hid, err := decodeBatch(p)
 		if err != nil {
-			return fmt.Errorf("%s at %d: %w", s.file.Name(), off, err)
+			return fmt.Errorf("%s at offset %d: %w", s.file.Name(), off, err)
 		}
 		want := e.last + 1
 		if e.more {
@@ -61,11 +61,11 @@ func scanHeads(pg *pager, id journalID, s *segment, e *extent, limit int64, visi
 		}
 		switch {
 		case hid != id || h.seq != s.seq || h.off != off:
-			return fmt.Errorf("%s at %d: the batch is left over from an earlier use of the file", s.file.Name(), off)
+			return fmt.Errorf("%s at offset %d: the batch of records is left over from an earlier use of the segment file", s.file.Name(), off)
 		case off+h.length > limit:
-			return fmt.Errorf("%s at %d: the batch extends beyond the end of the segment: %w", s.file.Name(), off, redoubt.ErrCorrupt)
+			return fmt.Errorf("%s at offset %d: the batch of records extends beyond the end of the segment: %w", s.file.Name(), off, redoubt.ErrCorrupt)
 		case e.batches > 0 && (h.incarnation < e.incarnation || h.epoch < e.epoch || h.first != want || h.part != e.more):
-			return fmt.Errorf("%s at %d: the batch was discarded by an earlier crash recovery", s.file.Name(), off)
+			return fmt.Errorf("%s at offset %d: the batch of records was discarded by an earlier crash recovery", s.file.Name(), off)
 		}
 		e.add(&h, spacing(s.size))
 		if visit != nil {
@@ -250,7 +250,7 @@ func (r *recovery) verifyTail() error {
 				if !errors.Is(err, redoubt.ErrCorrupt) {
 					return err
 				}
-				r.damage = fmt.Errorf("%s at %d: %w", s.file.Name(), h.off, err)
+				r.damage = fmt.Errorf("%s at offset %d: %w", s.file.Name(), h.off, err)
 				return r.cut(i, h.off)
 			}
 		}
@@ -289,7 +289,7 @@ func (r *recovery) cut(i int, off int64) error {
 	// Reaching off is all that is asked for; why the scan stops does not matter.
 	_ = scanHeads(&pager{file: s.file, size: s.size}, r.id, s, &s.w, off, nil)
 	if s.w.end != off {
-		return fmt.Errorf("%s: the batches before offset %d can no longer be read: %w", s.file.Name(), off, redoubt.ErrCorrupt)
+		return fmt.Errorf("%s: the journal records before offset %d can no longer be read: %w", s.file.Name(), off, redoubt.ErrCorrupt)
 	}
 	s.rolled = false
 	return nil
@@ -319,11 +319,11 @@ func (r *recovery) check() error {
 	if n := len(r.chain); n > 0 {
 		head = r.chain[n-1].w.last
 		if first := r.chain[0].w.first; first > r.facts.Tail {
-			return fmt.Errorf("journal records %d to %d are missing: %w", r.facts.Tail, first-1, redoubt.ErrCorrupt)
+			return fmt.Errorf("the journal records with LSNs %d to %d are missing: %w", r.facts.Tail, first-1, redoubt.ErrCorrupt)
 		}
 	}
 	if head < r.watermark || head+1 < r.facts.Tail {
-		err := fmt.Errorf("journal records %d to %d were synced to disk but cannot be read: %w", head+1, max(r.watermark, r.facts.Tail-1), redoubt.ErrCorrupt)
+		err := fmt.Errorf("the journal records with LSNs %d to %d were synced to disk but cannot be read: %w", head+1, max(r.watermark, r.facts.Tail-1), redoubt.ErrCorrupt)
 		if r.damage != nil {
 			err = fmt.Errorf("%w (%v)", err, r.damage)
 		}

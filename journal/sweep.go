@@ -78,7 +78,7 @@ func (r *recovery) sweepJunk(s *segment, minSeq uint64) error {
 	if err := r.headsIn(s, 0, s.size, minSeq, func(h *batchHead) { found = max(found, h.last()) }); err != nil || found == 0 {
 		return err
 	}
-	return fmt.Errorf("%s holds records up to %d, but has %d bytes instead of %d: %w", s.file.Name(), found, s.size, r.facts.SegmentSize, redoubt.ErrCorrupt)
+	return fmt.Errorf("the journal segment %s has the wrong size: it holds records up to LSN %d, and has %d bytes instead of %d bytes: %w", s.file.Name(), found, s.size, r.facts.SegmentSize, redoubt.ErrCorrupt)
 }
 
 // sweepChunk is how much is read at a time, in bytes.

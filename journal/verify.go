@@ -91,16 +91,16 @@ func VerifyFS(fsys vfs.FS, dir string) (Report, error) {
 	}
 	for _, b := range bad {
 		if b.last <= r.Durable {
-			r.problem("%s at %d: %v", b.s.file.Name(), b.off, b.err)
+			r.problem("%s at offset %d: %v", b.s.file.Name(), b.off, b.err)
 		} else {
-			r.note("%s at %d: %v; this batch was never synced to disk and will be discarded", b.s.file.Name(), b.off, b.err)
+			r.note("%s at offset %d: %v; this batch was never synced to disk and will be discarded", b.s.file.Name(), b.off, b.err)
 		}
 	}
 	if err := in.gap(); err != nil {
 		r.problem("%v", err)
 	}
 	if r.Last < r.Durable {
-		r.problem("records %d to %d were synced to disk but are missing", r.Last+1, r.Durable)
+		r.problem("the records with LSNs %d to %d were synced to disk but are missing", r.Last+1, r.Durable)
 		if prev != nil && prev.ends != nil {
 			r.problem("%v", prev.ends)
 		}
@@ -151,9 +151,9 @@ func (r *Report) take(in *inspector, s, prev *seen) bool {
 		if s.w.end != s.footer.end || s.w.last != s.footer.last {
 			why := s.ends
 			if why == nil {
-				why = errors.New("the footer does not match the batches")
+				why = errors.New("the journal segment's footer does not match its records")
 			}
-			r.problem("%s: the batches end at offset %d with LSN %d, but the footer has offset %d with LSN %d: %v", s.file.Name(), s.w.end, s.w.last, s.footer.end, s.footer.last, why)
+			r.problem("%s: the segment's records end at offset %d with LSN %d, but the footer has offset %d with LSN %d: %v", s.file.Name(), s.w.end, s.w.last, s.footer.end, s.footer.last, why)
 		}
 	}
 	switch {
@@ -163,7 +163,7 @@ func (r *Report) take(in *inspector, s, prev *seen) bool {
 	case s.w.records == 0 || s.w.last < in.facts.Tail:
 		return false
 	case prev == nil && s.w.first > in.facts.Tail:
-		r.problem("records %d to %d are missing", in.facts.Tail, s.w.first-1)
+		r.problem("the records with LSNs %d to %d are missing", in.facts.Tail, s.w.first-1)
 	case prev != nil && s.w.first != prev.w.last+1 && !(prev.w.more && s.w.first == prev.w.last):
 		r.note("%s: starts at LSN %d, which does not follow LSN %d, so the file is not part of the journal", s.file.Name(), s.w.first, prev.w.last)
 		return false

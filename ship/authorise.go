@@ -102,17 +102,17 @@ func checkDelta(d *Delta, sum uint32, h *Hello, sizes map[redoubt.DiskID]uint64)
 		return &redoubt.Error{Op: "check the batch of writes", Object: fmt.Sprintf("%s %d:%d-%d", d.Group, d.Epoch, d.First, d.Last), Err: err}
 	}
 	if d.Group != h.Group {
-		return fail(fmt.Errorf("the writes arrived on the connection of another group, %s: %w", h.Group, redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the writes do not belong to group %s, whose connection they arrived on: %w", h.Group, redoubt.ErrInvalid))
 	}
 	if d.Epoch != h.Epoch {
-		return fail(fmt.Errorf("the writes arrived on a connection for another epoch, %d: %w", h.Epoch, redoubt.ErrFenced))
+		return fail(fmt.Errorf("the writes do not belong to epoch %d, whose connection they arrived on: %w", h.Epoch, redoubt.ErrFenced))
 	}
 	for i := range d.Entries {
 		e := &d.Entries[i]
 		if e.Kind.Shapes() {
 			size, ok := sizes[e.Disk]
 			if !ok {
-				return fail(fmt.Errorf("entry %d (%s) refers to disk %d, which the sender has not announced: %w", i, e.Kind, e.Disk, redoubt.ErrOutOfRange))
+				return fail(fmt.Errorf("entry %d (%s) of the batch of writes refers to disk %d, which the sender has not announced: %w", i, e.Kind, e.Disk, redoubt.ErrOutOfRange))
 			}
 			sizes[e.Disk] = max(size, e.Extent.Off)
 		}
@@ -121,7 +121,7 @@ func checkDelta(d *Delta, sum uint32, h *Hello, sizes map[redoubt.DiskID]uint64)
 		}
 		size, ok := sizes[e.Disk]
 		if !ok || !e.Extent.Within(size) {
-			return fail(fmt.Errorf("entry %d refers to an unknown disk or range (disk %d, range %s): %w", i, e.Disk, e.Extent, redoubt.ErrOutOfRange))
+			return fail(fmt.Errorf("entry %d of the batch of writes refers to an unknown disk or range (disk %d, range %s): %w", i, e.Disk, e.Extent, redoubt.ErrOutOfRange))
 		}
 	}
 	if err := d.verifySum(sum); err != nil {

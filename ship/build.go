@@ -61,7 +61,7 @@ func (b *Builder) Next() redoubt.LSN {
 // time that falls is lifted, because times in a delta never fall.
 func (b *Builder) Advance(lsn redoubt.LSN, time int64) error {
 	if want := b.Next(); lsn == 0 || want != 0 && lsn != want {
-		return &redoubt.Error{Op: "build a batch of writes", Object: lsn.String(), Err: fmt.Errorf("the next write does not follow LSN %d: %w", b.d.Last, redoubt.ErrGap)}
+		return &redoubt.Error{Op: "build a batch of writes", Object: lsn.String(), Err: fmt.Errorf("the writes are out of sequence: the next write does not directly follow LSN %d: %w", b.d.Last, redoubt.ErrGap)}
 	}
 	if b.d.First == 0 {
 		b.d.First, b.d.FirstTime, b.d.LastTime = lsn, time, time

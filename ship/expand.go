@@ -59,7 +59,7 @@ func (s *Sender) addCopy(b *Builder, w *redoubt.Write, reverse bool) (redoubt.LS
 	if err := s.o.Current.ReadCurrent(w.Disk, buf, w.Extent.Off); errors.Is(err, redoubt.ErrNotFound) {
 		return w.LSN, nil // the disk left while it was copied: no point has it
 	} else if err != nil {
-		return 0, &redoubt.Error{Op: "read, for copying to the other site,", Object: w.Disk.String() + " " + w.Extent.String(), Err: err}
+		return 0, &redoubt.Error{Op: "read the data to replicate from disk", Object: w.Disk.String() + " " + w.Extent.String(), Err: err}
 	}
 	head := s.o.Journal.Head().LSN
 	if reverse {

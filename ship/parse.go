@@ -49,7 +49,7 @@ func parse(b []byte) (*Delta, error) {
 		return nil, corrupt("the header of the batch of writes has a wrong checksum")
 	}
 	if v := le.Uint16(b[8:]); v > deltaVersion {
-		return nil, &redoubt.Error{Op: "decode a batch of writes", Err: fmt.Errorf("format version %d is not supported: %w", v, redoubt.ErrVersion), Hint: "upgrade Redoubt on this computer"}
+		return nil, &redoubt.Error{Op: "decode a batch of writes", Err: fmt.Errorf("the batch of writes has format version %d, which is not supported: %w", v, redoubt.ErrVersion), Hint: "upgrade Redoubt on this computer"}
 	} else if v != deltaVersion {
 		return nil, corrupt("the batch of writes has the invalid format version %d", v)
 	}
@@ -69,7 +69,7 @@ func parse(b []byte) (*Delta, error) {
 	case len(b) < d.headLen:
 		return nil, corrupt("the metadata of the batch of writes is truncated (%d of %d bytes)", len(b), d.headLen)
 	case d.Epoch == 0 || d.First == 0 || d.Last < d.First || d.LastTime < d.FirstTime:
-		return nil, corrupt("the batch of writes has an invalid range of LSNs or times (%d:%d-%d)", d.Epoch, d.First, d.Last)
+		return nil, corrupt("the batch of writes has an invalid range of LSNs or times (epoch %d, LSNs %d to %d)", d.Epoch, d.First, d.Last)
 	}
 	d.parseLink(b[80:])
 	end := d.headLen - tailLen

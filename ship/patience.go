@@ -101,7 +101,7 @@ func (y *way) hopeless(now time.Time) string {
 	case silent:
 		return "the relay was unreachable for longer than relay_wait"
 	default:
-		return "no relay holds the writes any more"
+		return "no relay holds the unreplicated writes any more"
 	}
 	return ""
 }

@@ -62,7 +62,7 @@ func newSenderConn(c net.Conn, peerTimeout time.Duration) *wire.Conn {
 func encodeJSON(v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err == nil && len(b) > maxHello {
-		err = fmt.Errorf("the message is too large (%d bytes): %w", len(b), redoubt.ErrInvalid)
+		err = fmt.Errorf("the replication message is too large (%d bytes): %w", len(b), redoubt.ErrInvalid)
 	}
 	return b, err
 }
@@ -77,7 +77,7 @@ func encodeNumbers(v ...uint64) []byte {
 
 func decodeNumbers(b []byte, n int) ([]uint64, error) {
 	if len(b) != 8*n {
-		return nil, wire.BadFrame("the message has %d bytes instead of %d", len(b), 8*n)
+		return nil, wire.BadFrame("the replication message has %d bytes instead of %d bytes", len(b), 8*n)
 	}
 	out := make([]uint64, n)
 	for i := range out {

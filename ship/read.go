@@ -22,7 +22,7 @@ func (d *Delta) Block(i int) ([]byte, error) {
 func (d *Delta) stored(i int) ([]byte, error) {
 	r := d.blocks[i]
 	if uint64(len(d.raw)) < uint64(r.Off)+uint64(r.Len) {
-		return nil, &redoubt.Error{Op: "read a data block", Err: fmt.Errorf("only the metadata of the batch of writes is loaded: %w", redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "read a data block", Err: fmt.Errorf("internal error: the batch of writes was loaded without its data: %w", redoubt.ErrInvalid)}
 	}
 	return d.raw[r.Off : r.Off+r.Len], nil
 }

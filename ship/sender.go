@@ -195,7 +195,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 			redirects++
 			queue = slices.Insert(queue, 0, redirect)
 			if tried[redirect] && err == nil { // else it has said why itself
-				err = &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the node redirected to %s, which does not accept the group: %w", redirect, redoubt.ErrUnavailable)}
+				err = &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the node redirected the connection to %s, which does not accept the group's writes: %w", redirect, redoubt.ErrUnavailable)}
 				s.failed(addr, err)
 			}
 		}

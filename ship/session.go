@@ -255,10 +255,10 @@ func (x *session) start(w Welcome) (redoubt.LSN, error) {
 	case head.Epoch != x.hello.Epoch:
 		return fail(fmt.Errorf("the group's epoch changed to %d while connecting: %w", head.Epoch, redoubt.ErrUnavailable), "")
 	case start > head.LSN+1:
-		return fail(fmt.Errorf("the other site has writes up to %d:%d, but the local journal ends at %s: %w", x.hello.Epoch, start-1, head, ErrDiverged),
+		return fail(fmt.Errorf("the other site has writes up to position %d:%d, but the local journal ends earlier, at position %s: %w", x.hello.Epoch, start-1, head, ErrDiverged),
 			"the journal was lost or has a different write history; nothing is overwritten at the other site")
 	case start < tail && !x.gapOpen():
-		return fail(fmt.Errorf("the other site has writes up to LSN %d, but the local journal begins at LSN %d: %w", start-1, tail, redoubt.ErrGap),
+		return fail(fmt.Errorf("the other site has writes only up to LSN %d, and the local journal no longer has the next ones: it begins at LSN %d: %w", start-1, tail, redoubt.ErrGap),
 			"a resynchronisation is needed, because the missing writes are no longer in the journal")
 	}
 	// What the receiver has committed it has acknowledged, even if the ack was lost.
@@ -372,7 +372,7 @@ func (x *session) handleFrame(typ uint8, b []byte) error {
 func (x *session) takeDirty(typ uint8, b []byte) error {
 	select {
 	case <-x.dirtyDone:
-		return wire.BadFrame("the other site sent changed disk ranges after the end of the list")
+		return wire.BadFrame("the other site sent more changed disk ranges after it had marked their list as complete")
 	default:
 	}
 	if x.dirty == nil {
@@ -395,7 +395,7 @@ func (x *session) takeDirty(typ uint8, b []byte) error {
 func (x *session) ack(p redoubt.Position) error {
 	s := x.s
 	if durable := s.o.Journal.Durable(); p.Epoch != x.hello.Epoch || p.LSN > durable || p.LSN < x.acked {
-		return wire.BadFrame("the other site acknowledged %s, but an LSN between %d and %d of epoch %d was expected", p, x.acked, durable, x.hello.Epoch)
+		return wire.BadFrame("the other site acknowledged position %s, but an LSN between %d and %d of epoch %d was expected", p, x.acked, durable, x.hello.Epoch)
 	}
 	x.acked = p.LSN
 	s.mu.Lock()
@@ -425,7 +425,7 @@ func (x *session) ack(p redoubt.Position) error {
 // whole notes how far the receiver has all of its redundancy. It may fall.
 func (x *session) whole(p redoubt.Position) error {
 	if p.Epoch != x.hello.Epoch || !x.hello.Whole {
-		return wire.BadFrame("the other site unexpectedly reported %s as fully redundant (the current epoch is %d)", p, x.hello.Epoch)
+		return wire.BadFrame("the other site unexpectedly reported position %s as fully redundant (the current epoch is %d)", p, x.hello.Epoch)
 	}
 	x.s.keep.learn(p.LSN)
 	return x.s.keep.settle(x.cur.Acked())

@@ -249,7 +249,7 @@ func TestHistoriesDiffer(t *testing.T) {
 		want             string
 	}{
 		"receiver is ahead": {0, 11, "different write histories"},
-		"journal is gone":   {100, 50, "local journal begins at LSN 101"},
+		"journal is gone":   {100, 50, "it begins at LSN 101"},
 	} {
 		w := newWorld(t)
 		j := w.journal(redoubt.Position{Epoch: 1, LSN: c.start})

@@ -79,7 +79,7 @@ func ParseWarrant(b []byte) (*Warrant, error) {
 		return fail(err)
 	}
 	if s.Version != warrantVersion {
-		return fail(fmt.Errorf("format version %d is not supported: %w", s.Version, redoubt.ErrVersion))
+		return fail(fmt.Errorf("the signed stream header has format version %d, which is not supported: %w", s.Version, redoubt.ErrVersion))
 	}
 	w, err := wire.DecodeJSON[Warrant](s.Text)
 	if err != nil {

@@ -62,7 +62,7 @@ func (ba *jointMarks) join(m redoubt.Bookmark) (*partOf, error) {
 	case b == nil || b.mark.Set != m.Set && b.over():
 		ba.part = &partOf{mark: m}
 	case b.mark.Set != m.Set:
-		return nil, barrierError(m.Name, fmt.Errorf("the group is busy with the multi-group bookmark %s: %w", b.mark.Name, redoubt.ErrState), "try again when that bookmark is finished")
+		return nil, barrierError(m.Name, fmt.Errorf("the group is busy with the multi-group bookmark %s: %w", b.mark.Name, redoubt.ErrState), "try again when the other multi-group bookmark is finished")
 	}
 	return ba.part, nil
 }

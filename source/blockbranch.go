@@ -22,7 +22,7 @@ func (br *branches) waived() bool {
 	if os.Remove(path) != nil {
 		return false
 	}
-	br.log.Warn("overwriting blocks that only this host has without saving them as a branch, as the operator requested", "because", path)
+	br.log.Warn("as the operator requested, blocks that exist only on this host are overwritten without being saved as a branch", "because", path)
 	return true
 }
 

@@ -89,7 +89,7 @@ func (bm *bookmarks) mayMark(name string) error {
 		return err
 	}
 	if bm.authority.held().State == stateUnprotected || bm.contact.heard().lost != "" {
-		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the group's current writes are not being replicated as recovery points: %w", redoubt.ErrState),
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the group is unprotected or needs a resynchronisation, so its writes create no recovery points: %w", redoubt.ErrState),
 			Hint: "run redoubt status to see how to resume replication"}
 	}
 	if _, gap := bm.custody.Gap(); gap {

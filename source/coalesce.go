@@ -18,7 +18,7 @@ func (c *overflow) coalesce(ctx context.Context) {
 			acked := c.shipped()
 			if acked > before && ctx.Err() == nil && c.behind(after) { // a link that carries nothing would gain nothing
 				if err := c.leaveOut(); err != nil {
-					c.complain("cannot skip overwritten blocks to reduce the replication lag", "err", err, "hint", redoubt.Hint(err))
+					c.complain("cannot reduce the replication lag by sending only the newest version of each block", "err", err, "hint", redoubt.Hint(err))
 				}
 			}
 			before = acked

@@ -22,13 +22,13 @@ func (c *contact) confirmed(ctx context.Context, peer pki.Identity, epoch redoub
 			c.keepWelcome(w)
 			return nil
 		}
-		return fmt.Errorf("the node at %s reports writer %s in epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)
+		return fmt.Errorf("the node at %s reports that %s is the group's writer in epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)
 	})
 	if err == nil {
 		return nil
 	}
 	return &redoubt.Error{Op: "start reverse replication of group", Object: string(c.cfg.Name), Err: fmt.Errorf("the secondary site does not confirm that %s is the writer of epoch %d: %w", peer, epoch, err),
-		Hint: "source.targets on this host must list nodes of the secondary site that is replicating back"}
+		Hint: "source.targets on this host must list nodes of the secondary site that sends the reverse replication"}
 }
 
 // Belongs returns nil if the secondary that this host ships to counts the node of this
@@ -47,7 +47,7 @@ func (h *Host) Belongs(ctx context.Context, name string) error {
 			if len(w.Nodes) == 0 || slices.Contains(w.Nodes, name) {
 				return nil
 			}
-			return fmt.Errorf("the node at %s reports that the caller is not a member of the secondary site: %w", addr, redoubt.ErrDenied)
+			return fmt.Errorf("the node at %s reports that the node connecting to this host is not a member of the secondary site: %w", addr, redoubt.ErrDenied)
 		})
 	}
 	if err != nil {

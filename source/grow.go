@@ -112,7 +112,7 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 	}
 	switch {
 	case size < d.Size:
-		return fail(fmt.Errorf("the disk has %d bytes, and would shrink to %d: %w", d.Size, size, redoubt.ErrInvalid), "a protected disk cannot shrink; add a smaller disk to the group instead")
+		return fail(fmt.Errorf("the disk has %d bytes, and would shrink to %d bytes: %w", d.Size, size, redoubt.ErrInvalid), "a protected disk cannot shrink; add a smaller disk to the group instead")
 	case size == out.Before.Size:
 		return out, nil
 	case size > room:

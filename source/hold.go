@@ -51,7 +51,7 @@ func (m writer) adoptHold(said *ship.Hold) (changed bool) {
 		return false
 	}
 	if err := m.authority.setHold(next); err != nil {
-		m.log.Error("cannot store the pause or protection state that the secondary site reported", "err", err)
+		m.log.Error("cannot record on this host that the secondary site has paused, resumed or stopped replication", "err", err)
 		return false
 	}
 	m.log.Info("replication was paused, resumed or stopped", "hold", next.State, "by", next.By, "reason", next.Reason)

@@ -104,7 +104,7 @@ func (id *identity) settle(dir string, known bool, want []redoubt.Disk) (changed
 		}
 		if d.Size > want[i].Size {
 			return false, &redoubt.Error{Op: "open disk", Object: want[i].Name, Err: redoubt.ErrInvalid,
-				Hint: fmt.Sprintf("the disk has shrunk: it was protected with %d bytes and now has %d. Restore its size, because a protected disk cannot shrink", d.Size, want[i].Size)}
+				Hint: fmt.Sprintf("the disk has shrunk: it was protected with %d bytes and now has %d bytes. Restore its size, because a protected disk cannot shrink", d.Size, want[i].Size)}
 		}
 		if d.Sector < want[i].Sector { // it was protected before they were noted
 			d.Sector = want[i].Sector

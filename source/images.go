@@ -136,7 +136,7 @@ func (o *opening) checkImages() error {
 	now, changed := map[redoubt.DiskID]imageMark{}, made
 	if made && o.journal.Head().LSN > 0 {
 		role.Replaced = true
-		o.log.Error("the group's directory is new but its journal is not, so the content of the disks is unknown", "journal", o.journalDir())
+		o.log.Error("the group's directory in data_dir was missing although its journal has writes, so redoubtd cannot tell whether the images are the right ones", "journal", o.journalDir())
 	}
 	for i, d := range o.cfg.Disks {
 		id := o.disks[i].ID

@@ -92,7 +92,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 	case was.ID != "" && was.ID != there:
 		return refuse("the directory holds a different journal than the group's", redoubt.ErrState, other)
 	case number < newest && !(making && number == 0):
-		return refuse(fmt.Sprintf("the journal is older than the disks: it records %d starts of the group, but there were %d", number, newest), redoubt.ErrState, other)
+		return refuse(fmt.Sprintf("the journal is older than the disks: it records %d starts of the group, but the group was started %d times", number, newest), redoubt.ErrState, other)
 	}
 	if !known {
 		was = journalMark{ID: there, Start: number}
@@ -169,7 +169,7 @@ func (o *opening) forgotten(dir, at string) string {
 		return err == nil && m.Inode == 0
 	})
 	if bare && o.storedThere() {
-		return "the secondary site has writes of this group from this host"
+		return "the secondary site has writes that this host replicated for the group earlier"
 	}
 	return ""
 }

@@ -75,7 +75,7 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 		from := v.Disk().Size
 		d.Size = there[i].Size
 		if err := gr.disks.MakeRoom(d.ID, d.Size); err != nil {
-			return &redoubt.Error{Op: "enlarge disk", Object: d.Name, Err: obstacle("the disk has %d bytes on this host but %d at the secondary site, and cannot be enlarged: %v", from, d.Size, err),
+			return &redoubt.Error{Op: "enlarge disk", Object: d.Name, Err: obstacle("the disk has %d bytes on this host but %d bytes at the secondary site, and cannot be enlarged: %v", from, d.Size, err),
 				Hint: fmt.Sprintf("enlarge the disk's device on %s to at least %d bytes, for example with lvextend; replication then continues automatically", gr.host.Name, d.Size)}
 		}
 		if err := gr.disks.Resize(d.ID, from, d.Size, func() error { return gr.adoptSize(d, from) }); err != nil {

@@ -84,7 +84,7 @@ func (o *opening) refuseOlderJournal(image string) error {
 		return nil
 	}
 	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
-		Err: fmt.Errorf("the journal is an older copy: it ends at %s, but %s already has writes up to %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
+		Err: fmt.Errorf("the journal is an older copy: it ends at position %s, but the image %s already has writes up to position %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
 		Hint: "replaying this journal would overwrite newer data. Restore the current data_dir. " +
 			"To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
 }
@@ -104,7 +104,7 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 	case t.Start < before.Trace && mark.Inode != 0:
 		return "was rolled back to an earlier state", nil
 	case t.after(head):
-		return fmt.Sprintf("has writes up to %d:%d, but the journal ends at %s: data_dir was restored from an earlier copy", t.Epoch, t.Applied, head), nil
+		return fmt.Sprintf("has writes up to position %d:%d, but the journal ends at position %s: data_dir was restored from an earlier copy", t.Epoch, t.Applied, head), nil
 	case before.Stamp != nil && stamp.WrittenSince(*before.Stamp):
 		return "was modified while redoubtd was stopped", nil
 	}

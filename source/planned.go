@@ -142,7 +142,7 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	case o.Step == "quiesce":
 		return p.stop(ctx, o, held)
 	case !held:
-		return p.refuse(o.ID, "the host no longer has a record that its writes were stopped", "start the failover again")
+		return p.refuse(o.ID, "the host has no record of having stopped writes for this planned failover", "start the failover again")
 	}
 	return stopPoll
 }
@@ -154,7 +154,7 @@ func (p *planned) unverified() string {
 	}
 	switch st := p.verify.status(); {
 	case st.Suspicion != "":
-		return "the disks are not yet verified: " + st.Suspicion
+		return "the disks must be verified first: " + st.Suspicion
 	case st.Last != nil && st.Last.Differing > 0:
 		return fmt.Sprintf("%d blocks of 4 KiB differ between the sites", st.Last.Differing)
 	}

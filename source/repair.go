@@ -39,7 +39,7 @@ func (v *verifier) repair(ctx context.Context, c *compare.Client, o compare.Opti
 		return err
 	}
 	if found.ChangedRemotely > 0 {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("%d blocks have changed at the secondary site, not on this host: %w", found.ChangedRemotely, redoubt.ErrState),
+		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("%d blocks differ because the secondary site's copy has changed, not this host's disks: %w", found.ChangedRemotely, redoubt.ErrState),
 			Hint: "nothing was changed; redoubt resync " + string(v.cfg.Name) + " sends this host's content to the secondary site"}
 	}
 	branch, err := v.branches.saveDiffering(ctx, found.At, differing)

@@ -31,7 +31,7 @@ func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (
 		return ship.Welcome{}, nil, err
 	}
 	if hello.Lineage.Current() != hello.Epoch {
-		return deny(redoubt.ErrInvalid, "the stream's epoch is not the newest one in its list of epochs")
+		return deny(redoubt.ErrInvalid, "the reverse replication request is inconsistent: its epoch is not the newest one in the epoch history that it contains")
 	}
 	role := g.authority.Role()
 	if hello.Epoch < role.Epoch || hello.Epoch == role.Epoch && role.Mode == ModeWriter {
@@ -68,7 +68,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	}
 	role := m.authority.Role()
 	if role.Mode == ModeWriter || hello.Epoch < role.Epoch { // Hello looked before the secondary was asked, which takes time
-		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the protected host is in mode %s in epoch %d; try again", role.Mode, role.Epoch)}
+		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the protected host's role has just changed (mode %s, epoch %d); try again", role.Mode, role.Epoch)}
 	}
 	defer func() { m.roster.noteBlocked(err) }()
 	if err := m.matchForReverse(hello.Disks); err != nil {
@@ -206,7 +206,7 @@ func (m replica) follow(hello ship.Hello) error {
 func (m replica) mayFollow() error {
 	in, ok, err := loadState[newHistory](m.core, historyKey)
 	if err == nil && ok {
-		err = &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the protected host is about to start epoch " + in.Epoch.String() + " as the writer; try again"}
+		err = &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the protected host is about to become the group's writer in epoch " + in.Epoch.String() + "; try again"}
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)
 	if err := w.Lineage.Validate(); err != nil || !ok || f.Parent != w.Compare.Epoch || f.At != w.Compare.LSN {
-		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("the secondary site's epoch %d does not begin at position %s: %w", w.Epoch, w.Compare, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("the secondary site's epoch history is inconsistent: epoch %d does not begin at position %s, where the disks are to be compared: %w", w.Epoch, w.Compare, redoubt.ErrInvalid)}
 	}
 	if e := m.authority.Role().Epoch; w.Epoch <= e { // it came later than the answer
 		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("the secondary site's epoch %d is not later than this host's epoch %d: %w", w.Epoch, e, redoubt.ErrInvalid)}

@@ -65,7 +65,7 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 	if !r.start.resync {
 		if want := g.journal.Head().LSN + 1; start != want {
 			return &redoubt.Error{Op: "begin reverse replication of group", Object: string(g.cfg.Name), Err: redoubt.ErrGap,
-				Hint: fmt.Sprintf("the protected host expects LSN %d next, but the stream starts at %d", want, start)}
+				Hint: fmt.Sprintf("the protected host expects LSN %d next, but the stream of writes starts at LSN %d", want, start)}
 		}
 		// A crash may have come before the last records were released. If they fill the journal,
 		// no later record could come and release them.

@@ -115,7 +115,7 @@ func (g *Group) Status() Status {
 	case g.disks.Err() != nil:
 		s.Err = g.disks.Err()
 	case s.Journal.NoSpace != nil:
-		hint := "writes wait and then fail. Free up space on the journal's file system: no data is lost, and writes then resume automatically"
+		hint := "writes to the disks wait for journal space and then fail. Free up space on the journal's file system: no data is lost, and writes then resume automatically"
 		if g.settings().Track {
 			hint = "so that writes can continue, unreplicated writes are dropped from the journal and their blocks are sent later; free up space on the journal's file system, or lower journal.max to fit"
 		}

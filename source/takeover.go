@@ -103,7 +103,7 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)
 	if !ok || w.Epoch <= m.authority.Role().Epoch {
-		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrInvalid, Hint: "the epoch that the secondary site reported is missing from its list of epochs, or is not newer than this host's"}
+		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrInvalid, Hint: "the epoch that the secondary site reported is missing from the site's own epoch history, or is not newer than this host's epoch"}
 	}
 	in := newHistory{Epoch: w.Epoch, At: f.At, Lineage: w.Lineage}
 	if w.Hold != nil {
@@ -130,7 +130,7 @@ func (m writer) protectUnknown() error {
 // decide makes in durable and ends the mode. The caller holds step.
 func (m writer) decide(in newHistory) error {
 	if r := m.authority.Role(); !r.Whole(m.journal.Head().LSN) {
-		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the disks on this host hold an unfinished copy, and such inconsistent disks cannot be protected"}
+		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the disks on this host are inconsistent, because the copy from the secondary site did not finish, so they cannot be protected"}
 	}
 	if err := m.putState(historyKey, in); err != nil {
 		return err

@@ -91,9 +91,9 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 			Hint: "this host's journal is new or belongs to another history, so the content of the disks is unknown. If the disks hold the right data, run redoubt resync; otherwise fail over again, commit, and run redoubt reverse"}
 	case !ok:
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrFenced,
-			Hint: fmt.Sprintf("this host's epoch %d is not an ancestor of epoch %d; run reverse replication first", r.Epoch, l.Current())}
+			Hint: fmt.Sprintf("this host's epoch %d is not part of the history of the new epoch %d; run reverse replication first", r.Epoch, l.Current())}
 	case newest.At != at:
-		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrFenced, Hint: "another writer was active in the meantime; fail over again and run reverse replication"}
+		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrFenced, Hint: "another writer has changed the group's disks since this host's last epoch; fail over again and run reverse replication"}
 	case at == head && r.Whole(head):
 		return nil
 	case r.Replaced && r.Mode != ModeWriter:
@@ -103,10 +103,10 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrState, Hint: "the copy from the secondary site is not complete; run reverse replication again"}
 	case at > head:
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrGap,
-			Hint: fmt.Sprintf("this host's writes end at LSN %d, but the new epoch begins after LSN %d; run reverse replication again", head, at)}
+			Hint: fmt.Sprintf("this host lacks writes: it has them up to LSN %d, but the new epoch needs them up to LSN %d; run reverse replication again", head, at)}
 	case r.Mode == ModeReplica || tail > at+1:
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrGap,
-			Hint: fmt.Sprintf("this host's writes %d to %d are not part of the new epoch; run reverse replication first", at+1, head)}
+			Hint: fmt.Sprintf("this host's writes with LSNs %d to %d are not part of the new epoch; run reverse replication first", at+1, head)}
 	}
 	return nil
 }

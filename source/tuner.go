@@ -152,7 +152,7 @@ func (t *tuner) tune() {
 		return
 	}
 	if err := t.putState(keptKey, c.kept); err != nil {
-		t.complain("cannot record which settings are postponed, so the next start may apply them", "err", err)
+		t.complain("cannot record which changes of settings were postponed, so redoubtd may apply them at its next start", "err", err)
 		return
 	}
 	t.kept = c.kept
@@ -201,7 +201,7 @@ func (c *change) checkRoom() {
 	case want < 4*st.SegmentSize:
 		err = obstacle("the journal must be large enough for four segments of %d MiB", st.SegmentSize>>20)
 	case st.UsedBytes+wantedRoom(st, want) > want:
-		err = obstacle("the journal currently holds %d MiB, and would be full", st.UsedBytes>>20)
+		err = obstacle("the journal currently holds %d MiB, and would be full at the new size", st.UsedBytes>>20)
 	}
 	if err != nil {
 		c.next.JournalMax, c.kept.JournalMax = st.MaxBytes, st.MaxBytes
@@ -215,7 +215,7 @@ func (c *change) checkRoom() {
 	}
 	if _, gap := c.journal.Gap(); gap && c.now.Track && !c.next.Track && !c.safeAtRelay() {
 		c.next.Track, c.kept.Track = true, true
-		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed, so writes would fail until the secondary site has caught up"))
+		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed, so with the new setting writes would fail until the secondary site has caught up"))
 	}
 }
 
@@ -263,7 +263,7 @@ func (c *change) checkLease() {
 		return
 	}
 	c.next.Lease, c.kept.Lease, c.kept.OldLease = c.now.Lease, c.now.Lease, true
-	c.putOff("lease", c.now.Lease, obstacle("the secondary site is not responding, so the disks would become read-only"))
+	c.putOff("lease", c.now.Lease, obstacle("the secondary site is not responding, so the new lease would expire and make the disks read-only"))
 }
 
 // inContact reports whether the secondary answers at present.

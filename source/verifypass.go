@@ -265,7 +265,7 @@ func addPart(p *pass, r compare.Record) compare.Record {
 func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again bool) error {
 	p := a.pass
 	if role := v.authority.Role(); role.Epoch != p.Epoch || role.Mode == ModeFenced {
-		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("another writer took over during the verification: %w", redoubt.ErrState)}
+		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("the group failed over or started a new epoch during the verification: %w", redoubt.ErrState)}
 	}
 	if err := c.Report(r); err != nil {
 		return err

@@ -59,7 +59,7 @@ func TestProofOfBoot(t *testing.T) {
 
 	t.Log("each proof can fail, and come")
 	for _, c := range [][3]string{
-		{"mount:/srv", "unproven", "nothing mounted at that path"}, {"mount:/mnt/", "ready"},
+		{"mount:/srv", "unproven", "nothing mounted at the path"}, {"mount:/mnt/", "ready"},
 		{"port:81", "unproven", "192.0.2.10"}, {"port:80", "ready"},
 		{"serial:panic", "unproven", "has not appeared"}, {"write", "ready"},
 	} {

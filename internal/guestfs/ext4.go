@@ -73,7 +73,7 @@ func (f *FS) readSuperblock() error {
 	}
 	switch {
 	case f.features&^knownFeatures != 0:
-		return unsupported(fmt.Sprintf("ext4 with the features %#x", f.features&^knownFeatures))
+		return unsupported(fmt.Sprintf("ext4 with the unsupported feature flags %#x", f.features&^knownFeatures))
 	case f.blockSize < 1024 || f.blockSize > 64<<10, f.inodeSize < 128, f.descriptorSize < 32 || f.descriptorSize > 512, f.groupInodes == 0:
 		return damaged("the superblock has invalid sizes")
 	}

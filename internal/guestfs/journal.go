@@ -108,7 +108,7 @@ func (j *journal) committed() (map[int64]journaled, error) {
 			return out, nil
 		}
 	}
-	return nil, unsupported("a file system with such a long journal")
+	return nil, unsupported("a file system whose journal exceeds the supported length")
 }
 
 // describe reads the tags that say where the next blocks belong.
@@ -158,7 +158,7 @@ func (j *journal) revoke(b []byte) {
 // next returns the block of the volume that comes next in the ring.
 func (j *journal) next() (int64, error) {
 	if j.left--; j.left < 0 {
-		return 0, damaged("the file system's journal has no end")
+		return 0, damaged("the records of the file system's journal form an endless loop")
 	}
 	block, _, err := j.file.locate(j.at)
 	if j.at++; j.at >= j.end {

@@ -61,7 +61,7 @@ func (v Volume) Format() (string, error) {
 
 func (v Volume) read(p []byte, off int64) error {
 	if off < 0 || off > v.Size()-int64(len(p)) {
-		return damaged("its metadata points beyond the end of the volume")
+		return damaged("the file system or partition table points beyond the end of the volume")
 	}
 	_, err := v.ReadAt(p, off)
 	return err
@@ -146,7 +146,7 @@ func (v Volume) logical(start, unit int64) (out []Volume, _ error) {
 		}
 		at = start + slots[1].off
 	}
-	return nil, damaged("the chain of logical partitions has no end")
+	return nil, damaged("the chain of logical partitions is too long or forms a loop")
 }
 
 // gpt reads the table at the start of the disk, or else its copy at the end.

@@ -114,7 +114,7 @@ func (r *Relay) Drop(host, group string, force bool) (bytes int64, err error) {
 	}
 	for _, a := range doomed {
 		if s := a.snapshot(); !force && a.holds(s.committed) && (!s.connected() || s.terms.Entrusted > s.committed) {
-			return refuse(fmt.Errorf("the spool may hold the only copy of the writes after %d:%d: %w", a.Epoch, s.committed, redoubt.ErrState),
+			return refuse(fmt.Errorf("the spool may hold the only copy of the writes after position %d:%d: %w", a.Epoch, s.committed, redoubt.ErrState),
 				"use --force to delete these writes anyway; their recovery points are then lost")
 		}
 	}

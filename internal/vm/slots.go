@@ -23,7 +23,7 @@ const (
 )
 
 // ErrNoDefinition says that a point is not of a whole machine. It wraps redoubt.ErrNotFound.
-var ErrNoDefinition = fmt.Errorf("the recovery point has no definition of the VM, whose disks were being moved at that time: %w", redoubt.ErrNotFound)
+var ErrNoDefinition = fmt.Errorf("the recovery point has no definition of the VM, whose disks were being moved into or out of protection at that time: %w", redoubt.ErrNotFound)
 
 // Device is a definition disk whose writes take effect whole and in order, as those of a
 // journal do. All of them are aligned to 4 KiB.
@@ -145,11 +145,11 @@ func readHeader(disk io.ReaderAt, slot int64) (h header, err error) {
 	switch {
 	case err != nil, h == header{}:
 	case string(h.Magic[:]) != magic, binary.BigEndian.Uint32(b[headerSize:]) != redoubt.Checksum(b[:headerSize]):
-		err = fmt.Errorf("the definition's header at offset %d is damaged: %w", slot, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the stored VM definition has a damaged header at offset %d: %w", slot, redoubt.ErrCorrupt)
 	case h.Version > version:
-		err = fmt.Errorf("the definition has format version %d: %w", h.Version, redoubt.ErrVersion)
+		err = fmt.Errorf("the stored VM definition has the unsupported format version %d: %w", h.Version, redoubt.ErrVersion)
 	case !fits(int64(h.Files), int64(h.Index)), h.Serial+1 == 0:
-		err = fmt.Errorf("the definition's header at offset %d has impossible values: %w", slot, redoubt.ErrCorrupt)
+		err = fmt.Errorf("the stored VM definition has invalid values in its header at offset %d: %w", slot, redoubt.ErrCorrupt)
 	}
 	return h, err
 }
@@ -164,7 +164,7 @@ func readBody(disk io.ReaderAt, slot int64, h header) ([]byte, error) {
 		}
 	}
 	if body = body[:h.Files+h.Index]; redoubt.Checksum(body) != h.Sum {
-		return nil, fmt.Errorf("definition number %d does not match its checksum: %w", h.Serial, redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("revision %d of the stored VM definition does not match its checksum: %w", h.Serial, redoubt.ErrCorrupt)
 	}
 	return body, nil
 }
@@ -210,7 +210,7 @@ func encode(d *Definition) (h header, body []byte, err error) {
 	// Media follow the files and are not listed among them, so older versions skip them.
 	for _, m := range d.Media {
 		if m.Size != len(m.Data) {
-			return h, nil, fmt.Errorf("the medium in %q has %d bytes, not %d: %w", m.Target, len(m.Data), m.Size, redoubt.ErrInvalid)
+			return h, nil, fmt.Errorf("the medium in drive %q has %d bytes instead of %d bytes: %w", m.Target, len(m.Data), m.Size, redoubt.ErrInvalid)
 		}
 		body = pad(append(body, m.Data...))
 	}
@@ -235,13 +235,13 @@ func decode(files, text []byte) (*Definition, error) {
 	}
 	for _, f := range x.Files {
 		if f.Size <= 0 || f.Size > len(files)/block*block || !x.setFile(f.Name, files[:f.Size:f.Size]) {
-			return nil, fmt.Errorf("the definition lists file %.64q of %d bytes, whose name or size is impossible: %w", f.Name, f.Size, redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("the stored VM definition lists a file with an invalid name or size (%.64q, %d bytes): %w", f.Name, f.Size, redoubt.ErrCorrupt)
 		}
 		files = files[aligned(f.Size):]
 	}
 	for i, m := range x.Media {
 		if m.Size < 0 || m.Size > len(files)/block*block {
-			return nil, fmt.Errorf("the definition lists a medium in drive %.64q with an impossible size of %d bytes: %w", m.Target, m.Size, redoubt.ErrCorrupt)
+			return nil, fmt.Errorf("the stored VM definition lists a medium in drive %.64q with an invalid size of %d bytes: %w", m.Target, m.Size, redoubt.ErrCorrupt)
 		}
 		if m.Size > 0 {
 			x.Media[i].Data, files = files[:m.Size:m.Size], files[aligned(m.Size):]

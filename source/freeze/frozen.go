@@ -133,7 +133,7 @@ func (z *Frozen) Check() error {
 }
 
 func (z *Frozen) tooLate() error {
-	return &redoubt.Error{Op: "freeze for bookmark", Object: z.name, Err: fmt.Errorf("everything was thawed too early: %s: %w", z.stopped, redoubt.ErrScript),
+	return &redoubt.Error{Op: "freeze for bookmark", Object: z.name, Err: fmt.Errorf("the file systems and applications were thawed before the bookmark was created: %s: %w", z.stopped, redoubt.ErrScript),
 		Hint: "raise hooks.hold, or make the hooks faster"}
 }
 

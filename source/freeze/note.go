@@ -58,7 +58,7 @@ func loadNote(path string) (*note, error) {
 		return fail(fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err))
 	}
 	if n.Version != 1 {
-		return fail(fmt.Errorf("the file has format version %d: %w", n.Version, redoubt.ErrVersion))
+		return fail(fmt.Errorf("the file has the unsupported format version %d: %w", n.Version, redoubt.ErrVersion))
 	}
 	return &n, nil
 }

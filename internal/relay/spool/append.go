@@ -21,9 +21,9 @@ func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	defer s.mu.Unlock()
 	switch {
 	case first == 0 || len(run.Warrant) > MaxWarrant:
-		return s.fail("start a stream of writes in spool", fmt.Errorf("the stream starts at LSN 0, or its signed header is too large (LSN %d, %d bytes): %w", first, len(run.Warrant), redoubt.ErrInvalid))
+		return s.fail("start a stream of writes in spool", fmt.Errorf("the stream of writes is invalid: its first LSN (%d) is 0, or its signed header (%d bytes) is too large: %w", first, len(run.Warrant), redoubt.ErrInvalid))
 	case run.Number < s.run.Number, run.Number == s.run.Number && !bytes.Equal(run.Warrant, s.run.Warrant):
-		return s.fail("start a stream of writes in spool", fmt.Errorf("stream %d is not newer than the spool's current stream %d: %w", run.Number, s.run.Number, redoubt.ErrState))
+		return s.fail("start a stream of writes in spool", fmt.Errorf("the host's stream of writes has the number %d, which must be higher than that of the spool's current stream (%d): %w", run.Number, s.run.Number, redoubt.ErrState))
 	}
 	if err := s.untrim(first - 1); err != nil {
 		return s.fail("start a stream of writes in spool", err)
@@ -52,7 +52,7 @@ func (s *Spool) write(r Record) (full bool, err error) {
 	defer s.mu.Unlock()
 	switch {
 	case s.next == 0:
-		return false, fmt.Errorf("the stream that these writes belong to has ended: %w", redoubt.ErrFailed)
+		return false, fmt.Errorf("the writes belong to a replication stream that has already ended: %w", redoubt.ErrFailed)
 	case r.First != s.next || r.Last < r.First:
 		return false, fmt.Errorf("LSNs %d to %d do not follow the spool's last LSN, %d: %w", r.First, r.Last, s.next-1, redoubt.ErrGap)
 	case r.Size() > MaxRecord:

@@ -71,5 +71,5 @@ func (r *Report) checkFile(fsys vfs.FS, path string, dump io.Writer) (_ uint64, 
 	case err == nil:
 		return run.Number, cutShort(mark, size)
 	}
-	return run.Number, fmt.Errorf("damaged after LSN %d, at byte %d: %w", end.last, end.off, err)
+	return run.Number, fmt.Errorf("the spool file is damaged after LSN %d, at byte %d: %w", end.last, end.off, err)
 }

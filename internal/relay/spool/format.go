@@ -153,7 +153,7 @@ func walk(f io.ReaderAt, at place, end int64, visit func(Record) bool) (place, e
 	for at.off < end {
 		r, err := readRecord(f, at.off, end)
 		if err == nil && r.First != at.last+1 {
-			err = wire.BadFrame("LSN %d follows LSN %d in the spool file", r.First, at.last)
+			err = wire.BadFrame("the spool file's records are out of sequence: LSN %d follows LSN %d", r.First, at.last)
 		}
 		if err != nil || !visit(r) {
 			return at, err

@@ -148,7 +148,7 @@ func settle(f vfs.File, from, to int64) error {
 }
 
 func cutShort(mark place, size int64) error {
-	return fmt.Errorf("%d bytes were synced to the spool file, but it now has only %d: %w", mark.off, size, redoubt.ErrCorrupt)
+	return fmt.Errorf("%d bytes were synced to the spool file, but it now has only %d bytes: %w", mark.off, size, redoubt.ErrCorrupt)
 }
 
 func (s *Spool) lose(f *file, err error) {

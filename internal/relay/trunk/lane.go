@@ -82,7 +82,7 @@ func (l *Lane) send(delta, seal []byte) error {
 	}
 	w := weight(size, len(d.Entries))
 	if w > maxWeight {
-		return &redoubt.Error{Op: "deliver the writes of group", Object: string(l.route.Group), Err: fmt.Errorf("a batch of writes decompresses to %d bytes, more than any host produces: %w", w, redoubt.ErrInvalid)}
+		return &redoubt.Error{Op: "deliver the writes of group", Object: string(l.route.Group), Err: fmt.Errorf("a batch of writes decompresses to %d bytes, which exceeds the size limit: %w", w, redoubt.ErrInvalid)}
 	}
 	if err := l.reserve(w); err != nil {
 		return err

@@ -62,7 +62,7 @@ func (d *Dispatcher) Screenshot(ctx context.Context, id redoubt.GroupID, export 
 	}
 	p := d.Placement(id, export)
 	if p == nil || p.Runner == "" {
-		return nil, refuse("take a screenshot of", id, redoubt.ErrState, "for a test failover, add its export ID, which redoubt export list shows", "no such VM is running at the secondary site")
+		return nil, refuse("take a screenshot of", id, redoubt.ErrState, "for the VM of a test failover, add the test's export ID, which redoubt export list shows", "no such VM is running at the secondary site")
 	}
 	return call[[]byte](ctx, d, p.Runner, runner.MethodScreenshot, p.ID)
 }

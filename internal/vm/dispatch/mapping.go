@@ -34,7 +34,7 @@ func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Map
 		maps.Copy(m.Values, cmp.Or(old, m).Values)
 		for _, key := range unset {
 			if m.Values[key] == "" {
-				unknown = &redoubt.Error{Op: "remove the mapping key", Object: key, Err: redoubt.ErrNotFound, Hint: "run redoubt vm map to see which keys are set, and for which --group"}
+				unknown = &redoubt.Error{Op: "remove the mapping key", Object: key, Err: redoubt.ErrNotFound, Hint: "run redoubt vm map to list the keys that are set; a key that is set for one group needs --group"}
 				return old
 			}
 			delete(m.Values, key)

@@ -148,7 +148,7 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	case r.State == runner.Crashed && p.Epoch != 0 && !p.Halted && (p.ReadyAfter != 0 || now.Sub(p.Asked) >= limit):
 		p.restart(now)
 	case r.State == runner.Crashed, r.State == runner.Off:
-		p.Hint = p.startIt() + " starts the VM again"
+		p.Hint = "to start the VM again, run " + p.startIt()
 	}
 }
 
@@ -217,7 +217,7 @@ func (t *tender) makeWay(ctx context.Context, p *Placement) error {
 	t.cutOff()
 	for began := t.o.Now(); slices.ContainsFunc(t.in.Disks, func(d redoubt.Disk) bool { return t.in.Clients(d.Name) > 0 }); {
 		if t.o.Now().Sub(began) > 3*slowPoll || uptime.Sleep(ctx, fastPoll) != nil {
-			return refuse(opStart, p.Group, redoubt.ErrState, "the VM starts once its disks are free; to see their clients, run redoubt export list on node "+string(t.o.Node.ID()), "another program is using the VM's disks")
+			return refuse(opStart, p.Group, redoubt.ErrState, "the VM starts once no other program uses its disks; to see which programs do, run redoubt export list on node "+string(t.o.Node.ID()), "another program is using the VM's disks")
 		}
 	}
 	return nil

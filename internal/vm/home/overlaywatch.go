@@ -197,7 +197,7 @@ type markAnswer struct {
 	Found    bool             `json:"found"`
 }
 
-var errNotCommitted = errors.New("the secondary site has not stored that position yet")
+var errNotCommitted = errors.New("the secondary site has not yet stored the writes up to the requested position")
 
 // ServeMarks has a master target tell hosts whether their marks have arrived.
 func ServeMarks(hosts *rpc.Server, node *cluster.Node) {

@@ -122,7 +122,7 @@ func (k *Reconciler) restart(ctx context.Context, d *libvirt.Domain) error {
 		if err := k.libvirt.Start(ctx, d.Name); err != nil {
 			return err
 		}
-		k.log.Info("started the VM, because this host has the group's writable disks again", "machine", d.Name)
+		k.log.Info("started the VM, because the group's disks are writable on this host again", "machine", d.Name)
 		k.due.Ring()
 	}
 	return k.records.change(func(r *record) { r.Start, r.Stopping = false, 0 })

@@ -18,7 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/source"
 )
 
-var errMoving = errors.New("the VM's disks are being moved, so a failover would not start the VM")
+var errMoving = errors.New("the VM's disks are being moved into or out of protection, so a failover would not start the VM")
 
 // Status returns the machine as the last round saw it; nil if the group is none.
 func (k *Reconciler) Status() *adminv1.Machine {
@@ -84,7 +84,7 @@ func (k *Reconciler) unnamed() error {
 	if v, ok := k.group.Volume(vm.DefinitionDisk); ok && vm.Blank(device{v}) && k.group.Role().Mode == source.ModeWriter {
 		return trouble("of group "+string(k.id), "if `redoubt vm protect` or `redoubt vm release` was interrupted, run it again", "%w", errMoving)
 	}
-	return trouble("of group "+string(k.id), "run `redoubt vm protect` on that host once the group's disks are writable there",
+	return trouble("of group "+string(k.id), "run `redoubt vm protect` on the VM's host once the group's disks are writable there",
 		"host %s has no record of this VM, so it does not stop or start the VM, or copy its definition", k.host.Config.Name)
 }
 

@@ -86,7 +86,7 @@ func (k *Reconciler) VetRemoval(ctx context.Context, disk string) error {
 	for _, d := range all {
 		has := slices.Concat(k.exports(d.Live), k.exports(d.Config))
 		if slices.Contains(has, disk) || len(has) > 0 && (disk == "" || disk == vm.DefinitionDisk) {
-			out.Err = fmt.Errorf("the storage is still used by VM %s: %w", d.Name, redoubt.ErrState)
+			out.Err = fmt.Errorf("the disk or group is still used by VM %s: %w", d.Name, redoubt.ErrState)
 			return out
 		}
 	}

@@ -127,5 +127,5 @@ func blameAccess(err error) error {
 	if !strings.Contains(err.Error(), "Permission denied") {
 		return err
 	}
-	return &redoubt.Error{Op: "open the new disk as QEMU's user", Err: err, Hint: "QEMU's user must be able to enter each directory on that path; for the socket's group, AppArmor and SELinux, see docs/guides/hypervisors.md"}
+	return &redoubt.Error{Op: "open the new disk as QEMU's user", Err: err, Hint: "QEMU's user must be able to enter each directory on the path to the new disk; for the socket's group, AppArmor and SELinux, see docs/guides/hypervisors.md"}
 }

@@ -46,7 +46,7 @@ func (h *Host) with(ctx context.Context, name string, o Options, do func(*mover,
 	}
 	lock, err := vfs.OS.(vfs.Locker).Lock(m.path + ".lock")
 	if errors.Is(err, redoubt.ErrState) {
-		return refusal("wait for that command, or cancel it with Ctrl-C; redoubt vm status "+Word(name)+" shows its progress", "another command is moving the disks of VM %s", name)
+		return refusal("wait for the other command, or cancel it with Ctrl-C; redoubt vm status "+Word(name)+" shows its progress", "another command is moving the disks of VM %s", name)
 	} else if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 			return m.forgetDeletedGroup(ctx)
 		}
 	case m.Plan.Cancelled:
-		return refusal("finish cancelling it with "+m.command()+" --cancel", "an earlier disk move of VM %s was only partly cancelled", m.name)
+		return refusal("finish cancelling the move with "+m.command()+" --cancel", "an earlier disk move of VM %s was only partly cancelled", m.name)
 	case m.Plan.Direction != way:
 		return refusal("finish the move with "+m.command()+", or add --cancel to that command to cancel it", "an earlier disk move of VM %s is unfinished", m.name)
 	default:

@@ -44,7 +44,7 @@ func (m *mover) warnOfSharers(ctx context.Context, paths []string, consequence s
 		for _, k := range d.Config.Devices.Disks {
 			path, _ := m.virt.PathOf(ctx, k.Source) // a volume that cannot be found is none of these
 			if writable(k) && slices.ContainsFunc(paths, func(old string) bool { return sameFile(old, path) }) {
-				m.report.Warn(fmt.Sprintf("VM %s also uses %s, which %s no longer uses after this move: %s", d.Name, path, m.name, consequence))
+				m.report.Warn(fmt.Sprintf("VM %s also uses the image %s, which VM %s no longer uses after this move: %s", d.Name, path, m.name, consequence))
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func (m *mover) keepOriginals() {
 func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
 	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
 		for _, o := range m.Originals {
-			m.report.Say("%s is kept, and any VM may now start on it", o.Path)
+			m.report.Say("the old image %s is kept, and Redoubt no longer prevents VMs from starting on it", o.Path)
 		}
 		if m.Originals = nil; m.Protection != nil {
 			m.Protection.Left = nil

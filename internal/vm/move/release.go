@@ -57,7 +57,7 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 	for _, o := range m.Originals {
 		stale = append(stale, o.Path)
 	}
-	if err := m.warnOfSharers(ctx, stale, "that image is out of date, and after the release nothing stops a VM from starting on it"); err != nil {
+	if err := m.warnOfSharers(ctx, stale, "the shared image is out of date, and after the release nothing stops a VM from starting on it"); err != nil {
 		return nil, err
 	}
 	if def := diskOf(g, vm.DefinitionDisk); def != nil {
@@ -72,7 +72,7 @@ func (m *mover) vetBranches(ctx context.Context, group string) error {
 	for _, b := range r.GetBranches() {
 		if strings.HasPrefix(b.KeptBy, "source/") {
 			return refusal(fmt.Sprintf("to inspect the writes, run redoubt failover test %[1]s --branch %[2]s; to discard them, run at the secondary site: redoubt branch drop %[1]s %[2]s", group, b.Id),
-				"this host has the only copy of writes of VM %s that a failover lost", m.name)
+				"a failover lost some writes of VM %s, and this host has the only copy of them", m.name)
 		}
 	}
 	return err

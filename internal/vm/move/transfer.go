@@ -174,7 +174,7 @@ func (m *mover) unchanged(ctx context.Context, was *libvirt.Domain, todo []disk)
 }
 
 func (m *mover) changed(k disk) error {
-	return refusal("restore the disk's previous source, or cancel the move with --cancel and start again", "the source of disk %s is no longer %s", k.Target, k.From)
+	return refusal("restore the disk's previous <source> in the VM's definition, or cancel the move with --cancel and start again", "the source of disk %s is no longer %s", k.Target, k.From)
 }
 
 // watch returns the machine, unless it was stopped or started, or a disk has lost its mirror.

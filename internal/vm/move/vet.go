@@ -76,7 +76,7 @@ func (m *mover) vetMachine(ctx context.Context, d *libvirt.Domain) error {
 		for _, item := range items {
 			lines = append(lines, fmt.Sprintf("virsh %s %s %s --metadata", command, name, Word(item)))
 		}
-		return "remove them from libvirt, which changes no image: " + strings.Join(lines, " && ")
+		return "remove their metadata from libvirt, which changes no image: " + strings.Join(lines, " && ")
 	}
 	snapshots, checkpoints, err := m.virt.History(ctx, m.name)
 	switch {

@@ -67,7 +67,7 @@ func (b *builder) build() error {
 	for _, info := range b.domain.SelectElements("sysinfo") {
 		if attr(info, ".", "type") != "smbios" {
 			b.domain.RemoveChild(info)
-			b.explain(b.originals[info], "the element is of type %s", attr(info, ".", "type"))
+			b.explain(b.originals[info], "the <sysinfo> element has the type %s, and only smbios is supported", attr(info, ".", "type"))
 		} else if attr(home, "os/smbios", "mode") == "sysinfo" {
 			add(b.domain.SelectElement("os"), "smbios", "mode", "sysinfo")
 		}
@@ -131,7 +131,7 @@ func note(list *[]string, s string) {
 	switch s = printable(s); {
 	case len(*list) > maxNotes, slices.Contains(*list, s):
 	case len(*list) == maxNotes:
-		*list = append(*list, fmt.Sprintf("there are more entries; only the first %d are listed", maxNotes))
+		*list = append(*list, fmt.Sprintf("this list is shortened to its first %d entries", maxNotes))
 	default:
 		*list = append(*list, s)
 	}

@@ -182,7 +182,7 @@ func (b *builder) checkDevices(caps *libvirtxml.DomainCaps) {
 	}
 	for _, model := range b.domain.FindElements("devices/video/model") {
 		if typ := attr(model, ".", "type"); !offers(cmp.Or(caps.Devices.Video, &libvirtxml.DomainCapsDevice{}).Enums, typ) {
-			b.explain(b.originals[model], "the runner's QEMU does not have that video model")
+			b.explain(b.originals[model], "the runner's QEMU does not have the VM's video model")
 			model.Attr = []etree.Attr{{Key: "type", Value: "vga"}}
 		}
 	}

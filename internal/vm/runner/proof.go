@@ -76,7 +76,7 @@ func (m *machine) prove(ctx context.Context, agent bool) error {
 		type mount struct{ Mountpoint string }
 		var mounts []mount
 		err := m.libvirt.Agent(ctx, m.Domain, "guest-get-fsinfo", nil, &mounts)
-		return unless(slices.Contains(mounts, mount{argument}) || slices.Contains(mounts, mount{filepath.Clean(argument)}), err, "the guest has nothing mounted at that path")
+		return unless(slices.Contains(mounts, mount{argument}) || slices.Contains(mounts, mount{filepath.Clean(argument)}), err, "the guest has nothing mounted at the path that the boot check names")
 	case "serial":
 		said, err := os.ReadFile(filepath.Join(m.r.dir(m.id), serialFile))
 		return unless(bytes.Contains(said, []byte(argument)), err, "the expected text has not appeared on the first serial port")
