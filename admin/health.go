@@ -210,7 +210,7 @@ func (h *health) history() {
 	r := h.g.GetRedundancy()
 	switch {
 	case r.GetLostSegments() > 0:
-		h.add(true, "redundancy", "the alert stays until those recovery points are deleted; if the host's disks are intact and you need no old point, run `redoubt group unprotect "+h.g.GetId()+" --delete-points`, then redoubt group protect "+h.g.GetId()+" --delete-points, then redoubt group protect "+h.g.GetId(),
+		h.add(true, "redundancy", "the alert stays until the unreadable recovery points are deleted; if the host's disks are intact and you need no old recovery point, run `redoubt group unprotect "+h.g.GetId()+" --delete-points`, then redoubt group protect "+h.g.GetId(),
 			"%d of %d segments are lost, because too few of their shards remain; recovery points that need them cannot be read", r.GetLostSegments(), r.GetSegments())
 	case r.GetBareSegments() > 0:
 		h.add(true, "redundancy", nodeListHint, "%d of %d segments have no redundancy left: if one more shard is lost, they cannot be read", r.GetBareSegments(), r.GetSegments())
@@ -222,13 +222,13 @@ func (h *health) history() {
 // gap: what a full journal has led to, or soon will.
 func (h *health) gap() {
 	if o := h.g.GetOverflow(); o != nil {
-		h.add(false, "overflow", "", "journal overflowed after LSN %d%s, up to LSN %d: %s to catch up; older recovery points remain usable",
+		h.add(false, "overflow", "", "the journal overflowed after LSN %d%s and dropped the writes up to LSN %d: %s of changed blocks remain to be sent; older recovery points remain usable",
 			o.AfterLsn, dated(o.GetSince()), o.UpToLsn, FormatSize(o.DirtyBytes))
 	}
 	if p := h.g.GetGap(); p.GetCause() == timeline.GapResync.String() && h.g.GetBaselineLsn() == 0 { // as with a seed
 		h.add(false, "gap", "", "%s: there is no recovery point until the secondary site has caught up", p.Cause)
 	} else if p != nil {
-		h.add(false, "gap", "", "%s: no recovery point after %d:%d%s until the secondary site has caught up; older recovery points remain usable",
+		h.add(false, "gap", "", "%s: there is no recovery point after position %d:%d%s until the secondary site has caught up; older recovery points remain usable",
 			p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince()))
 	}
 	// An eighth of room is left: what comes next is failed writes.
@@ -276,8 +276,8 @@ func (h *health) firstCopy() {
 		h.add(false, "seeding", "if the import was interrupted, run `redoubt seed import` again at the secondary site, or run `redoubt resync "+id+"` to copy the rest over the network",
 			"a seed is being imported: there is no recovery point yet")
 	case d.GetFirstCopy() != "":
-		h.add(false, "first-copy-waits", "the setting link.first_copy causes this; to create a seed, run `redoubt seed export "+id+" FILE` on the protected host",
-			"the first copy waits %s: there is no recovery point yet", d.GetFirstCopy())
+		h.add(false, "first-copy-waits", "the setting link.first_copy delays the first copy; to create a seed, run `redoubt seed export "+id+" FILE` on the protected host",
+			"the first copy is waiting %s, so there is no recovery point yet", d.GetFirstCopy())
 	default:
 		h.add(false, "copying", "", "the first copy is in progress: there is no recovery point yet")
 	}

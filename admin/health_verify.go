@@ -17,7 +17,7 @@ func (h *health) verification() {
 	}
 	// Damaged production is the reason "failed" already.
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
-		h.add(false, "unproven", p.Hint, "a failback would wait, because the host's disks cannot be verified against the production disks: %s", p.Error)
+		h.add(false, "unproven", p.Hint, "a failback would be delayed, because the host's disks cannot be verified against the production disks: %s", p.Error)
 	}
 	// In the other states the sites are known not to be equal, and that is a reason already.
 	if !slices.Contains([]string{states.Protected, states.Paused, states.ReverseReplicating, states.Replica}, state) {
@@ -45,9 +45,9 @@ func DifferenceHint(group, state string, v *adminv1.Verification) string {
 	resync := "run `redoubt resync " + group + "` to send the host's content to the secondary site"
 	switch source, secondary := v.GetChangedAtSourceBlocks(), v.GetChangedAtSecondaryBlocks(); {
 	case source > 0 && secondary == 0:
-		return fmt.Sprintf("%d of the blocks changed on the host without a write through Redoubt. If that is damage, %s; if it was intended, %s", source, repair, resync)
+		return fmt.Sprintf("%d of the differing blocks were changed on the host outside Redoubt. If the change is damage, %s; if it was intended, %s", source, repair, resync)
 	case secondary > 0 && source == 0:
-		return fmt.Sprintf("%d of the blocks changed at the secondary site, while the host still has the verified content: %s", secondary, resync)
+		return fmt.Sprintf("%d of the differing blocks changed at the secondary site, while the host still has the verified content: %s", secondary, resync)
 	}
 	return "look for programs that write to the host's images, and check its disks. If the host's data is correct, " + resync + "; otherwise " + repair
 }

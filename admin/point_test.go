@@ -25,7 +25,7 @@ func TestPointsTravel(t *testing.T) {
 			t.Errorf("%q arrives as %+v, %v", typed, got, err)
 		}
 	}
-	if p, err := ParsePoint("04:45"); !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(redoubt.Hint(err), "write the date") {
+	if p, err := ParsePoint("04:45"); !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(redoubt.Hint(err), "include the date") {
 		t.Errorf("04:45 is %v, %v", p, err)
 	}
 	for _, p := range []*adminv1.PointSpec{nil, {}} {

@@ -51,7 +51,7 @@ func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {
 			w.Data = nil
 		}
 		if !w.Kind.Valid() || w.Data != nil && redoubt.Checksum(w.Data) != w.CRC {
-			return nil, corruptBranch(fmt.Sprintf("write %d has a wrong checksum or kind", w.LSN))
+			return nil, corruptBranch(fmt.Sprintf("the write at LSN %d has a wrong checksum or an unknown type", w.LSN))
 		}
 		out[i] = w
 	}

@@ -90,7 +90,7 @@ func (p *pointReader) message(m *adminv1.ReadPointResponse) error {
 	switch part := m.GetPart().(type) {
 	case *adminv1.ReadPointResponse_Header:
 		if p.head != nil || part.Header.GetSize() > redoubt.MaxDiskSize {
-			return corruptStream("a repeated or invalid header")
+			return corruptStream("the stream's header is repeated or invalid")
 		}
 		p.head = part.Header
 		return p.sink.Begin(p.head)
@@ -99,9 +99,9 @@ func (p *pointReader) message(m *adminv1.ReadPointResponse) error {
 		e := redoubt.Extent{Off: d.GetOff(), Len: uint64(len(d.GetData()))}
 		switch {
 		case p.head == nil || e.Off < p.at || !e.Within(p.head.GetSize()):
-			return corruptStream(fmt.Sprintf("unexpected data at %s after offset %d", e, p.at))
+			return corruptStream(fmt.Sprintf("received the unexpected byte range %s after offset %d", e, p.at))
 		case redoubt.Checksum(d.GetData()) != d.GetCrc32C():
-			return corruptStream("wrong checksum at " + e.String())
+			return corruptStream("wrong checksum for the byte range " + e.String())
 		}
 		p.at, p.total = e.End(), p.total+e.Len
 		return p.sink.Data(e.Off, d.GetData())

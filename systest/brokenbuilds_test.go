@@ -43,7 +43,7 @@ func TestBrokenStaleInChaos(t *testing.T) {
 func TestBrokenStop(t *testing.T) {
 	// The secondary refuses the failover if a write after the stop reaches it in time, or if that
 	// write has changed the blocks that it compares.
-	const refused = `failover planned .*\n.*(a client wrote after writes were stopped|differs between the host and recovery point)`
+	const refused = `failover planned .*\n.*(after the host had stopped writes|differs between the host and recovery point)`
 	detection{test: "TestDatabases", failure: refused + `|a database did not notice that its disk takes no writes`}.check(t, "stop")
 }
 

@@ -103,7 +103,7 @@ func TestEnrolment(t *testing.T) {
 	plan := filepath.Join(b.dir, "plan.yaml")
 	b.must(os.WriteFile(plan, []byte("version: 1\nname: p\nstages: [{name: s, groups: [{name: g}], pre: [{name: ask, confirm: sure, operators: [carol]}]}]\n"), 0o600))
 	b.must(b.site.Call(b.ctx, t1, nil, "plan", "put", "--force", plan))
-	b.failsWith("plan p lists an operator of that name")(alice(t1, "token", "create", "--role", "operator", "--name", "carol"))
+	b.failsWith("plan p already lists an operator with this name")(alice(t1, "token", "create", "--role", "operator", "--name", "carol"))
 	_, err := alice(t1, "token", "create", "--role", "operator", "--name", "dave")
 	b.must(err)
 

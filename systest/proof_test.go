@@ -66,7 +66,7 @@ func TestRepairOfTheSource(t *testing.T) {
 
 	off := b.spoil("a", proofDisk)
 	b.differing(target, 1)
-	b.healthSays(target, "differs", "1 of the blocks changed on the host")
+	b.healthSays(target, "differs", "1 of the differing blocks were changed on the host")
 	for range catalog.KeptVerifications + 1 {
 		b.must(b.site.Call(b.ctx, target, nil, "verify", groupName, "--at", point.String(), "--no-wait"))
 		b.until(func() bool { return !b.hashesPoint(target, point) })

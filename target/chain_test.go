@@ -57,7 +57,7 @@ func TestSnapshotWithMemoryIsFoundAtTheFirstDelta(t *testing.T) {
 	src, restored, at := snapshotWithMemory(t)
 	run := restored.begin(restored.cred, 3, at-9)
 	for _, first := range []redoubt.LSN{at - 9, at + 1} { // the record is in the delta, or before it
-		if err := run.brings(run.open(), first, at+20); err == nil || !strings.Contains(err.Error(), "differs from the stored write") {
+		if err := run.brings(run.open(), first, at+20); err == nil || !strings.Contains(err.Error(), "has a different write at LSN") {
 			t.Fatalf("a delta from LSN %d: %v", first, err)
 		}
 		src.standsAt(at)

@@ -83,7 +83,7 @@ func (t *contactTable) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
 			Hint: "this corrects itself over time; until then, choose recovery points by position (EPOCH:LSN), as listed by redoubt points " + string(id)})
 	}
 	if behind := time.Duration(t.history.ClockNow(&g) - t.history.Clock(&g)); g.State != catalog.StateUnprotected && behind >= retainWarning {
-		out = append(out, ship.Trouble{Code: "retention-clock", Text: fmt.Sprintf("the system clocks jumped forward; to avoid pruning too early, retention uses a time that is %s behind them", behind.Round(time.Minute)),
+		out = append(out, ship.Trouble{Code: "retention-clock", Text: fmt.Sprintf("the system clocks jumped forward; to avoid pruning too early, the retention policy uses a time that is %s behind those clocks", behind.Round(time.Minute)),
 			Hint: "check the clocks of both sites; if they are correct, run redoubt retention confirm " + string(id)})
 	}
 	return out

@@ -62,17 +62,17 @@ func (c *handshake) continues() (r runs, err error) {
 	case unreadable != nil:
 		err = c.later(unreadable.Error())
 	case h.UUID != g.UUID || h.Source != g.Source:
-		err = c.fail(fmt.Errorf("the name now belongs to a different group: %w", redoubt.ErrFenced), "")
+		err = c.fail(fmt.Errorf("the group's name now belongs to a different group: %w", redoubt.ErrFenced), "")
 	case h.Epoch < g.Epoch || h.Epoch == g.Epoch && g.Writer != catalog.SourceWriter(h.Source):
 		err = c.fail(fmt.Errorf("%s has been the group's writer since epoch %d: %w", g.Writer, g.Epoch, redoubt.ErrFenced), "")
 	case unannounced:
-		err = c.later("the host has not yet announced to the secondary site the journal that these writes come from")
+		err = c.later("the relay's writes come from a journal that the host has not yet reported to the secondary site")
 	case h.Run < r.Lowest:
-		err = c.fail(fmt.Errorf("relay run %d has replaced run %d: %w", r.Lowest, h.Run, redoubt.ErrExists), "")
+		err = c.fail(fmt.Errorf("the host's newer stream %d has replaced stream %d, which the relay holds: %w", r.Lowest, h.Run, redoubt.ErrExists), "")
 	case g.Held() || isSeeding(c.catalog, g):
 		err = c.later("the group is " + g.State.String())
 	case h.Tail > g.Committed.LSN+1:
-		err = c.later(fmt.Sprintf("relay run %d begins at LSN %d, but the stored writes end at LSN %d", h.Run, h.Tail, g.Committed.LSN))
+		err = c.later(fmt.Sprintf("the relay's stream %d begins at LSN %d, but the stored writes end at LSN %d, so writes in between are missing", h.Run, h.Tail, g.Committed.LSN))
 	}
 	return r, err
 }
@@ -91,16 +91,16 @@ func (c *handshake) deliveryLimit(ctx context.Context, r *runs, st *stream) (unt
 	}
 	hostConnected := st != nil && !st.unattended
 	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart || l.Lost != "" || hostConnected {
-		return 0, c.later("the secondary site accepts writes from a different incarnation (one start) of the host")
+		return 0, c.later("the relay's writes come from a different start of the host's redoubtd than the one that the secondary site accepts")
 	}
 	if !c.hosts.graceExpired(h) {
-		return 0, c.later("the writes come from an incarnation (one start) of the host that the secondary site does not know yet")
+		return 0, c.later("the relay's writes come from a start of the host's redoubtd that the secondary site has not seen yet")
 	}
 	if err := c.hosts.endDeliveries(ctx, &c.g); err != nil {
 		return 0, err
 	}
 	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart {
-		return 0, c.later("the secondary site accepts writes from a different incarnation (one start) of the host")
+		return 0, c.later("the relay's writes come from a different start of the host's redoubtd than the one that the secondary site accepts")
 	}
 	if _, err := c.recordRun(ctx, &c.g, h.Run, h.Life); err != nil {
 		return 0, err

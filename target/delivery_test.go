@@ -172,7 +172,7 @@ func TestDeliveriesOfSeveralLives(t *testing.T) {
 	first := src.begin(src.cred, 2, at+1)
 	noErr(t, first.brings(first.open(), at+1, at+10))
 	src.live("copy", ship.PastLife{ID: "a", Until: at})
-	if _, err := src.begin(src.cred, 9, at+1).try(); err == nil || !strings.Contains(err.Error(), "a different incarnation") {
+	if _, err := src.begin(src.cred, 9, at+1).try(); err == nil || !strings.Contains(err.Error(), "a different start of") {
 		t.Fatalf("a copy of the host: %v", err)
 	}
 
@@ -208,7 +208,7 @@ func TestDeliveriesOvertakeAHostThatWasPutBack(t *testing.T) {
 	src.live("b", ship.PastLife{ID: "a", Until: at + 20})
 	h := src.hello()
 	h.Epoch, h.From = 1, store.catalog.Lives(src.group).Addr
-	if why, ok, err := store.checkHost(t.Context(), &g, &h, &ship.Welcome{}); !ok || err != nil || !strings.Contains(why, "put back") {
+	if why, ok, err := store.checkHost(t.Context(), &g, &h, &ship.Welcome{}); !ok || err != nil || !strings.Contains(why, "restored to an earlier state") {
 		t.Errorf("ok %v, %q, %v", ok, why, err)
 	}
 	if store.streams.live(src.group) != nil {

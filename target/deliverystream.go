@@ -66,11 +66,11 @@ func (ds *deliveryStream) fit(d *ship.Delta) (*ship.Delta, error) {
 	next, last := st.end()
 	switch {
 	case uint64(ds.run) < st.deliveries.lowest.Load():
-		return nil, fmt.Errorf("relay run %d was replaced by a newer run: %w", ds.run, redoubt.ErrExists)
+		return nil, fmt.Errorf("the relay's stream %d was replaced by a newer stream from the host: %w", ds.run, redoubt.ErrExists)
 	case d.Last > ds.until:
 		return nil, fmt.Errorf("the host has restarted, and its writes after LSN %d replace those that the relay holds: %w", ds.until, redoubt.ErrState)
 	case d.Contradicts(last):
-		err := fmt.Errorf("the write of relay run %d at LSN %d differs from the stored write: %w", ds.run, last.LSN, ship.ErrDiverged)
+		err := fmt.Errorf("the relay's stream %d has a different write at LSN %d than the secondary site has stored: %w", ds.run, last.LSN, ship.ErrDiverged)
 		if st.markDisputed(last) {
 			st.fail(err) // the source connects again, and checks the record itself
 		}

@@ -47,7 +47,7 @@ func TestSourceOfALaterEpoch(t *testing.T) {
 	at := src.snap()
 
 	var lost *ship.LostError
-	if err := later(); !errors.As(err, &lost) || !strings.Contains(lost.Welcome.Lost, "the secondary was put back") {
+	if err := later(); !errors.As(err, &lost) || !strings.Contains(lost.Welcome.Lost, "restored from an older backup") {
 		t.Fatalf("there are points: %v", err)
 	}
 	known := s.nodes[0].node.Catalog()

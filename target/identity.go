@@ -47,21 +47,21 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 	case known.Lost != "" && resyncRequired(g) && (behind != "" || h.Life == nil || lives.Lost == ""):
 		return known.Lost
 	case h.UUID != g.UUID:
-		return "the source has lost its state and its journal"
+		return "the host has lost its journal and its saved state for this group"
 	case known.Journal != "" && h.Journal != "" && known.Journal != h.Journal:
-		return "the source's journal was lost: it has another one now"
+		return "the host's journal was lost and has been replaced by a new one"
 	case h.Epoch != g.Epoch:
 		return behind
 	case beginsElsewhere(g, h):
-		return fmt.Sprintf("the source's epoch %d begins at another point than this site's: the secondary was restored, and has used the number again", h.Epoch)
+		return fmt.Sprintf("epoch %d starts at different positions on the host and at the secondary site: the secondary site was restored from a backup and has reused the epoch number", h.Epoch)
 	case h.Head < g.Committed.LSN && !h.Probe && !h.Watch: // deltas come while these are on their way
-		return fmt.Sprintf("the source's journal ends at LSN %d, before %d, which is stored: it is an old copy", h.Head, g.Committed.LSN)
+		return fmt.Sprintf("the host's journal is an old copy: it ends at LSN %d, but the secondary site has stored writes up to LSN %d", h.Head, g.Committed.LSN)
 	case h.DiffersAt != 0 && h.DiffersAt <= g.Committed.LSN:
-		return fmt.Sprintf("the source does not have the write that is stored at LSN %d: it was put back to an earlier state of itself", h.DiffersAt)
+		return fmt.Sprintf("the host was restored to an earlier state: it does not have the write that the secondary site has stored at LSN %d", h.DiffersAt)
 	case h.Tail > g.Committed.LSN+1 && h.GivenUp+1 < h.Tail:
-		return fmt.Sprintf("the source's journal begins at LSN %d, and what is stored ends at %d", h.Tail, g.Committed.LSN)
+		return fmt.Sprintf("writes are missing: the host's journal begins at LSN %d, but the secondary site has stored writes only up to LSN %d", h.Tail, g.Committed.LSN)
 	case h.Acked > g.Committed.LSN:
-		return fmt.Sprintf("what is stored ends at LSN %d; it had reached %d, and the source's journal has given up records since", g.Committed.LSN, h.Acked)
+		return fmt.Sprintf("the secondary site has writes only up to LSN %d, although it had acknowledged LSN %d, and the host's journal has since discarded writes", g.Committed.LSN, h.Acked)
 	}
 	return behind
 }
@@ -120,11 +120,11 @@ func relationOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool
 	at := lastShipped(l, g, h.Epoch)
 	switch {
 	case k == olderCopy:
-		return olderCopy, "the source is a copy of the host that shipped what is stored, or was put back to an earlier state of itself"
+		return olderCopy, "the host is a clone of the host that sent the stored writes, or was restored to an earlier state"
 	case at <= until || compares || wasReplica(l, g, h) || k == sameStart && (h.Probe || h.Watch): // deltas come beside these
 		return k, ""
 	}
-	return olderCopy, fmt.Sprintf("the source was put back to an earlier state of itself: it had shipped up to LSN %d then, and %d is stored", until, at)
+	return olderCopy, fmt.Sprintf("the host was restored to an earlier state, in which it had sent writes up to LSN %d, but the secondary site has stored writes up to LSN %d", until, at)
 }
 
 // wasReplica reports whether the sender of h has received all of the history after the known

@@ -12,7 +12,7 @@ import (
 func (st *stream) groupChanged(g *catalog.Group) {
 	switch {
 	case g.Epoch != st.series.Epoch || g.Writer != st.writer || g.UUID != st.series.UUID:
-		st.fail(st.storeError(fmt.Errorf("the group is now in epoch %d, written by %s: %w", g.Epoch, g.Writer, redoubt.ErrFenced), ""))
+		st.fail(st.storeError(fmt.Errorf("the group is now in epoch %d, and its writer is %s: %w", g.Epoch, g.Writer, redoubt.ErrFenced), ""))
 	case g.Held():
 		st.fail(st.storeError(fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), "the host does not replicate its writes until the group is resumed or protected again"))
 	case g.Owner != st.in.self || g.OwnerTerm != st.term:

@@ -53,7 +53,7 @@ func (o *pointOpener) NoNewPoints(id redoubt.GroupID) error {
 		hint = "upgrade all nodes, and start or remove any that are down; the recovery points then appear"
 	}
 	return &redoubt.Error{Op: "provide new recovery points for group", Object: string(id), Hint: hint,
-		Err: fmt.Errorf("writes are stored up to %s, but a failover would open an older recovery point: %w", g.Committed, redoubt.ErrState)}
+		Err: fmt.Errorf("writes are stored up to position %s, but a failover would open an older recovery point: %w", g.Committed, redoubt.ErrState)}
 }
 
 // awaitsCopy reports whether the group's state says that there are no new points until the source

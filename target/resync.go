@@ -96,7 +96,7 @@ func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
 func (c *handshake) followEpoch(ctx context.Context, e redoubt.Epoch, reason string) error {
 	g, was := &c.g, c.g.Epoch
 	if g.Moved() { // both sites may have written since, so the host alone cannot end the failover
-		return &redoubt.Error{Op: "follow the host's epoch for group", Object: string(g.ID), Err: fmt.Errorf("%s, in which %s serves the production disks: %w", reason, g.Writer, redoubt.ErrState),
+		return &redoubt.Error{Op: "continue replication in the host's epoch for group", Object: string(g.ID), Err: fmt.Errorf("%s, in which %s serves the production disks: %w", reason, g.Writer, redoubt.ErrState),
 			Hint: "if this host's disks are the right ones, protect them under another name (redoubt group delete " + string(g.ID) + " --force, then redoubt protect --group NAME; " +
 				"or rename the group in the configuration file and restart redoubtd); the old name keeps its recovery points. " +
 				"If the secondary site's disks are the right ones, stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/" + string(g.ID) +
@@ -104,7 +104,7 @@ func (c *handshake) followEpoch(ctx context.Context, e redoubt.Epoch, reason str
 	}
 	ok, err := c.update(ctx, g, catalog.FollowEpoch{Group: g.ID, Epoch: g.Epoch, Source: e, Reason: reason, Now: c.now().UnixNano()})
 	if ok {
-		c.logger.Warn("the secondary site now continues the group from the host's epoch", "group", g.ID, "source", e, "was", was, "now", g.Epoch, "state", g.State.String(), "why", reason)
+		c.logger.Warn("the secondary site had no record of the host's epoch, and has updated the group to match the host", "group", g.ID, "source", e, "was", was, "now", g.Epoch, "state", g.State.String(), "why", reason)
 	}
 	return err
 }
@@ -197,7 +197,7 @@ func (r *resyncer) chooseHost(g *catalog.Group, l *catalog.Lives, host string) (
 	}
 	fail := func(cause error, why string) (ship.Speaker, error) {
 		return right, &redoubt.Error{Op: "resynchronise group", Object: string(g.ID), Err: fmt.Errorf("%s: %w", why, cause),
-			Hint: fmt.Sprintf("choose the host whose disks are the right ones, by its address or the ID of its start: redoubt resync %s --host HOST; the known hosts are %s", g.ID, slices.Compact(all))}
+			Hint: fmt.Sprintf("choose the host that has the correct disks, by its address or by the ID that its redoubtd got at startup: redoubt resync %s --host HOST; the known hosts are %s", g.ID, slices.Compact(all))}
 	}
 	if host == "" {
 		if n := r.hosts.Second(g); n != nil {
@@ -212,7 +212,7 @@ func (r *resyncer) chooseHost(g *catalog.Group, l *catalog.Lives, host string) (
 	named := slices.DeleteFunc(slices.Clone(all), func(p ship.Speaker) bool { return p.Life != host && p.Addr != host })
 	switch len(named) {
 	case 0:
-		return fail(redoubt.ErrNotFound, "no host "+host+" has connected as "+g.Source)
+		return fail(redoubt.ErrNotFound, "no host with the address or ID "+host+" has connected as "+g.Source)
 	case 1:
 		return named[0], nil
 	}

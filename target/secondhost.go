@@ -103,7 +103,7 @@ func (hg *hostGuard) challenge(l *catalog.Lives, h *ship.Hello) (alive, decided 
 	decided = alive || st == nil && now.Sub(c.since) >= hg.grace
 	hg.mu.Unlock()
 	if predatesClaim {
-		st.stop(st.storeError(fmt.Errorf("another host is connecting with this host's identity: %w", redoubt.ErrUnavailable), "this host reconnects automatically, which proves that it is still running"))
+		st.stop(st.storeError(fmt.Errorf("another host is connecting with this host's identity: %w", redoubt.ErrUnavailable), "this host reconnects automatically, so that the secondary site can tell that it is still running"))
 	}
 	return alive, decided
 }

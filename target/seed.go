@@ -143,7 +143,7 @@ func (s *seeder) checkSeed(g *catalog.Group, p *SeedPart) error {
 	case g.UUID != p.UUID:
 		return p.refuse(redoubt.ErrInvalid, "the seed was exported from another group with the same name", "export a new seed on host "+g.Source)
 	case g.Baseline != 0:
-		return p.refuse(redoubt.ErrState, "the group already has recovery points", "a seed can only replace the first copy of a group")
+		return p.refuse(redoubt.ErrState, "the group already has recovery points", "a seed can only be imported before the group's first copy has finished")
 	case g.State != catalog.StateInitialSync && g.State != catalog.StateResyncRequired:
 		return p.refuse(redoubt.ErrState, "the group is "+g.State.String(), g.Instead())
 	case g.Owner != s.self:

@@ -122,7 +122,7 @@ func (c *handshake) identify(ctx context.Context) (w ship.Welcome, ok bool, err 
 	unknownEpoch := h.Epoch > g.Epoch || h.Epoch == g.Epoch && g.Writer != catalog.SourceWriter(g.Source)
 	hostWantsStream := c.fromHost() && g.UUID == h.UUID && !h.Probe
 	if unknownEpoch && hostWantsStream && g.Owner == c.self {
-		why := fmt.Sprintf("the secondary was put back to a copy of before epoch %d, or installed again: it knows epoch %d", h.Epoch, g.Epoch)
+		why := fmt.Sprintf("the secondary site was reinstalled or restored from an older backup: the host is in epoch %d, but the site's own record ends at epoch %d", h.Epoch, g.Epoch)
 		if err := c.followEpoch(ctx, h.Epoch, why); err != nil {
 			return w, false, err
 		}

@@ -71,8 +71,8 @@ func ParsePoint(s string) (PointSpec, error) {
 	clock, isClock := timeOfDay(s)
 	switch {
 	case err != nil && isClock:
-		hint = "write the date and the zone as well, such as 2026-11-22T" + clock + "Z"
-		return fail("a time of day needs its date")
+		hint = "include the date and the time zone, such as 2026-11-22T" + clock + "Z"
+		return fail("the time has no date")
 	case err != nil && strings.Count(s, ":") == 1:
 		return PointSpec{}, err
 	case err == nil:

@@ -113,13 +113,13 @@ func TestResolve(t *testing.T) {
 		{"lsn:100", "1:100", ""},
 		{"lsn:105", "2:105", ""}, // on the main line; 1:105 was left behind
 		{"1:105", "1:105", ""},
-		{"lsn:151", "no writes are stored after 2:150", ""},
+		{"lsn:151", "no writes are stored after position 2:150", ""},
 		{"lsn:135", "lies in a gap without recovery points (journal overflow)", "2:130 and 2:140"},
 		{"lsn:30", "has not kept this recovery point", "nearest recovery points are 1:20 and 1:40"},
 		{"lsn:15", "has not kept this recovery point", "the next recovery point is 1:20"},
 		{"lsn:5", "has not kept this recovery point", "the next recovery point is 1:20"},
 		{"2:50", "epoch 2 begins after LSN 100", "you may mean position 1:50"},
-		{"1:121", "no writes are stored after 1:120", ""},
+		{"1:121", "no writes are stored after position 1:120", ""},
 		{"14:30", "no epoch 14", "if you meant a time of day, add its date"},
 		{"bookmark:upgrade", "2:145", ""},
 		{"bookmark:pruned", "not found", "redoubt points --bookmarks"},
@@ -177,6 +177,6 @@ func TestResolveInSpecialStates(t *testing.T) {
 		check(t, c.name, s, c.spec, c.want, c.hint, nil)
 	}
 	back := map[redoubt.Position]bool{pos(2, 145): true}
-	check(t, "a time of two states", shop(), at(142), "two recovery points have that time: 2:142, and 2:145", "2:142 or 2:145", back)
+	check(t, "a time of two states", shop(), at(142), "two recovery points match the requested time: 2:142, and 2:145", "2:142 or 2:145", back)
 	check(t, "a time after both", shop(), at(148), "2:148", "", back)
 }

@@ -48,26 +48,33 @@ func (p Policy) Longest() time.Duration {
 	return p.Every
 }
 
-// Validate returns ErrInvalid and says what is wrong.
-func (p Policy) Validate() error {
-	bad := func(format string, a ...any) error {
-		return &redoubt.Error{Op: "check retention policy", Object: p.String(), Err: fmt.Errorf(format+": %w", append(a, redoubt.ErrInvalid)...), Hint: "such as " + DefaultPolicy().String()}
+// Validate returns ErrInvalid and says what is wrong. The catalog may store its texts, so they must not change.
+func (p Policy) Validate() error { return p.validate(false) }
+
+// validate describes a problem in the stored wording, or in the one for operators.
+func (p Policy) validate(forOperator bool) error {
+	bad := func(stored, shown string, a ...any) error {
+		format, hint := stored, "such as "
+		if forOperator {
+			format, hint = shown, "write a policy such as "
+		}
+		return &redoubt.Error{Op: "check retention policy", Object: p.String(), Err: fmt.Errorf(format+": %w", append(a, redoubt.ErrInvalid)...), Hint: hint + DefaultPolicy().String()}
 	}
 	if p.Every < time.Second || p.Every > MaxSpan || p.Bookmarks < 0 || p.Bookmarks > MaxSpan {
-		return bad("every write is kept for at least a second, at most a century")
+		return bad("every write is kept for at least a second, at most a century", "the duration of every= must be from 1 second to 100 years, and that of bookmarks= at most 100 years")
 	}
 	if len(p.Tiers) > MaxTiers {
-		return bad("%d tiers, at most %d", len(p.Tiers), MaxTiers)
+		return bad("%d tiers, at most %d", "the policy has %d intervals, and the limit is %d", len(p.Tiers), MaxTiers)
 	}
 	last := Tier{Step: time.Second, For: p.Every}
 	for i, t := range p.Tiers {
 		switch {
 		case t.Step < time.Second || t.Step%last.Step != 0 || i > 0 && t.Step == last.Step:
-			return bad("a step of %s after one of %s: it must be a multiple", FormatSpan(t.Step), FormatSpan(last.Step))
+			return bad("a step of %s after one of %s: it must be a multiple", "the interval %s must be a larger multiple of the previous interval, %s", FormatSpan(t.Step), FormatSpan(last.Step))
 		case t.For <= last.For || t.For > MaxSpan:
-			return bad("tier %s for %s: it must reach further back than the one before", FormatSpan(t.Step), FormatSpan(t.For))
+			return bad("tier %s for %s: it must reach further back than the one before", "in %s=%s, the duration must be longer than the previous one, and at most 100 years", FormatSpan(t.Step), FormatSpan(t.For))
 		case t.For < t.Step:
-			return bad("tier %s for %s holds no bucket", FormatSpan(t.Step), FormatSpan(t.For))
+			return bad("tier %s for %s holds no bucket", "in %s=%s, the duration is shorter than the interval", FormatSpan(t.Step), FormatSpan(t.For))
 		}
 		last = t
 	}
@@ -107,7 +114,7 @@ func ParsePolicy(s string) (Policy, error) {
 			p.Tiers = append(p.Tiers, Tier{step, d})
 		}
 	}
-	return p, p.Validate()
+	return p, p.validate(true)
 }
 
 // Equal reports whether the policies say the same.

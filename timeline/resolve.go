@@ -63,7 +63,7 @@ func (t *Timeline) latest(base redoubt.Position, line *Line) (redoubt.Position, 
 // atLSN finds the epoch that wrote lsn on the path that leads to base.
 func (t *Timeline) atLSN(path []redoubt.Stretch, base redoubt.Position, lsn redoubt.LSN) (redoubt.Position, error) {
 	if lsn > base.LSN {
-		return redoubt.Position{}, t.none(lsn.String(), fmt.Errorf("no writes are stored after %s: %w", base, redoubt.ErrNotFound), "")
+		return redoubt.Position{}, t.none(lsn.String(), fmt.Errorf("no writes are stored after position %s: %w", base, redoubt.ErrNotFound), "")
 	}
 	for _, st := range path {
 		if lsn > st.From && lsn <= st.To {
@@ -107,7 +107,7 @@ func (t *Timeline) atTime(line *Line, at, now time.Time) (redoubt.Position, erro
 	case err != nil:
 		return redoubt.Position{}, err
 	case two && ok:
-		return redoubt.Position{}, t.none(what, fmt.Errorf("a clock was set back, so two recovery points have that time: %s, and %s, which was written later: %w", p.Position, q, redoubt.ErrInvalid),
+		return redoubt.Position{}, t.none(what, fmt.Errorf("a clock was set back, so two recovery points match the requested time: %s, and %s, which was written later: %w", p.Position, q, redoubt.ErrInvalid),
 			fmt.Sprintf("choose one by its position, %s or %s; run redoubt points %s to see the recovery points around them", p.Position, q, t.Group))
 	case two:
 		return q, nil
@@ -136,7 +136,7 @@ func (t *Timeline) check(p redoubt.Position) (last redoubt.Position, err error) 
 	case !ok:
 		return no(redoubt.ErrNotFound, fmt.Sprintf("the group has no epoch %d", p.Epoch), fmt.Sprintf("the current epoch is %d; if you meant a time of day, add its date", t.Lineage.Current()))
 	case p.LSN > head:
-		return no(redoubt.ErrNotFound, fmt.Sprintf("no writes are stored after %d:%d", p.Epoch, head), "")
+		return no(redoubt.ErrNotFound, fmt.Sprintf("no writes are stored after position %d:%d", p.Epoch, head), "")
 	case path == nil:
 		return no(redoubt.ErrNotFound, fmt.Sprintf("epoch %d begins after LSN %d", p.Epoch, epoch.At), fmt.Sprintf("you may mean position %d:%d", epoch.Parent, p.LSN))
 	case t.Baseline == 0:

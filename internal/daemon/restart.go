@@ -158,7 +158,7 @@ func (n *node) takeOver(src *sourceRole, in *handover.Inherited) {
 	case err != nil: // the next life would get them as they were before this one
 		err = fmt.Errorf("cannot take the connections back from systemd: %w", err)
 	case src == nil:
-		err = fmt.Errorf("this daemon no longer has the role source: %w", redoubt.ErrState)
+		err = fmt.Errorf("this daemon is no longer configured as a protected host (role source): %w", redoubt.ErrState)
 	default:
 		src.host.Adopt(conns)
 		return

@@ -120,7 +120,7 @@ func Run(ctx context.Context, peers []Peer, o Options) (r Result, err error) {
 // notAtRest is for a writer whose daemon has started again after the freeze: the
 // start has thawed everything, and what was held then was in use.
 func notAtRest(p Peer) error {
-	return &redoubt.Error{Op: "release the writes of group", Object: string(p.Group()), Err: fmt.Errorf("the group's applications were not frozen when the bookmark was made: %w", redoubt.ErrState),
+	return &redoubt.Error{Op: "resume the paused writes of group", Object: string(p.Group()), Err: fmt.Errorf("the group's applications were not frozen when the bookmark was made: %w", redoubt.ErrState),
 		Hint: "redoubtd restarted on the group's host in the meantime; try again"}
 }
 

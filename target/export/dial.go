@@ -29,7 +29,7 @@ func (dial dialer) to(peer pki.Identity) dialer {
 		if ok {
 			who = is.Identity().String()
 		}
-		return nil, &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("the address is answered by %s instead of %s: %w", who, peer, redoubt.ErrDenied),
+		return nil, &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("the server at this address is %s, not %s: %w", who, peer, redoubt.ErrDenied),
 			Hint: "check the advertise setting in the configuration of both computers, and which address the name resolves to"}
 	}
 }

@@ -127,9 +127,9 @@ func (m *Manager) caughtUp(ctx context.Context, g catalog.Group) (done, error) {
 		return done{}, err
 	}
 	if p.reverseStatus().Proof.Proven.IsZero() {
-		return done{note: "the old primary has a complete copy and is close behind; it is not proven equal"}, nil
+		return done{note: "the host has a complete copy of the disks and has nearly caught up, but the copy is not verified"}, nil
 	}
-	return done{note: "the old primary is proven equal and is close behind"}, nil
+	return done{note: "the host's disks are verified and have nearly caught up"}, nil
 }
 
 // awaitProduction returns the group's production: after a restart it takes a
@@ -184,7 +184,7 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 		return done{}, err
 	}
 	now := m.o.Now().UnixNano()
-	return done{note: fmt.Sprintf("the last write here is %d:%d", g.Epoch, head), do: catalog.Promote{
+	return done{note: fmt.Sprintf("the last write to the production disks is at position %d:%d", g.Epoch, head), do: catalog.Promote{
 		Group: g.ID, Kind: catalog.PromoteFailback, Point: redoubt.Position{Epoch: g.Epoch, LSN: head}, NewEpoch: g.Epoch + 1,
 		Writer: catalog.SourceWriter(g.Source), KnownHead: head, KnownHeadTime: g.CommittedTime, LastContact: now, Now: now}}, nil
 }
@@ -193,10 +193,10 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 func (m *Manager) written(ctx context.Context, g catalog.Group) (done, error) {
 	p, err := m.production(g.ID)
 	if err != nil { // the node was restarted, and found the epoch gone
-		return done{note: g.Writer + " writes again when it reaches the secondary"}, nil
+		return done{note: g.Writer + " will accept writes again once it connects to the secondary site"}, nil
 	}
 	p.awaitWriter(ctx, g.SourceAddr, g.Epoch)
-	out := done{note: g.Writer + " writes again"}
+	out := done{note: g.Writer + " accepts writes again"}
 	if at := p.frozenSince(); !at.IsZero() {
 		out.held = m.o.Now().Sub(at)
 	}
@@ -244,11 +244,11 @@ func (s *ReverseStatus) whyNotReady(id redoubt.GroupID) string {
 	case s == nil:
 		return "reverse replication is not running; run `redoubt reverse` to start it"
 	case !s.Connected || !s.resynced || !s.Mending:
-		return fmt.Sprintf("the host's disks are not in sync yet: connected %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)
+		return fmt.Sprintf("the host's disks are not in sync yet: host connected: %v, %d of %d bytes copied, last error %q", s.Connected, s.Copied, s.Plan.Bytes, s.LastError)
 	case s.Proof.Err != nil:
-		return "the host's disks cannot be proven equal to the production disks: " + s.Proof.Err.Error() + advice
+		return "the host's disks cannot be verified against the production disks: " + s.Proof.Err.Error() + advice
 	}
-	return fmt.Sprintf("the host's disks are not yet proven equal to the production disks: %d of %d blocks compared", s.Proof.Done, s.Proof.All) + advice
+	return fmt.Sprintf("the host's disks are not yet verified against the production disks: %d of %d blocks compared", s.Proof.Done, s.Proof.All) + advice
 }
 
 // drain freezes the disks and ships all that is left to both sides.

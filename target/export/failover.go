@@ -52,7 +52,7 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 
 func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
 	if err := m.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
-		m.o.Logger.Error("cannot make the stored writes of the production disks available as recovery points for this failover", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+		m.o.Logger.Error("this failover cannot use the writes replicated from the previous production disks, because they could not be made recovery points", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
 	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, at)
 	if err != nil {
@@ -64,7 +64,7 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 	}
 	head, headTime, contact := m.known(g)
 	release := m.hold(g.ID)
-	r, after, err := m.start(ctx, g, catalog.BeginJob{Kind: job, Hydrate: hydrate, Note: fmt.Sprintf("point %s, epoch %d", point, g.Epoch+1), Do: catalog.Promote{
+	r, after, err := m.start(ctx, g, catalog.BeginJob{Kind: job, Hydrate: hydrate, Note: fmt.Sprintf("recovery point %s starts epoch %d", point, g.Epoch+1), Do: catalog.Promote{
 		Group: g.ID, Kind: kind, Point: point, NewEpoch: g.Epoch + 1, Writer: catalog.TargetWriter(m.o.ID),
 		KnownHead: head, KnownHeadTime: headTime, LastContact: contact, Now: m.o.Now().UnixNano(),
 	}})
@@ -79,7 +79,7 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 		return nil, err
 	}
 	crashpoint.Here(crashpoint.Step(job.String(), catalog.StepExport.String(), "effect"))
-	m.finish(r, catalog.StepExport, "exported by node "+string(m.o.ID), release)
+	m.finish(r, catalog.StepExport, "the production disks are served by node "+string(m.o.ID), release)
 	m.o.Logger.Warn("failed over", "group", string(g.ID), "point", point.String(), "epoch", after.Epoch, "known_head", after.KnownHead)
 	return in, nil
 }
@@ -136,7 +136,7 @@ func (m *Manager) Commit(ctx context.Context, id redoubt.GroupID) (catalog.Group
 		return catalog.Group{}, err
 	}
 	defer unlock()
-	_, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCommit, Note: "point " + g.Promoted.String() + " is final",
+	_, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCommit, Note: "the failover to recovery point " + g.Promoted.String() + " is final",
 		Do: catalog.CommitFailover{Group: id, Epoch: g.Epoch, Now: m.o.Now().UnixNano()}})
 	return after, err
 }
@@ -158,7 +158,7 @@ func (m *Manager) Cancel(ctx context.Context, id redoubt.GroupID) (catalog.Group
 	if g.State == catalog.StateFailoverCommitPending {
 		defer m.storeLastWrites(ctx, id)()
 	}
-	r, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCancel, Note: fmt.Sprintf("epoch %d, back to %s", g.Epoch+1, catalog.SourceWriter(g.Source)),
+	r, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCancel, Note: fmt.Sprintf("epoch %d returns the group to %s", g.Epoch+1, catalog.SourceWriter(g.Source)),
 		Do: catalog.CancelFailover{Group: id, NewEpoch: g.Epoch + 1, Now: m.o.Now().UnixNano()}})
 	if err != nil {
 		release()
@@ -170,7 +170,7 @@ func (m *Manager) Cancel(ctx context.Context, id redoubt.GroupID) (catalog.Group
 		return after, err
 	}
 	crashpoint.Here(crashpoint.Step(catalog.JobCancel.String(), catalog.StepClose.String(), "effect"))
-	m.finish(r, catalog.StepClose, "the disks of node "+string(m.o.ID)+" are closed", release)
+	m.finish(r, catalog.StepClose, "the production disks on node "+string(m.o.ID)+" are closed", release)
 	return after, nil
 }
 

@@ -34,15 +34,15 @@ func missing(dir string, here redoubt.NodeID, g catalog.Group) error {
 	if _, err := os.Stat(filepath.Join(own, specFile)); !errors.Is(err, fs.ErrNotExist) {
 		return nil // it is there, or reopen says why not
 	}
-	hint := "check that the directory's file system is mounted. Restart redoubtd once it is. If the directory is lost, " + wayOn(g)
+	hint := "mount the directory's file system if it is not mounted, and restart redoubtd. If the directory is lost, " + wayOn(g)
 	return &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Hint: hint, Err: fmt.Errorf("this node should serve the production disks, but their directory %s is missing: %w", own, redoubt.ErrNotFound)}
 }
 
 // wayOn says how production that is lost with its node or its folder is opened again.
 func wayOn(g catalog.Group) string {
 	if g.State == catalog.StateFailoverCommitPending {
-		return fmt.Sprintf("continue from the stored writes: run redoubt failover commit %[1]s, then redoubt failover unplanned %[1]s. "+
+		return fmt.Sprintf("continue from the newest recovery point: run redoubt failover commit %[1]s, then redoubt failover unplanned %[1]s. "+
 			"To continue without the writes made since the failover, run redoubt failover change %[1]s", g.ID)
 	}
-	return "continue from the stored writes: run redoubt failover unplanned " + string(g.ID)
+	return "continue from the newest recovery point: run redoubt failover unplanned " + string(g.ID)
 }

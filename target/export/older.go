@@ -32,7 +32,7 @@ func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, las
 	case has.Epoch != in.Epoch:
 		return nil
 	case has.LSN > end:
-		why = fmt.Sprintf("ended at LSN %d, but %s has writes up to %s", end, who, has)
+		why = fmt.Sprintf("ended at LSN %d, but %s has writes up to position %s", end, who, has)
 	case last.Contradicts(ship.JournalFingerprint(in.journal, last.LSN)):
 		why = fmt.Sprintf("has a different write at LSN %d than %s", last.LSN, who)
 	default:
@@ -53,7 +53,7 @@ func (m *Manager) vet(ctx context.Context, in *Instance, again bool) error {
 	if again {
 		last, _ = m.o.Store.History().LastFingerprint(ctx, &g, g.Committed) // if it is unknown, the stream checks it later
 	}
-	if err := in.older(head, "the stored history", g.Committed, last, ""); err != nil || !again {
+	if err := in.older(head, "the secondary site's storage", g.Committed, last, ""); err != nil || !again {
 		return err
 	}
 	if at, ok, err := in.reopenedAt(); err != nil || ok && at < head {
@@ -117,8 +117,8 @@ func (p *production) vetFollower(ctx context.Context, addr string, reopened redo
 	if err != nil || w.Last.LSN != 0 { // the sender checks the fingerprint
 		return err
 	}
-	return p.older(reopened, "the host", w.Committed, w.Last, "the production disks have continued without these writes, and nothing is replicated to the host. "+
-		"Upgrade redoubtd on the host. Or stop redoubtd on the host, copy its disks if you need them, remove the group's directory and start redoubtd; the blocks that differ are then overwritten")
+	return p.older(reopened, "the host", w.Committed, w.Last, "the production disks lack writes that the host has and have accepted new writes since, so reverse replication is stopped. "+
+		"Upgrade redoubtd on the host. Alternatively, stop redoubtd on the host, copy its disks if you need them, remove the group's directory and start redoubtd; the host's differing blocks are then overwritten")
 }
 
 // parted returns why the history or the old primary cannot follow production, if one of them has

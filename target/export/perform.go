@@ -82,7 +82,7 @@ func (m *Manager) perform(ctx context.Context, g catalog.Group, j catalog.Job) (
 	case catalog.StepWriter:
 		return m.written(ctx, g)
 	case catalog.StepClose:
-		return done{note: "the disks of node " + string(m.o.ID) + " are closed"}, m.dropProduction(g.ID)
+		return done{note: "the production disks on node " + string(m.o.ID) + " are closed"}, m.dropProduction(g.ID)
 	}
 	return done{}, &redoubt.Error{Op: "run the " + j.Kind.String() + " job of group", Object: string(g.ID), Err: fmt.Errorf("this node does not know the job step %s: %w", j.Step, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
 }
@@ -90,7 +90,7 @@ func (m *Manager) perform(ctx context.Context, g catalog.Group, j catalog.Job) (
 // exported opens the promoted point's disks, unless they are open or about to
 // be: what has a spec on disk is opened by reopen.
 func (m *Manager) exported(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
-	out := done{note: "exported by node " + string(m.o.ID)}
+	out := done{note: "the production disks are served by node " + string(m.o.ID)}
 	if g.Writer != catalog.TargetWriter(m.o.ID) {
 		return done{}, &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Err: fmt.Errorf("the group's writer is %s, not this node: %w", g.Writer, redoubt.ErrState)}
 	}
@@ -135,7 +135,7 @@ func (m *Manager) connected(ctx context.Context, g catalog.Group) (done, error) 
 // String says in a line what there is to ship.
 func (r Resync) String() string {
 	if r.Start == 0 {
-		return r.Peer + " is equal and follows"
+		return r.Peer + " already has the same data and receives new writes"
 	}
-	return fmt.Sprintf("%s differs in %d bytes", r.Peer, r.Bytes)
+	return fmt.Sprintf("the disks of %s differ from the production disks in %d bytes", r.Peer, r.Bytes)
 }

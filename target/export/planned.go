@@ -65,7 +65,7 @@ func (m *Manager) waitSource(ctx context.Context, j catalog.Job, limit time.Dura
 		case <-ctx.Done():
 			hint := "check that the host is running and can reach the secondary site: run redoubt status on the host"
 			if now.Total > now.Done {
-				hint = fmt.Sprintf("the network link does not keep up with the writes: the secondary site has stored %d of %d", now.Done, now.Total)
+				hint = fmt.Sprintf("the network link does not keep up with the writes: the secondary site has stored %d of %d writes", now.Done, now.Total)
 			}
 			return done{}, &redoubt.Error{Op: "wait for the host of group", Object: string(j.Group), Err: fmt.Errorf("the failover step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: hint}
 		}
@@ -82,15 +82,15 @@ func (m *Manager) drained(ctx context.Context, j catalog.Job) (done, error) {
 		g, _ := m.o.Node.Catalog().Group(j.Group)
 		switch {
 		case g.Committed == want:
-			return done{note: "everything up to " + want.String() + " is stored"}, nil
+			return done{note: "all writes up to position " + want.String() + " are stored"}, nil
 		case g.Epoch != j.Epoch || g.Committed.LSN > want.LSN:
-			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("writes are stored up to %s, but the host reported that it stopped at %s: %w", g.Committed, want, redoubt.ErrState),
-				Hint: "a client wrote after writes were stopped; the group stays on the host"}
+			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("writes are stored up to position %s, but the host reported its last write at position %s: %w", g.Committed, want, redoubt.ErrState),
+				Hint: "a client wrote to the disks after the host had stopped writes for the failover; the group stays on the host"}
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("writes were stored only up to %s instead of %s within %s: %w", g.Committed, want, time.Duration(j.Limit), redoubt.ErrUnavailable),
+			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("replication reached only position %s instead of %s within %s: %w", g.Committed, want, time.Duration(j.Limit), redoubt.ErrUnavailable),
 				Hint: "the network link is too slow or down; use --stop-limit to allow more time"}
 		}
 	}
@@ -119,13 +119,13 @@ func (m *Manager) compare(ctx context.Context, j catalog.Job) (done, error) {
 		return done{}, &redoubt.Error{Op: "compare the last writes of group", Object: string(j.Group), Err: fmt.Errorf("the most recently written data (%d bytes in %d extents) differs between the host and recovery point %s: %w", n, len(xs), p, redoubt.ErrCorrupt),
 			Hint: "the group stays on the host; compare the whole disks with redoubt verify before you try again"}
 	}
-	return done{note: fmt.Sprintf("%d bytes in %d extents are equal on both sides", n, len(xs))}, nil
+	return done{note: fmt.Sprintf("the most recently written data (%d bytes in %d extents) is the same at both sites", n, len(xs))}, nil
 }
 
 // promotion is the effect that makes this node the writer, at the source's last write.
 func (m *Manager) promotion(g catalog.Group, j catalog.Job) (done, error) {
 	now := m.o.Now().UnixNano()
-	return done{note: fmt.Sprintf("epoch %d, writer %s", g.Epoch+1, catalog.TargetWriter(m.o.ID)), do: catalog.Promote{
+	return done{note: fmt.Sprintf("epoch %d starts with %s as the writer", g.Epoch+1, catalog.TargetWriter(m.o.ID)), do: catalog.Promote{
 		Group: g.ID, Kind: catalog.PromotePlanned, Point: redoubt.Position{Epoch: j.Epoch, LSN: j.Head}, NewEpoch: g.Epoch + 1,
 		Writer: catalog.TargetWriter(m.o.ID), KnownHead: j.Head, KnownHeadTime: g.CommittedTime, LastContact: now, Now: now}}, nil
 }

@@ -78,7 +78,7 @@ func (m *Manager) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, erro
 		}
 		release := m.hold(id)
 		var job catalog.JobRef
-		if job, g, err = m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobReverse, Note: "to " + catalog.SourceWriter(g.Source),
+		if job, g, err = m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobReverse, Note: "replicating back to " + catalog.SourceWriter(g.Source),
 			Do: catalog.ReverseReplicate{Group: id, Epoch: g.Epoch, Now: m.o.Now().UnixNano()}}); err != nil {
 			release()
 			return Resync{}, err
@@ -263,7 +263,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
 	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) { // never stored, or not retained
-		p.log.Warn("the stored history does not show which blocks differ on the host; comparing the disks instead", "err", err)
+		p.log.Warn("the stored writes do not show which of the host's blocks differ from the production disks; comparing the disks instead", "err", err)
 		return byHashes(parted)
 	}
 	if err != nil {

@@ -117,7 +117,7 @@ func (m *Manager) describe(dir string, s Spec) *Unstored {
 		u.After, u.Head = m.stored(&s, j.Cursors()[storeCursor]), j.Head().LSN
 		u.Base = ship.JournalFingerprint(j, u.After.LSN)
 		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
-			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to %d", u.Head, seen)
+			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to LSN %d", u.Head, seen)
 		}
 		if u.Head <= u.After.LSN {
 			return nil
@@ -184,7 +184,7 @@ func (m *Manager) publish(ctx context.Context, dir string) error {
 	s, _ := loadSpec(dir) // without a spec, the journal still tells what there is
 	u := m.describe(dir, s)
 	if g, ok := m.o.Node.Catalog().Group(u.Group); !ok || u.UUID != "" && g.UUID != u.UUID {
-		u.Problem = cmp.Or(u.Problem, "the site no longer has the group")
+		u.Problem = cmp.Or(u.Problem, "the group no longer exists at the secondary site")
 	} else if err := m.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {
 		return err
 	} else if err != nil {
@@ -197,7 +197,7 @@ func (m *Manager) publish(ctx context.Context, dir string) error {
 func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
 	problem := u.Problem
 	if g, _ := m.o.Node.Catalog().Group(u.Group); u.UUID != "" && g.UUID != u.UUID {
-		problem = "the site no longer has the group"
+		problem = "the group no longer exists at the secondary site"
 	}
 	if problem != "" {
 		return Tail{}, &redoubt.Error{Op: "open branch", Object: string(u.Group) + "/" + u.ID, Err: fmt.Errorf("%s: %w", problem, redoubt.ErrState),

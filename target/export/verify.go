@@ -101,9 +101,9 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 	switch {
 	case err != nil:
 	case part.Blocks != all:
-		err = &redoubt.Error{Op: "compare the disks of group", Object: string(p.Group), Err: fmt.Errorf("the copy that the production disks are compared with lacks a disk, or has a smaller one: %w", redoubt.ErrState)}
+		err = &redoubt.Error{Op: "compare the disks of group", Object: string(p.Group), Err: fmt.Errorf("one of the production disks is missing or smaller in the copy being verified: %w", redoubt.ErrState)}
 	case part.Behind && part.Differing == 0:
-		err = &redoubt.Error{Op: "compare the disks of group", Object: string(p.Group), Err: fmt.Errorf("the copy that the production disks are compared with does not keep up with the writes: %w", redoubt.ErrUnavailable),
+		err = &redoubt.Error{Op: "compare the disks of group", Object: string(p.Group), Err: fmt.Errorf("the copy being verified lags too far behind the writes to the production disks: %w", redoubt.ErrUnavailable),
 			Hint: "the comparison is retried automatically; fewer writes or a faster network link help it finish"}
 	}
 	return part, err

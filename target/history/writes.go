@@ -21,7 +21,7 @@ func (h *History) Changed(ctx context.Context, id redoubt.GroupID, st redoubt.St
 	head, _ := h.o.Catalog.Head(id, e)
 	if !ok || from < f.At || to > head || from > to {
 		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id),
-			Err: fmt.Errorf("the writes after LSN %d up to %d are not all in epoch %d, which has those after LSN %d up to %d: %w", from, to, e, f.At, head, redoubt.ErrInvalid)}
+			Err: fmt.Errorf("the requested range (after LSN %d, up to LSN %d) is not within epoch %d (after LSN %d, up to LSN %d): %w", from, to, e, f.At, head, redoubt.ErrInvalid)}
 	}
 	if r := h.o.Catalog.Retention(id); !r.Has(g.Written(redoubt.Position{Epoch: e, LSN: to})) {
 		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id), Err: fmt.Errorf("recovery point %d:%d: %w", e, to, redoubt.ErrNotFound), Hint: "the retention policy has not kept this recovery point"}

@@ -36,5 +36,5 @@ func Rate(l Load) (rate int64, why string) {
 	case l.Lag > l.Bound/2:
 		return max(least, min(free, l.Rate)), fmt.Sprintf("not speeding up: incoming writes wait %s, near the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
 	}
-	return max(least, min(free, l.Rate+max(1, l.Most/8))), "the bandwidth that replication leaves free"
+	return max(least, min(free, l.Rate+max(1, l.Most/8))), "limited to the bandwidth that replication leaves free"
 }

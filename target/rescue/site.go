@@ -93,7 +93,7 @@ func (s *Site) copyIndex() error {
 		}
 		for _, e := range files {
 			if err := copyFile(filepath.Join(s.o.Scratch, e.Name()), filepath.Join(from, e.Name())); vfs.IsNoSpace(err) {
-				return &redoubt.Error{Op: "copy the index to", Object: s.o.Scratch, Err: err, Hint: "free up space; the copy needs as much as " + from}
+				return &redoubt.Error{Op: "copy the index to", Object: s.o.Scratch, Err: err, Hint: "free up space; the copy needs as much space as " + from}
 			} else if err != nil {
 				s.o.Logger.Warn("cannot read an index file; skipping it", "file", e.Name(), "error", err)
 			}

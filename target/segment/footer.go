@@ -254,7 +254,7 @@ func decodeFooter(b []byte, file uint64, off int64) ([]*header, error) {
 		}
 	}
 	if string(encodeFooter(file, off, hs).bytes) != string(b) {
-		return nil, corrupt("the parts of the file's footer do not agree")
+		return nil, corrupt("the file's footer is inconsistent")
 	}
 	slices.SortFunc(hs, func(a, b *header) int { return cmp.Compare(a.Offset, b.Offset) })
 	return hs, nil

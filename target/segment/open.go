@@ -285,7 +285,7 @@ func readHeader(f vfs.File, n uint64, pos, size int64) (*header, error) {
 		return nil, err
 	}
 	if h.File != n || h.Offset != pos {
-		return nil, corrupt("the record at this offset belongs to a different file or offset")
+		return nil, corrupt("a record is misplaced: it was written for a different file or offset")
 	}
 	if pos+h.total() > roundUp(size) {
 		return nil, corrupt("a record extends past the end of the file")

@@ -150,7 +150,7 @@ func (l *Log) header(p place) (*header, error) {
 			return nil, 0, err
 		}
 		if h.File != p.file || h.Offset != p.off || h.ShardLen != p.shardLen || h.HeadLen != p.headLen {
-			return nil, 0, corrupt("the record at this offset belongs to a different file or offset")
+			return nil, 0, corrupt("a record is misplaced: it was written for a different file or offset")
 		}
 		return h, int64(200 + 4*len(h.Chunks)), nil
 	})

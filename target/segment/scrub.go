@@ -62,7 +62,7 @@ func (l *Log) Scrub(id ID) error {
 	case h.ID != id || h.Type != typeShard:
 		err = corrupt("the record belongs to a different shard, " + h.ID.String())
 	case h.File != p.file || h.Offset != p.off || h.Len != p.headerLen || h.ShardLen != p.shardLen || h.HeadLen != p.headLen || h.Size != p.size || h.K != p.k || h.M != p.m:
-		err = corrupt("the record at this offset belongs to a different file or offset")
+		err = corrupt("a record is misplaced: it was written for a different file or offset")
 	default:
 		err = h.checkParts(b[h.Len:])
 	}

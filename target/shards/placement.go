@@ -130,7 +130,7 @@ func (c *layouts) place(nodes []catalog.NodeInfo, up func(redoubt.NodeID) bool, 
 		}
 	}
 	if len(alive)+len(dead) < shards {
-		return nil, &redoubt.Error{Op: "choose the nodes for a segment", Err: fmt.Errorf("storing %d shards needs as many active nodes, but there are only %d: %w", shards, len(alive)+len(dead), redoubt.ErrUnavailable),
+		return nil, &redoubt.Error{Op: "choose the nodes for a segment", Err: fmt.Errorf("each of the %d shards needs its own active node, but only %d nodes are active: %w", shards, len(alive)+len(dead), redoubt.ErrUnavailable),
 			Hint: "add a node with redoubt node add NAME"}
 	}
 	if len(alive) < shards {

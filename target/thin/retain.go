@@ -134,7 +134,7 @@ func (th *Thinner) runPass(ctx context.Context, id redoubt.GroupID) error {
 			// Done before, with an answer that was lost, or the group moved on.
 			err = th.o.Cluster.Barrier(ctx)
 			if now, ok := th.o.Catalog.Group(id); err == nil && ok && now.OwnerTerm == g.OwnerTerm && now.Epoch == g.Epoch && r.Plan == th.o.Catalog.Retention(id).Plan {
-				return &redoubt.Error{Op: "prune the recovery points of group", Object: string(id), Err: redoubt.ErrState, Hint: "the catalog refused the next pruning step"}
+				return &redoubt.Error{Op: "prune the recovery points of group", Object: string(id), Err: redoubt.ErrState, Hint: "the catalog rejected the request to delete the next batch of old segments"}
 			}
 		}
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Tier is what one tier of a policy holds at present, over all branches.
@@ -139,6 +140,9 @@ func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *cata
 func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) {
 	keepAt := map[string]int{} // each bookmark is a reason of its own, so there may be many
 	stay := func(reason string, n uint64) {
+		if reason == timeline.ProductionReason { // the catalog stores that wording, so it cannot change
+			reason = "base of the production disks"
+		}
 		i, ok := keepAt[reason]
 		if !ok {
 			i, p.Keep = len(p.Keep), append(p.Keep, PreviewKeep{Reason: reason})

@@ -24,7 +24,7 @@ type rawBlock struct {
 // that was made where the data entered Redoubt.
 func (b *rawBlock) entry(r index.Ref) ([]byte, error) {
 	if uint64(r.BlockOff)+uint64(r.Len) > uint64(len(b.data)) {
-		return nil, fmt.Errorf("the write at bytes %d+%d lies outside its stored block of %d bytes: %w", r.BlockOff, r.Len, len(b.data), redoubt.ErrCorrupt)
+		return nil, fmt.Errorf("the write's byte range %d+%d lies outside its stored block of %d bytes: %w", r.BlockOff, r.Len, len(b.data), redoubt.ErrCorrupt)
 	}
 	data := b.data[r.BlockOff : r.BlockOff+r.Len]
 	key := uint64(r.BlockOff)<<32 | uint64(r.Len)

@@ -72,7 +72,7 @@ func (r *Reader) Open(ctx context.Context, g *catalog.Group, p redoubt.Position,
 		}
 		sg, ok := r.o.Catalog.FindSegment(g.ID, st.Epoch, st.To)
 		if !ok {
-			return nil, &redoubt.Error{Op: "open point " + p.String() + " of group", Object: string(g.ID), Err: redoubt.ErrNotFound, Hint: "the retention policy has not kept this recovery point"}
+			return nil, &redoubt.Error{Op: "open recovery point " + p.String() + " of group", Object: string(g.ID), Err: redoubt.ErrNotFound, Hint: "the retention policy has not kept this recovery point"}
 		}
 		sp := index.Span{Series: shards.SeriesOf(g, st.Epoch), Full: sg.Ordinal + 1}
 		if sg.Last > st.To {

@@ -40,9 +40,9 @@ func (v *View) EachData(ctx context.Context, d redoubt.DiskID, fn func(off uint6
 	err := s.each(ctx, fn)
 	switch {
 	case v.ctx.Err() != nil:
-		return &redoubt.Error{Op: "read point", Object: v.pos.String(), Err: redoubt.ErrClosed}
+		return &redoubt.Error{Op: "read recovery point", Object: v.pos.String(), Err: redoubt.ErrClosed}
 	case err != nil && s.failed:
-		return &redoubt.Error{Op: "read point " + v.pos.String() + " of disk", Object: d.String(), Err: err, Hint: redoubt.Hint(err)}
+		return &redoubt.Error{Op: "read recovery point " + v.pos.String() + " of disk", Object: d.String(), Err: err, Hint: redoubt.Hint(err)}
 	}
 	return err
 }

@@ -67,7 +67,7 @@ func (v *View) within(d redoubt.DiskID, e redoubt.Extent) (redoubt.Disk, error) 
 
 func (v *View) begin() (context.Context, context.CancelFunc, error) {
 	if v.ctx.Err() != nil {
-		return nil, nil, &redoubt.Error{Op: "read point", Object: v.pos.String(), Err: redoubt.ErrClosed}
+		return nil, nil, &redoubt.Error{Op: "read recovery point", Object: v.pos.String(), Err: redoubt.ErrClosed}
 	}
 	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
 	return ctx, cancel, nil
@@ -86,7 +86,7 @@ func (v *View) read(d redoubt.DiskID, e redoubt.Extent, fn func(ctx context.Cont
 	}
 	defer cancel()
 	if err := fn(ctx, disk); err != nil {
-		return &redoubt.Error{Op: "read point " + v.pos.String() + " of disk", Object: disk.Name, Err: err}
+		return &redoubt.Error{Op: "read recovery point " + v.pos.String() + " of disk", Object: disk.Name, Err: err}
 	}
 	return nil
 }

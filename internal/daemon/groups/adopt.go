@@ -119,7 +119,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 	failOverFirst := fmt.Sprintf("at the secondary site, first run redoubt failover unplanned %[1]s and redoubt failover commit %[1]s", w.Name)
 	if needsData && !how.OnlyEmpty {
 		return &redoubt.Error{Op: "adopt group", Object: w.Name, Hint: failOverFirst,
-			Err: fmt.Errorf("no failover of the group is committed, so the disks would not be overwritten: they would become the group's current data: %w", redoubt.ErrState)}
+			Err: fmt.Errorf("the group has no committed failover, so instead of being overwritten from the secondary site, these disks would become the group's current data: %w", redoubt.ErrState)}
 	}
 	for _, d := range disks {
 		why, err := whyNotEmpty(d.Path)
@@ -134,7 +134,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 		}
 	}
 	if needsData {
-		return &redoubt.Error{Op: "adopt group", Object: w.Name, Err: fmt.Errorf("the disks are empty, and no failover of the group is committed, so nothing would fill them: %w", redoubt.ErrState),
+		return &redoubt.Error{Op: "adopt group", Object: w.Name, Err: fmt.Errorf("the disks are empty, and reverse replication cannot fill them because the group has no committed failover: %w", redoubt.ErrState),
 			Hint: failOverFirst}
 	}
 	return nil

@@ -57,8 +57,8 @@ func TestDiskContentMustFitTheGroup(t *testing.T) {
 		{[]Disk{{Path: "/dev/zero"}}, true, strict, "too large to check"},
 		{[]Disk{used}, true, Adoption{Required: true}, ""},
 		{[]Disk{empty, used}, false, strict, ""},
-		{[]Disk{empty}, false, strict, "nothing would fill them"},
-		{[]Disk{used}, false, Adoption{Required: true}, "would not be overwritten"},
+		{[]Disk{empty}, false, strict, "cannot fill them"},
+		{[]Disk{used}, false, Adoption{Required: true}, "instead of being overwritten"},
 	} {
 		err := checkContent(c.disks, &groupspec.Waiting{Name: "g", FailedOver: c.failedOver}, c.how)
 		if c.refusal != "" {

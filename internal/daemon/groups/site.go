@@ -71,7 +71,7 @@ func (r *Registry) RunSync(ctx context.Context) {
 		switch {
 		case errors.Is(err, redoubt.ErrInvalid):
 			if !warned {
-				r.at.Logger.Warn("the secondary site does not keep the settings of this host's groups, so a replacement host would not get them", "err", err)
+				r.at.Logger.Warn("the secondary site refused to store the settings of this host's groups, so they cannot be restored on a replacement host", "err", err)
 			}
 			warned = true
 		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, redoubt.ErrNotFound): // the site runs an older version

@@ -12,7 +12,7 @@ func diskShelf() shelf[*adminv1.Disk] {
 	s := shelf[disk]{prefix: "redoubt_disk_", labels: []string{"group", "role", "disk"}}
 	s.gauge("size_bytes", "Size of the disk.", func(d disk) (float64, bool) { return known(d.Size) })
 	s.gauge("clients", "NBD connections that use the disk.", func(d disk) (float64, bool) { return known(d.Clients) })
-	s.gauge("pieces", "Written ranges that are in memory and not yet in the disk's image.", func(d disk) (float64, bool) { return known(d.Figures.Pieces) })
+	s.gauge("pieces", "Written byte ranges held in memory, not yet in the disk's image.", func(d disk) (float64, bool) { return known(d.Figures.Pieces) })
 	s.counter("reads_total", "Read requests served.", func(d disk) uint64 { return d.Figures.Reads })
 	s.counter("read_bytes_total", "Bytes read by clients.", func(d disk) uint64 { return d.Figures.ReadBytes })
 	s.counter("slow_reads_total", "Reads that waited for the image's storage or were larger than 256 KiB.", func(d disk) uint64 { return d.Figures.SlowReads })
@@ -64,7 +64,7 @@ func journalShelf() shelf[*adminv1.Journal] {
 	s.counter("sync_calls_total", "Requests to make the journal durable.", func(j journal) uint64 { return j.Figures.SyncCalls })
 	s.times("fdatasync_seconds", "Duration of each fdatasync of the journal.", func(j journal) *adminv1.Histogram { return j.Figures.FdatasyncNs })
 	s.sizes("commit_records", "Records made durable by each journal sync.", func(j journal) *adminv1.Histogram { return j.Figures.CommitRecords })
-	s.sizes("commit_callers", "Callers that waited for each journal sync.", func(j journal) *adminv1.Histogram { return j.Figures.CommitCallers })
+	s.sizes("commit_callers", "Sync requests served by each journal sync.", func(j journal) *adminv1.Histogram { return j.Figures.CommitCallers })
 	return s
 }
 
@@ -74,7 +74,7 @@ func streamShelf() shelf[stream] {
 	s.gauge("connected", "1 while the replication stream is connected.", func(x stream) (float64, bool) { return truth(x.connected) })
 	s.gauge("lag_writes", "Writes that the other site has not acknowledged.", func(x stream) (float64, bool) { return known(x.figures.LagWrites) })
 	s.gauge("lag_seconds", "Age of the oldest write that the other site has not acknowledged.", func(x stream) (float64, bool) { return known(x.figures.LagSeconds) })
-	s.gauge("link_bytes_per_second", "Throughput of the link over the last 4 MiB.", func(x stream) (float64, bool) {
+	s.gauge("link_bytes_per_second", "Link throughput, measured over the last 4 MiB sent.", func(x stream) (float64, bool) {
 		return x.figures.LinkBytesPerSecond, x.figures.LinkBytesPerSecond > 0
 	})
 	s.gauge("in_flight_deltas", "Batches of writes sent and not yet acknowledged.", func(x stream) (float64, bool) { return known(x.figures.InFlight) })

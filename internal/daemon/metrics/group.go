@@ -39,8 +39,8 @@ func groupShelf() shelf[*adminv1.Group] {
 	s.gauge("verify_running", "1 while a verification is comparing the two sites.", func(g group) (float64, bool) { return truth(g.GetVerify().GetRunning()) })
 	s.gauge("verify_finished_timestamp_seconds", "Unix time of the last verification.", func(g group) (float64, bool) { return unixTime(g.Verify.GetLast().GetFinished()) })
 	s.gauge("verify_full_timestamp_seconds", "Unix time of the last verification that read all data.", func(g group) (float64, bool) { return unixTime(g.GetVerify().GetFullFinished()) })
-	s.gauge("verify_overdue", "1 if no full verification has finished for twice verify.every.", func(g group) (float64, bool) { return truth(g.GetVerify().GetOverdue()) })
-	s.gauge("verify_suspected", "1 if another program may have changed an image that is not yet verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
+	s.gauge("verify_overdue", "1 if no full verification finished within two verify.every intervals.", func(g group) (float64, bool) { return truth(g.GetVerify().GetOverdue()) })
+	s.gauge("verify_suspected", "1 if another program may have changed an image, until it is verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
 	s.gauge("verify_differing_blocks", "4 KiB blocks that differed in the last verification.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetDifferingBlocks()) })
 	s.gauge("verify_unsettled_blocks", "4 KiB blocks that the last verification skipped because they kept changing.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetUnsettledBlocks()) })
 	s.gauge("overflow_bytes", "Changed data that the host has yet to send after its journal overflowed.",
@@ -57,7 +57,7 @@ type reason struct{ level string }
 // reasonShelf has what redoubt_group_health sums up.
 func reasonShelf() shelf[reason] {
 	s := shelf[reason]{prefix: "redoubt_health_", labels: []string{"group", "role", "code"}}
-	s.gauge("reason", "1 for a warning or 2 for a critical problem with this health code; group is empty for the whole daemon.",
+	s.gauge("reason", "Severity of a health problem: 1 warning, 2 critical. The group label is empty for daemon-wide problems.",
 		func(r reason) (float64, bool) { return levels()[r.level], true })
 	return s
 }

@@ -30,7 +30,7 @@ func healingShelf() shelf[*adminv1.Healing] {
 	s.gauge("repair_bare_segments", "Segments awaiting repair that have no redundancy left.", func(h healing) (float64, bool) { return known(h.Repair.BareSegments) })
 	s.gauge("repair_failed_segments", "Segments whose repair failed because too few shards were readable.", func(h healing) (float64, bool) { return known(h.Repair.FailedSegments) })
 	s.gauge("repair_bytes_per_second", "Current rate at which shards are rebuilt.", func(h healing) (float64, bool) { return known(h.Repair.BytesPerSecond) })
-	s.gauge("repair_allowed_bytes_per_second", "Current rate limit for repair, which yields to replication.", func(h healing) (float64, bool) { return known(h.Repair.AllowedBytesPerSecond) })
+	s.gauge("repair_allowed_bytes_per_second", "Current rate limit for repair; lower while replication is busy.", func(h healing) (float64, bool) { return known(h.Repair.AllowedBytesPerSecond) })
 	s.gauge("repair_eta_seconds", "Estimated time until repair finishes.", func(h healing) (float64, bool) { return h.Repair.GetEtaSeconds(), h.Repair.EtaSeconds != nil })
 	s.gauge("ingest_lag_seconds", "Age of the oldest received write that is not yet committed, on any node.", func(h healing) (float64, bool) { return known(h.Repair.IngestLagSeconds) })
 	s.counter("repaired_shards_total", "Shards rebuilt.", func(h healing) uint64 { return h.Repair.RepairedShards })

@@ -22,7 +22,7 @@ func newRelayShelves() *relayShelves {
 	states.gauge("alive", "1 while the relay sends status reports.", func(r relay) (float64, bool) { return truth(!r.Silent) })
 	states.gauge("health", "Health of the relay: 0 normal, 1 warning, 2 critical.", func(r relay) (float64, bool) { return levels()[r.GetHealth().GetLevel()], true })
 
-	s.gauge("room_bytes", "Spool space of the relay.", func(r relay) (float64, bool) { return known(r.RoomBytes) })
+	s.gauge("room_bytes", "Size limit of the relay's spools.", func(r relay) (float64, bool) { return known(r.RoomBytes) })
 	s.gauge("used_bytes", "Spool space in use.", func(r relay) (float64, bool) { return known(r.UsedBytes) })
 	s.gauge("room_lasts_seconds", "Estimated time until the relay is full; absent while usage is not growing.", func(r relay) (float64, bool) { return float64(r.GetLastsSeconds()), r.LastsSeconds != nil })
 	s.gauge("full", "1 while a group is waiting for spool space.", func(r relay) (float64, bool) { return truth(r.Full) })
@@ -30,8 +30,8 @@ func newRelayShelves() *relayShelves {
 	s.gauge("connected", "1 while the relay is connected to the secondary site.", func(r relay) (float64, bool) { return truth(r.GetLink().GetConnected()) })
 	s.gauge("lag_seconds", "Age of the oldest write that the relay has not delivered.", func(r relay) (float64, bool) { return float64(r.GetLink().GetLagSeconds()), true })
 	s.gauge("limit_bytes_per_second", "Current bandwidth limit of the relay.", func(r relay) (float64, bool) { return float64(r.LimitBytesPerSecond), r.LimitBytesPerSecond > 0 })
-	s.counter("offered_bytes_total", "Bytes forwarded, measured as received from the hosts.", relay.GetOfferedBytes)
-	s.counter("shared_bytes_total", "Bytes of duplicate blocks that were sent as references.", relay.GetSharedBytes)
+	s.counter("offered_bytes_total", "Bytes forwarded, at the size in which hosts sent them.", relay.GetOfferedBytes)
+	s.counter("shared_bytes_total", "Bytes saved by deduplicating blocks.", relay.GetSharedBytes)
 	s.counter("sent_bytes_total", "Bytes sent to the secondary site.", relay.GetSentBytes)
 
 	spools := shelf[uint64]{prefix: "redoubt_spool_", labels: []string{"host", "group"}}

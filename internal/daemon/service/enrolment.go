@@ -25,7 +25,7 @@ type enrolment struct{ target *Target }
 // atNodeOnly refuses what would give a caller from the network more rights than it has.
 func atNodeOnly(ctx context.Context, op string) error {
 	if p, _ := admin.PeerFrom(ctx); !p.Local {
-		return &redoubt.Error{Op: op, Err: fmt.Errorf("this would grant more rights than an operator has, so it is not allowed over the network: %w", redoubt.ErrDenied), Hint: "run the command as root on a node of the secondary site"}
+		return &redoubt.Error{Op: op, Err: fmt.Errorf("the request would grant more rights than an operator has, so it is not allowed over the network: %w", redoubt.ErrDenied), Hint: "run the command as root on a node of the secondary site"}
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*ad
 		for _, invited := range h.Invited {
 			names = append(names, invited.ID().String())
 		}
-		out.Warnings = append(out.Warnings, fmt.Sprintf("the following joined with tokens created by %s, and have not been revoked: %s", h.ID(), strings.Join(names, ", ")))
+		out.Warnings = append(out.Warnings, fmt.Sprintf("these identities joined with tokens created by %s, and have not been revoked: %s", h.ID(), strings.Join(names, ", ")))
 	}
 	for _, g := range s.target.Node.Catalog().Groups() {
 		if g.Writer == h.ID().String() {
@@ -163,11 +163,11 @@ func (s *Service) nameInUse(id pki.Identity) string {
 	}
 	for _, stored := range s.enrolment.target.Node.Catalog().RecoveryPlans() {
 		if p, err := plan.Stored(stored.Text); err == nil && namesOperator(p, id.Name) {
-			return "plan " + stored.Name + " lists an operator of that name"
+			return "plan " + stored.Name + " already lists an operator with this name"
 		}
 	}
 	if c, err := s.served(); err == nil && c.MaySignIn(console.Person{Name: id.Name, Role: id.Role}) {
-		return "a user of the console may have that name"
+		return "this name may already belong to a user of the web console"
 	}
 	return ""
 }

@@ -82,7 +82,7 @@ func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseR
 	f, _ := g.Lineage.Find(g.Epoch)
 	var warnings []string
 	if n := s.lastVerified(g).GetLast().GetChangedAtSourceBlocks(); n > 0 {
-		warnings = append(warnings, fmt.Sprintf("%d blocks changed on the host without a write through Redoubt, and now replace those at the secondary site; recovery point %d:%d keeps their earlier content", n, f.Parent, f.At))
+		warnings = append(warnings, fmt.Sprintf("%d blocks were changed on the host outside Redoubt, and will replace the secondary site's copies; recovery point %d:%d keeps their earlier content", n, f.Parent, f.At))
 	}
 	return &adminv1.ResynchroniseResponse{Warnings: warnings, Epoch: uint64(g.Epoch), FromEpoch: uint64(f.Parent), FromLsn: uint64(f.At), State: g.State.String()}, nil
 }

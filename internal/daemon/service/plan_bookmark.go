@@ -71,7 +71,7 @@ func chooseSet(name string, all []candidates, points map[string]groupPoint) erro
 		switch set := c.marks[0].Set; {
 		case set.IsZero():
 			points[string(c.group)] = groupPoint{point: "bookmark:" + name,
-				warnings: []string{fmt.Sprintf("this group's bookmark %s from %s does not mark the same instant as the one of group %s from %s", name, markTime(c.marks[0]), first.group, markTime(first.marks[0]))}}
+				warnings: []string{fmt.Sprintf("this group's bookmark %s from %s does not mark the same instant as group %s's bookmark from %s", name, markTime(c.marks[0]), first.group, markTime(first.marks[0]))}}
 		case set != first.marks[0].Set:
 			return &redoubt.Error{Op: "find bookmark", Object: name,
 				Err: fmt.Errorf("the bookmark marks different instants for %s (%s) and %s (%s), and no multi-group bookmark of that name covers all groups of the plan: %w",

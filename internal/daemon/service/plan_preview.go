@@ -113,7 +113,7 @@ func (s *plans) previewSilence(v groupPreview, g *catalog.Group) {
 		text = fmt.Sprintf("the last contact with %s was at %s: any writes it made since then are lost", g.Source, heard.UTC().Format(time.RFC3339))
 	}
 	if head > g.Committed.LSN {
-		text += fmt.Sprintf(", and so are the writes that it reported and did not replicate (%d)", head-g.Committed.LSN)
+		text += fmt.Sprintf(", and so are the writes that the host reported but had not yet replicated (%d in total)", head-g.Committed.LSN)
 	}
 	v.add("silent", states.CheckWarning, text, "the host may still be running: isolate it before users start working at the secondary site")
 }

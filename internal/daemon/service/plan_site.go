@@ -49,7 +49,7 @@ func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("moved back to %s, epoch %d", r.Writer, r.Epoch), nil
+	return fmt.Sprintf("moved the group back to %s in epoch %d", r.Writer, r.Epoch), nil
 }
 
 // closeTests ends what the run opened of the group: on its node, or on all nodes

@@ -55,7 +55,7 @@ func (p *preflight) checkState(ctx context.Context) error {
 func (p *preflight) checkNode(context.Context) {
 	name := p.node.Name
 	n, _ := p.target.Node.Catalog().Node(redoubt.NodeID(name))
-	undrain := "run redoubt node drain " + name + " --cancel, and drain it again afterwards"
+	undrain := "run redoubt node drain " + name + " --cancel, and drain the node again after the operation"
 	switch {
 	case n.State == catalog.NodeActive || p.joins:
 		p.pass("node", "node %s can carry out the operation", name)
@@ -225,7 +225,7 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 	case err != nil:
 		p.fail("machine", err)
 	case atRunner && shutDown && placed.State == runner.Unreachable:
-		p.warn("machine", "runner "+placed.Runner+" does not respond, and the failback is cancelled unless it comes back", "if the runner is lost, add --no-machine")
+		p.warn("machine", "runner "+placed.Runner+" does not respond; the failback will be cancelled unless the runner responds again", "if the runner is lost, add --no-machine")
 	case atRunner:
 		p.pass("machine", "nothing prevents moving the VM from runner %s", placed.Runner)
 	}

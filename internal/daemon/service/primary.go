@@ -139,7 +139,7 @@ func readOnlyReason(st source.Status) string {
 	if st.Role.Mode == source.ModeReplica {
 		return "the disks receive reverse replication from the secondary site; fail back to make them writable"
 	}
-	return "fenced: epoch " + st.Role.FencedBy.Current().String() + " has taken over"
+	return "fenced: epoch " + st.Role.FencedBy.Current().String() + " has another writer"
 }
 
 // noteStopped says at a source that its writers are stopped, and what to do
@@ -152,7 +152,7 @@ func noteStopped(out *adminv1.Group, x *source.Stopped) {
 }
 
 func stoppedReason(x *source.Stopped) string {
-	why := fmt.Sprintf("writes are stopped for the planned failover (job %d), for %s so far", x.Job, time.Since(x.Since).Round(time.Second))
+	why := fmt.Sprintf("writes are stopped for the planned failover (job %d), which has paused them for %s so far", x.Job, time.Since(x.Since).Round(time.Second))
 	if x.Err != nil {
 		why += "; the secondary site cannot be reached to learn the outcome, so the disks stay read-only until it responds"
 	}

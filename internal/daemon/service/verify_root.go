@@ -55,7 +55,7 @@ func (s *comparisons) verifyPoint(ctx context.Context, id redoubt.GroupID, r *ad
 			job.end()
 		}
 	case job != nil && job.running() && job.at != at:
-		return nil, &redoubt.Error{Op: "verify a recovery point of", Object: string(id), Err: redoubt.ErrState, Hint: "the root hash of recovery point " + job.at.String() + " is still being computed; wait, or cancel that with --stop"}
+		return nil, &redoubt.Error{Op: "verify a recovery point of", Object: string(id), Err: redoubt.ErrState, Hint: "the root hash of recovery point " + job.at.String() + " is still being computed; wait, or cancel the computation with --stop"}
 	case job == nil || !job.running():
 		job = s.startRoot(id, at)
 		jobs.by[id] = job

@@ -17,7 +17,7 @@ func (s *health) waitingHere() (out []*adminv1.HealthReason) {
 		return nil
 	}
 	for _, w := range s.node.Groups.Waiting() {
-		out = append(out, waitingReason(w, "this host", "specify where the disks are now: "))
+		out = append(out, waitingReason(w, "this host", "to adopt the group, run this with the disks' current paths: "))
 	}
 	return out
 }
@@ -34,7 +34,7 @@ func (s *health) waitingForHost(g *adminv1.Group) []*adminv1.HealthReason {
 	if w == nil {
 		return nil
 	}
-	return []*adminv1.HealthReason{waitingReason(*w, stored.Source, "on "+stored.Source+", specify where the disks are now: ")}
+	return []*adminv1.HealthReason{waitingReason(*w, stored.Source, "on "+stored.Source+", run this with the disks' current paths: ")}
 }
 
 func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason {
