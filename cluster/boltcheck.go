@@ -51,7 +51,7 @@ func readBolt(raw []byte) (map[string]map[string][]byte, error) {
 		return nil, err
 	}
 	if f.pages = le.Uint64(meta[40:]); f.pages > uint64(len(raw))/f.pageSize {
-		return nil, damaged("the database has %d pages, but the file only %d bytes", f.pages, len(raw))
+		return nil, damaged("the database should have %d pages, but its file has only %d bytes", f.pages, len(raw))
 	}
 	roots, ok := leafValues(f.page(le.Uint64(meta[16:])), bucketFlag, false)
 	if !ok {

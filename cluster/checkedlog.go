@@ -114,7 +114,7 @@ func reporter(log *slog.Logger, lying func(error)) verifier.ReportFn {
 			lying(fail("verify raft log", r.Range.String(), fmt.Errorf("%w: %w", mismatch, redoubt.ErrCorrupt),
 				"this node's disk returns corrupt data; replace the disk, and add the node again under a new name"))
 		default:
-			log.Debug("raft log not verified", "range", r.Range.String(), "error", r.Err)
+			log.Debug("cannot verify a range of the Raft log", "range", r.Range.String(), "error", r.Err)
 		}
 	}
 }

@@ -154,9 +154,9 @@ func mayFound(me greeting, others []founder) (id string, waits []string, err err
 	for _, f := range others {
 		switch {
 		case errors.Is(f.err, redoubt.ErrNotFound):
-			waits = append(waits, fmt.Sprintf("%s is starting, or runs an older version", f.Peer.ID))
+			waits = append(waits, fmt.Sprintf("node %s is starting, or runs an older version", f.Peer.ID))
 		case f.err != nil:
-			waits = append(waits, fmt.Sprintf("%s does not answer (%v)", f.Peer.ID, f.err))
+			waits = append(waits, fmt.Sprintf("node %s does not answer (%v)", f.Peer.ID, f.err))
 		case f.You == standsMember:
 			return "", nil, errWiped(me.ID, f.Peer.Addr)
 		case f.You == standsStranger:
@@ -173,12 +173,12 @@ func mayFound(me greeting, others []founder) (id string, waits []string, err err
 	case old >= 0 && blank > (len(others)+1)/2: // nobody can be elected who could say more
 		return "", nil, errWiped(me.ID, others[old].Peer.Addr)
 	case old >= 0:
-		return "", []string{fmt.Sprintf("%s already has a Raft log, but knows no leader yet", others[old].Peer.ID)}, nil
+		return "", []string{fmt.Sprintf("node %s already has a Raft log, but has not found a leader yet", others[old].Peer.ID)}, nil
 	}
 	id = clusterOf(me, others)
 	for _, f := range others {
 		if f.Cluster != "" && f.Cluster != id {
-			return "", nil, fail("create the cluster on node", string(me.ID), fmt.Errorf("%s created the cluster when the nodes had different data directories: %w", f.Peer.ID, redoubt.ErrExists),
+			return "", nil, fail("create the cluster on node", string(me.ID), fmt.Errorf("a node's data directory has been replaced since node %s created the cluster: %w", f.Peer.ID, redoubt.ErrExists),
 				"start again with an empty data_dir on all nodes in target.bootstrap")
 		}
 	}

@@ -203,11 +203,11 @@ func await(ctx context.Context, f raft.Future) error {
 	select {
 	case err := <-done:
 		if err != nil {
-			return fail("commit through raft", "", fmt.Errorf("%w: %w", err, redoubt.ErrUnavailable), "")
+			return fail("commit the change to the Raft log", "", fmt.Errorf("%w: %w", err, redoubt.ErrUnavailable), "")
 		}
 		return nil
 	case <-ctx.Done():
-		return fail("commit through raft", "", fmt.Errorf("%w: %w", ctx.Err(), redoubt.ErrUnavailable), "")
+		return fail("commit the change to the Raft log", "", fmt.Errorf("%w: %w", ctx.Err(), redoubt.ErrUnavailable), "")
 	}
 }
 

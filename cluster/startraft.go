@@ -42,7 +42,7 @@ func (s *store) start(cfg *raft.Config, f raft.FSM, trans raft.Transport, log *s
 func newRaft(cfg *raft.Config, f raft.FSM, s *store, trans raft.Transport) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("the log does not reach back to a snapshot that can be read: %v: %w", p, redoubt.ErrCorrupt)
+			err = fmt.Errorf("the Raft log lacks entries that are needed after the newest readable snapshot: %v: %w", p, redoubt.ErrCorrupt)
 		}
 	}()
 	return raft.NewRaft(cfg, f, s.log, s.stable, s.snapshots, trans)

@@ -97,7 +97,7 @@ func checkHeader(name string, raw []byte) error {
 	}
 	want := fmt.Sprintf("%020d-%016x.wal", binary.LittleEndian.Uint64(raw[8:]), binary.LittleEndian.Uint64(raw[16:]))
 	if name != want {
-		return fmt.Errorf("the file's header belongs to a file named %s: %w", want, redoubt.ErrCorrupt)
+		return fmt.Errorf("the log file's name does not match its header, which gives the name %s: %w", want, redoubt.ErrCorrupt)
 	}
 	return nil
 }

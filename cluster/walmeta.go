@@ -133,7 +133,7 @@ func strictJSON(raw []byte, v any) error {
 		return fmt.Errorf("%w: %w", err, redoubt.ErrCorrupt)
 	}
 	if again, err := json.Marshal(v); err != nil || !bytes.Equal(again, raw) {
-		return damaged("the stored JSON has been altered: %.60q", raw)
+		return damaged("the database has a JSON value that is not in the form that Redoubt writes: %.60q", raw)
 	}
 	return nil
 }
@@ -149,10 +149,10 @@ func (m *walMeta) checkFiles() error {
 		}
 		ids[s.ID] = true
 		if tail != s.SealTime.IsZero() || tail != (s.MaxIndex == 0) || tail != (s.IndexStart == 0) || !tail && s.SealTime.Before(s.CreateTime) {
-			return damaged("log file %d is wrongly recorded as complete or incomplete", s.ID)
+			return damaged("the record of Raft log file %d is inconsistent about whether the file is still being written", s.ID)
 		}
 		if s.MinIndex < s.BaseIndex || !tail && s.MinIndex > s.MaxIndex || i > 0 && (s.MinIndex != s.BaseIndex || s.BaseIndex != m.Files[i-1].MaxIndex+1) {
-			return damaged("log file %d has an invalid range of entries: base %d, first %d, last %d", s.ID, s.BaseIndex, s.MinIndex, s.MaxIndex)
+			return damaged("log file %d has an invalid range of entries: base index %d, first index %d, last index %d", s.ID, s.BaseIndex, s.MinIndex, s.MaxIndex)
 		}
 	}
 	return nil

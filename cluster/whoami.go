@@ -22,7 +22,7 @@ func readIdentity(dir string) (v identity, err error) {
 	}
 	if v, err = decodeIdentity(b); err == nil {
 		if again, merr := json.Marshal(v); merr != nil || !bytes.Equal(again, b) {
-			err = damaged("the stored JSON has been altered: %.60q", b)
+			err = damaged("node.json is not in the form that Redoubt writes: %.60q", b)
 		}
 	}
 	if err != nil {

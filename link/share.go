@@ -71,7 +71,7 @@ func (s *Share) String() string {
 	if c.Holds == 0 {
 		return "the site's shared bandwidth limit, of which this host has not been assigned a share yet"
 	}
-	return fmt.Sprintf("the limit of link %s, %s, of which this host's share is %.0f %%", c.Link, throttle.Format(limit), 100*c.Holds)
+	return fmt.Sprintf("the bandwidth limit of link %s (%s), of which this host's share is %.0f %%", c.Link, throttle.Format(limit), 100*c.Holds)
 }
 
 // held returns what the host holds now, and of how many bytes a second, if that is known.

@@ -25,7 +25,7 @@ func (k *checker) optionalName(key, what, s string) {
 
 func (k *checker) text(key, s string) {
 	if len(s) > maxText || strings.ContainsRune(s, 0) {
-		k.Add(key, "is too long or contains a zero byte", fmt.Sprintf("at most %d bytes", maxText))
+		k.Add(key, "is too long or contains a zero byte", fmt.Sprintf("use at most %d bytes", maxText))
 	}
 }
 
@@ -53,7 +53,7 @@ func (k *checker) plan() {
 	}
 	for kind := catalog.RunTest; kind <= catalog.RunUnplanned; kind++ {
 		if n := len(p.Steps(kind, catalog.RunFailover)); n > catalog.MaxRunSteps {
-			k.Add("stages", fmt.Sprintf("the plan has %d steps", n), fmt.Sprintf("at most %d", catalog.MaxRunSteps))
+			k.Add("stages", fmt.Sprintf("the plan has %d steps", n), fmt.Sprintf("use at most %d steps", catalog.MaxRunSteps))
 			return
 		}
 	}
@@ -68,7 +68,7 @@ func (k *checker) kinds(key string, kinds []catalog.RunKind) {
 
 func (k *checker) stage(key string, s *Stage, groups map[string]string) {
 	if len(s.Pre)+len(s.Groups)+len(s.Post)+len(s.Cleanup) == 0 {
-		k.Add(key, "the stage is empty", "add pre, groups, post or cleanup")
+		k.Add(key, "the stage is empty", "add one of the keys pre, groups, post or cleanup")
 	}
 	for i, g := range s.Groups {
 		at := fmt.Sprintf("%s.groups[%d]", key, i)
@@ -114,13 +114,13 @@ func (k *checker) action(key string, a *Action, cleanup bool) {
 		k.Add(key+".on_error", strconv.Quote(a.OnError)+" is not valid", "use stop or continue")
 	}
 	if a.Timeout != nil && (a.Timeout.Std() < minTimeout || a.Timeout.Std() > hook.MaxLimit) {
-		k.Add(key+".timeout", a.Timeout.String()+" is out of range", fmt.Sprintf("%s to %s", minTimeout, hook.MaxLimit))
+		k.Add(key+".timeout", a.Timeout.String()+" is out of range", fmt.Sprintf("use a value from %s to %s", minTimeout, hook.MaxLimit))
 	}
 	switch {
 	case a.Direction == catalog.RunFailback && cleanup:
-		k.Add(key+".direction", "a failback has no cleanup", "")
+		k.Add(key+".direction", "cleanup actions do not run in a failback", "")
 	case a.Direction == catalog.RunFailback && len(a.When) > 0 && !slices.Contains(a.When, catalog.RunPlanned):
-		k.Add(key+".when", "the action never runs", "a failback is always planned")
+		k.Add(key+".when", "the action never runs", "a failback is always a planned run, so when must include planned")
 	}
 }
 
@@ -131,7 +131,7 @@ func (k *checker) script(key string, a *Action) {
 		k.Add(key+".node", "is missing", "name the node whose script directory has "+a.Script+", or set node for the whole plan")
 	}
 	if len(a.Args) > maxArgs {
-		k.Add(key+".args", fmt.Sprintf("the script has %d arguments", len(a.Args)), fmt.Sprintf("at most %d", maxArgs))
+		k.Add(key+".args", fmt.Sprintf("the script has %d arguments", len(a.Args)), fmt.Sprintf("use at most %d arguments", maxArgs))
 	}
 	for i, arg := range a.Args {
 		k.text(fmt.Sprintf("%s.args[%d]", key, i), arg)
@@ -156,7 +156,7 @@ func (k *checker) confirm(key string, a *Action, cleanup bool) {
 	}
 	for _, kind := range k.p.Unattended {
 		if a.runs(kind, catalog.RunFailover) || kind == catalog.RunPlanned && a.runs(kind, catalog.RunFailback) {
-			k.Add(key+".confirm", "waits for an operator, but "+kind.String()+" runs are unattended", "use the key when to limit the action to other kinds of run")
+			k.Add(key+".confirm", "waits for an operator, but "+kind.String()+" runs are unattended", "use the action's \"when\" key to limit the action to other kinds of run")
 		}
 	}
 }

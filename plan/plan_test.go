@@ -113,8 +113,8 @@ func TestFaults(t *testing.T) {
 		{"a path", edit(t, "halt.sh", "../halt.sh"), `stages[0].cleanup[0].script: "../halt.sh" is not valid`},
 		{"kind", edit(t, "[unplanned, planned]", "[unplaned]"), `stages[0].post[1].when[0]: "unplaned" is not valid (use test, planned or unplanned)`},
 		{"direction", edit(t, "direction: failback", "direction: back"), `"back" is not valid (use failover or failback)`},
-		{"never", edit(t, "direction: failback", "direction: failback, when: [test]"), `stages[1].post[1].when: the action never runs (a failback is always planned)`},
-		{"limit", edit(t, "timeout: 1m", "timeout: 1ms"), `13:64: stages[0].post[0].timeout: 1ms is out of range (1s to 24h0m0s)`},
+		{"never", edit(t, "direction: failback", "direction: failback, when: [test]"), `stages[1].post[1].when: the action never runs (a failback is always a planned run, so when must include planned)`},
+		{"limit", edit(t, "timeout: 1m", "timeout: 1ms"), `13:64: stages[0].post[0].timeout: 1ms is out of range (use a value from 1s to 24h0m0s)`},
 		{"no node", edit(t, "node: t1\n", ""), `is missing (name the node whose script directory has start.sh`},
 		{"unattended", edit(t, "node: t1\n", "node: t1\nunattended: [unplanned]\n"), `15:30: stages[0].post[1].confirm: waits for an operator, but unplanned runs are unattended`},
 		{"cleanup waits", edit(t, "script: halt.sh", "confirm: sure?"), `stages[0].cleanup[0].confirm: a cleanup cannot wait for an operator`},
@@ -208,7 +208,7 @@ func TestPredict(t *testing.T) {
 	for _, se := range e.Steps {
 		assumes = append(assumes, se.Assumes)
 	}
-	want := []string{"", "", "", "the wait for an operator's confirmation is not counted", "no unplanned run has measured this step, so the times are from test runs", "never measured; assuming the step's full time limit"}
+	want := []string{"", "", "", "the wait for an operator's confirmation is not counted", "this step has not been timed in any unplanned run, so the estimate is from test runs", "this step was never measured; assuming the step's full time limit"}
 	if !reflect.DeepEqual(assumes, want) {
 		t.Errorf("assumes %q", assumes)
 	}

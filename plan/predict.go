@@ -82,7 +82,7 @@ func estimate(s Step, kind catalog.RunKind, took []catalog.Timing) StepEstimate 
 	}
 	if len(same) == 0 && len(other) > 0 {
 		slices.Sort(otherKinds)
-		same, e.Assumes = other, fmt.Sprintf("no %s run has measured this step, so the times are from %s runs", kind, strings.Join(slices.Compact(otherKinds), " and "))
+		same, e.Assumes = other, fmt.Sprintf("this step has not been timed in any %s run, so the estimate is from %s runs", kind, strings.Join(slices.Compact(otherKinds), " and "))
 	}
 	if s.Type == catalog.TaskConfirm {
 		e.Assumes = "the wait for an operator's confirmation is not counted"
@@ -94,9 +94,9 @@ func estimate(s Step, kind catalog.RunKind, took []catalog.Timing) StepEstimate 
 	case s.Type == catalog.TaskConfirm:
 		e.Worst = s.Limit()
 	case s.Type == catalog.TaskGroup:
-		e.Expected, e.Worst, e.Assumes = groupGuess, groupGuess, fmt.Sprintf("never measured; assuming %s", groupGuess)
+		e.Expected, e.Worst, e.Assumes = groupGuess, groupGuess, fmt.Sprintf("this step was never measured; assuming %s", groupGuess)
 	default:
-		e.Expected, e.Worst, e.Assumes = s.Limit(), s.Limit(), "never measured; assuming the step's full time limit"
+		e.Expected, e.Worst, e.Assumes = s.Limit(), s.Limit(), "this step was never measured; assuming the step's full time limit"
 	}
 	return e
 }

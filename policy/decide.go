@@ -40,9 +40,9 @@ func (s Set) Decide(group Labels) Decision {
 	for _, p := range slices.SortedFunc(slices.Values(s.Policies), func(a, b Policy) int { order, _ := rank(&a, &b); return order }) {
 		v := Verdict{Policy: &p}
 		if lacks := s.Host.lacks(p.Match.Hosts); len(lacks) > 0 {
-			v.Why = "the host lacks " + lacks.String()
+			v.Why = "the host lacks the label " + lacks.String()
 		} else if lacks := group.lacks(p.Match.Groups); len(lacks) > 0 {
-			v.Why = "the group lacks " + lacks.String()
+			v.Why = "the group lacks the label " + lacks.String()
 		} else {
 			v.Matches, v.Why = true, p.Match.reason()
 			if above != nil {
@@ -75,11 +75,11 @@ func (m Match) reason() string {
 	case m.size() == 0:
 		return "the policy applies to all groups"
 	case len(m.Groups) == 0:
-		return fmt.Sprintf("the host has %s", m.Hosts)
+		return fmt.Sprintf("the host is labelled %s", m.Hosts)
 	case len(m.Hosts) == 0:
-		return fmt.Sprintf("the group has %s", m.Groups)
+		return fmt.Sprintf("the group is labelled %s", m.Groups)
 	}
-	return fmt.Sprintf("the host has %s, and the group has %s", m.Hosts, m.Groups)
+	return fmt.Sprintf("the host is labelled %s, and the group is labelled %s", m.Hosts, m.Groups)
 }
 
 // Value returns what holds for a key, and whether any policy says it.

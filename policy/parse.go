@@ -143,10 +143,10 @@ func (r *reader) settings() {
 		}
 	}
 	if (r.Redundancy.Data == nil) != (r.Redundancy.Parity == nil) {
-		r.Add("redundancy", "needs both data and parity", "such as {data: 2, parity: 1}")
+		r.Add("redundancy", "needs both data and parity", "write, for example, {data: 2, parity: 1}")
 	}
 	if clients, said := values["nbd.clients"]; said && clients == "" {
-		r.Add("nbd.clients", "is empty, which would turn TLS off", "name a client, or remove the key")
+		r.Add("nbd.clients", "is empty, which would turn TLS off", "list the certificate name of at least one NBD client, or remove the key")
 	}
 }
 
@@ -168,7 +168,7 @@ func (r *reader) checks() {
 		return
 	}
 	if len(r.Checks) > maxChecks {
-		r.Add(KeyChecks, fmt.Sprintf("the policy has %d checks", len(r.Checks)), fmt.Sprintf("at most %d", maxChecks))
+		r.Add(KeyChecks, fmt.Sprintf("the policy has %d checks", len(r.Checks)), fmt.Sprintf("use at most %d checks", maxChecks))
 	}
 	var all []string
 	for i, t := range r.Checks {
@@ -182,7 +182,7 @@ func (r *reader) checks() {
 			r.Add(key+".at", strconv.Quote(c.At)+" is not valid", "one of latest, latest-app")
 		}
 		if c.Every < time.Minute || c.Every > 365*timeline.Day {
-			r.Add(key+".every", c.Every.String()+" is out of range", "1m to 365d")
+			r.Add(key+".every", c.Every.String()+" is out of range", "use a value from 1m to 365d")
 		}
 		r.policy.Checks, all = append(r.policy.Checks, c), append(all, c.String())
 	}

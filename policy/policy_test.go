@@ -111,8 +111,8 @@ func TestDecide(t *testing.T) {
 		"{name: lab, priority: 9, match: {hosts: {env: lab}}, journal: {max: 9GiB}}",
 		"{name: tin, priority: 9, match: {groups: {tier: tin}}, journal: {max: 9GiB}}")}
 	want := map[string]string{"journal.on_full": "base", "journal.max": "prod", "bookmark_every": "gold", "checks": "gold", "verify.every": "urgent"}
-	why := []string{"the host lacks env=lab", "the group lacks tier=tin", "the policy applies to all groups", "the group has tier=gold; urgent takes precedence by priority",
-		"the host has env=prod; gold takes precedence by name", "the policy applies to all groups; prod takes precedence by matching more labels"}
+	why := []string{"the host lacks the label env=lab", "the group lacks the label tier=tin", "the policy applies to all groups", "the group is labelled tier=gold; urgent takes precedence by priority",
+		"the host is labelled env=prod; gold takes precedence by name", "the policy applies to all groups; prod takes precedence by matching more labels"}
 	gold, rng := Labels{"tier": "gold", "other": "x"}, seeded.Rand(t)
 	for range 20 {
 		rng.Shuffle(len(s.Policies), reflect.Swapper(s.Policies))

@@ -137,7 +137,7 @@ func TestLimitOfASite(t *testing.T) {
 			return min(b.counted(hosts[0]).Sent, b.counted(hosts[1]).Sent) > 8*linkRate
 		})
 	}, hosts...)
-	b.heldBack(b.site.Targets[0], "link wan, 512 KiB/s")
+	b.heldBack(b.site.Targets[0], "link wan (512 KiB/s)")
 	b.site.Source.Kill()
 	busy.Kill()
 	st, _, err := b.site.Status(b.ctx, b.site.Targets[0])

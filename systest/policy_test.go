@@ -69,7 +69,7 @@ nbd: {clients: [vm1]}
 	b.say(h, "protect", b.image("db"), "--group", "db", "--label", "tier=gold", "--set", "nbd.listen=127.0.0.1:0")
 	b.applied(1, 1)
 	b.journals(h, 1, 16<<20)
-	b.has(b.say(b.node, "policy", "explain", "db"), "gold@1 0 yes the host has env=prod, and the group has tier=gold", "gold takes precedence by matching more labels",
+	b.has(b.say(b.node, "policy", "explain", "db"), "gold@1 0 yes the host is labelled env=prod, and the group is labelled tier=gold", "gold takes precedence by matching more labels",
 		"journal.full_wait base@1 5s applied", "redundancy.parity gold@1 2 applied", "link.limit gold@1 50MiB applied")
 	b.say(b.node, "host", "rename", "h", "alias")
 	b.has(b.say(b.node, "host", "label", "alias"), "env=prod")

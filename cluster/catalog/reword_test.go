@@ -58,7 +58,8 @@ func TestEachRewordingMatchesAStringOfTheSource(t *testing.T) {
 		formats[verb.ReplaceAllString(strings.TrimSuffix(formatOf(n), ": %w"), "%s")] = true
 	})
 	// These entries include the start of the value, so that they do not match other texts.
-	narrowed := map[string]string{"it has %d %v": "it has %s", "it has the %v": "it has %s"}
+	narrowed := map[string]string{"it has %d %v": "it has %s", "it has the %v": "it has %s",
+		"%vstream of %d groups%v": "the stream of %s groups"}
 	for i, r := range rewordings {
 		if !formats[verb.ReplaceAllString(r.stored, "%s")] && !formats[narrowed[r.stored]] {
 			t.Errorf("no string in the source has the form %q", r.stored)

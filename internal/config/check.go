@@ -61,7 +61,7 @@ func (k *checker) path(key, s string) {
 	case s == "":
 		k.Add(key, "is missing", "")
 	case !filepath.IsAbs(s):
-		k.Add(key, strconv.Quote(s)+" is relative", "use an absolute path")
+		k.Add(key, strconv.Quote(s)+" is a relative path", "use an absolute path")
 	}
 }
 
@@ -72,11 +72,11 @@ func (k *checker) hostPort(key, s string, needHost bool) {
 	case s == "":
 		k.Add(key, "is missing", "HOST:PORT")
 	case err != nil || perr != nil:
-		k.Add(key, strconv.Quote(s)+" is not HOST:PORT", "such as host1:"+DefaultPort+", or [2001:db8::1]:"+DefaultPort)
+		k.Add(key, strconv.Quote(s)+" is not of the form HOST:PORT", "use an address such as host1:"+DefaultPort+", or [2001:db8::1]:"+DefaultPort)
 	case needHost && n == 0:
-		k.Add(key, "port 0 cannot be reached", "")
+		k.Add(key, "other computers cannot connect to port 0", "")
 	case needHost && (host == "" || host == "0.0.0.0" || host == "::"):
-		k.Add(key, strconv.Quote(s)+" names no host", "use an address that other computers can connect to")
+		k.Add(key, strconv.Quote(s)+" does not name a specific host", "use an address that other computers can connect to")
 	}
 }
 
@@ -114,19 +114,19 @@ func (k *checker) sockets(c *Config) {
 		k.Add("run_dir", fmt.Sprintf("the socket path %s has %d bytes, but the kernel allows only %d", longest, len(longest), maxSocketPath), "use a shorter run_dir")
 	}
 	if p := strings.TrimPrefix(c.Metrics.Listen, "unix:"); len(p) > maxSocketPath && !strings.HasPrefix(p, c.RunDir) {
-		k.Add("metrics.listen", "the path is too long for a socket", fmt.Sprintf("at most %d bytes", maxSocketPath))
+		k.Add("metrics.listen", "the path is too long for a socket", fmt.Sprintf("use a path of at most %d bytes", maxSocketPath))
 	}
 }
 
 func (k *checker) size(key string, s, lo, hi Size) {
 	if s < lo || s > hi {
-		k.Add(key, s.String()+" is out of range", fmt.Sprintf("%s to %s", lo, hi))
+		k.Add(key, s.String()+" is out of range", fmt.Sprintf("use a value from %s to %s", lo, hi))
 	}
 }
 
 func (k *checker) duration(key string, d, lo, hi Duration) {
 	if d < lo || d > hi {
-		k.Add(key, d.String()+" is out of range", fmt.Sprintf("%s to %s", lo, hi))
+		k.Add(key, d.String()+" is out of range", fmt.Sprintf("use a value from %s to %s", lo, hi))
 	}
 }
 
@@ -178,7 +178,7 @@ func (k *checker) target(c *Config) {
 		}
 		self = true
 		if n.Address != c.Advertise {
-			k.Add(key+".address", fmt.Sprintf("is %s, but advertise is %s", n.Address, c.Advertise), "the two addresses must be the same, so that the other nodes can reach this node")
+			k.Add(key+".address", fmt.Sprintf("this node's address is listed as %s, but its advertise address is %s", n.Address, c.Advertise), "the two addresses must be the same, so that the other nodes can reach this node")
 		}
 	}
 	if !self {

@@ -20,7 +20,7 @@ func (k *checker) source(c *Config) {
 		k.CheckName(key+".name", "group", g.Name)
 		k.CheckUnique(names, g.Name, key+".name")
 		if s := c.NBDSocket(g.Name); s == c.AdminSocket() || "unix:"+s == c.Metrics.Listen {
-			k.Add(key+".name", strconv.Quote(g.Name)+" is the name of one of the daemon's own sockets", "choose another name")
+			k.Add(key+".name", strconv.Quote(g.Name)+" would give the group's NBD socket the same path as the daemon's admin or metrics socket", "choose another name")
 		}
 		k.settings(key, g)
 		k.labels(key+".labels", g.Labels)
@@ -84,7 +84,7 @@ func (k *checker) hooks(key string, h Hooks) {
 		k.path(at, m)
 		k.CheckUnique(seen, clean(m), at)
 		if clean(m) == "/" {
-			k.Add(at, "the root file system cannot be frozen", "freezing it would block the daemon")
+			k.Add(at, "the root file system cannot be frozen", "freezing the root file system would block the daemon")
 		}
 	}
 	if h.Scripts != "" {
@@ -101,7 +101,7 @@ func (k *checker) journal(key string, j Journal) {
 	k.size(key+".segment", j.Segment, MiB, GiB)
 	k.size(key+".max", j.Max, 4*MiB, 64*TiB)
 	if j.Max < 4*j.Segment {
-		k.Add(key+".max", fmt.Sprintf("%s holds fewer than four segments of %s", j.Max, j.Segment), "raise max or lower segment")
+		k.Add(key+".max", fmt.Sprintf("a journal of %s holds fewer than four segments of %s", j.Max, j.Segment), "increase journal.max or decrease journal.segment")
 	}
 	k.oneOf(key+".on_full", j.OnFull, "track", "block")
 	k.duration(key+".full_wait", j.FullWait, 0, Duration(time.Hour))
@@ -109,10 +109,10 @@ func (k *checker) journal(key string, j Journal) {
 
 func (k *checker) redundancy(key string, r Redundancy) {
 	if r.Data < 1 || r.Data > 16 {
-		k.Add(key+".data", strconv.Itoa(r.Data)+" is out of range", "1 to 16 data shards")
+		k.Add(key+".data", strconv.Itoa(r.Data)+" is out of range", "use 1 to 16 data shards")
 	}
 	if r.Parity < 1 || r.Parity > 8 {
-		k.Add(key+".parity", strconv.Itoa(r.Parity)+" is out of range", "1 to 8 parity shards; the data survives the loss of that many nodes")
+		k.Add(key+".parity", strconv.Itoa(r.Parity)+" is out of range", "use 1 to 8 parity shards; the data survives the loss of that many nodes")
 	}
 }
 

@@ -18,7 +18,7 @@ func (k *checker) sourceTargets(list []string) {
 		case !marked:
 			k.hostPort(key, t, true)
 		case name == "":
-			k.Add(key, strconv.Quote(t)+" is not relay/NAME@HOST:PORT", "NAME is the value of name in the relay's configuration")
+			k.Add(key, strconv.Quote(t)+" is not of the form relay/NAME@HOST:PORT", "NAME is the value of the name key in the relay's configuration")
 		default:
 			k.CheckName(key, "relay", name)
 			k.CheckUnique(relays, name, key)

@@ -100,14 +100,14 @@ func (k *checker) console(cfg *Config) {
 	}
 	k.hostPort("console.listen", c.Listen, false)
 	if c.Listen == cfg.Listen || strings.HasSuffix(c.Listen, ":0") {
-		k.Add("console.listen", "needs a fixed port of its own", "such as 0.0.0.0:7443")
+		k.Add("console.listen", "the console needs a fixed port that differs from the daemon's listen port", "use an address such as 0.0.0.0:7443")
 	}
 	switch u, err := ParseOrigin(c.URL); {
 	case c.URL == "": // it follows from listen
 	case err != nil:
-		k.Add("console.url", strconv.Quote(c.URL)+" is not https://HOST[:PORT]", "give the console its own host name or port; the URL cannot have a path")
+		k.Add("console.url", strconv.Quote(c.URL)+" is not of the form https://HOST[:PORT]", "give the console its own host name or port; the URL cannot have a path")
 	case !private(u) || u.Scheme == "http" && c.TLS():
-		k.Add("console.url", strconv.Quote(c.URL)+" is not https", "plain HTTP is allowed only on a loopback address without a certificate")
+		k.Add("console.url", strconv.Quote(c.URL)+" is not an https URL", "plain HTTP is allowed only on a loopback address without a certificate")
 	}
 	if c.Certificate != "" || c.Key != "" {
 		k.path("console.certificate", c.Certificate)
@@ -130,6 +130,6 @@ func (k *checker) oidc(o *OIDC) {
 		k.path("console.oidc.client_secret_file", o.ClientSecretFile)
 	}
 	if len(o.Operators)+len(o.Keepers)+len(o.Viewers) == 0 {
-		k.Add("console.oidc", "does not assign a role to any group", "list groups of the provider under operators, keepers or viewers")
+		k.Add("console.oidc", "does not give a role to any user group", "list the identity provider's user groups under operators, keepers or viewers")
 	}
 }

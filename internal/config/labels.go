@@ -15,12 +15,12 @@ var labelWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,62}$`)
 
 func (k *checker) labels(key string, labels map[string]string) {
 	if len(labels) > maxLabels {
-		k.Add(key, fmt.Sprintf("has %d labels", len(labels)), fmt.Sprintf("at most %d", maxLabels))
+		k.Add(key, fmt.Sprintf("has %d labels", len(labels)), fmt.Sprintf("use at most %d labels", maxLabels))
 	}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		for _, word := range []string{name, labels[name]} {
 			if !labelWord.MatchString(word) {
-				k.Add(join(key, name), strconv.Quote(word)+" is not valid", "1 to 63 letters, digits, dots, dashes, slashes and underscores, starting with a letter or digit")
+				k.Add(join(key, name), strconv.Quote(word)+" is not valid", "use 1 to 63 letters, digits, dots, dashes, slashes and underscores, starting with a letter or digit")
 			}
 		}
 	}

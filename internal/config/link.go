@@ -120,7 +120,7 @@ func parseRule(words []string) (r throttle.Rule, err error) {
 	n, err := ParseSize(rate)
 	switch {
 	case err != nil:
-		return r, errors.New("expected a rate in KiB, MiB or GiB, or a single time zone")
+		return r, errors.New("expected a rate in KiB, MiB or GiB at the end of each comma-separated part; one part may name a time zone instead")
 	case n < leastLimit:
 		return r, fmt.Errorf("the rate is below %s per second (to stop replication, pause the group)", leastLimit)
 	}

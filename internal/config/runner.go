@@ -9,7 +9,7 @@ type Runner struct {
 
 func (k *checker) runner(c *Config) {
 	if c.Source != nil || c.Target != nil {
-		k.Add("runner", "cannot be combined with source or target", "a secondary node with libvirt is a runner without this section; on a protected host, run a second daemon")
+		k.Add("runner", "cannot be combined with source or target", "a secondary node with libvirt can start VMs without a runner section; on a protected host, run a second redoubtd for the runner section")
 	}
 	if len(c.Runner.Targets) == 0 {
 		k.Add("runner.targets", "is missing", "list the secondary nodes as HOST:PORT")

@@ -16,7 +16,7 @@ func (c *Config) Warnings() (out []string) {
 		return out
 	}
 	if c.Target != nil {
-		out = append(out, "source, target: a certificate has only one role, and the secondary site accepts disks only from the role source: run a second redoubtd for the source section, with its own configuration, name, certificate, data_dir and run_dir")
+		out = append(out, "the configuration has both a source and a target section, but a certificate has only one role, and the secondary site accepts disks only from the role source: run a second redoubtd for the source section, with its own configuration, name, certificate, data_dir and run_dir")
 	}
 	for i, g := range c.Source.Groups {
 		for k, d := range g.Disks {
@@ -27,7 +27,7 @@ func (c *Config) Warnings() (out []string) {
 			if alias := aliasOf("/dev/disk", d.Path); alias != "" {
 				stays = alias
 			}
-			out = append(out, fmt.Sprintf("source.groups[%d].disks[%d].path: %s may be another disk after a reboot: use %s", i, k, d.Path, stays))
+			out = append(out, fmt.Sprintf("source.groups[%d].disks[%d].path: %s may refer to a different disk after a reboot: use %s", i, k, d.Path, stays))
 		}
 	}
 	return out

@@ -23,7 +23,7 @@ func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err er
 			return err
 		}
 		if a.Fixed && a.Name != h.Name {
-			return refuse("join as", a.Name, redoubt.ErrDenied, "check that this is the right host; if it is, change name in its configuration", "the token or an operator has named this host %s", h.Name)
+			return refuse("join as", a.Name, redoubt.ErrDenied, "check that this is the right host; if it is, change the name key in its configuration", "the token or an operator has assigned this host a different name, %s", h.Name)
 		}
 		// The book may be from a backup, and the trust not.
 		if key, revoked := b.site.Revoked[h.ID().String()]; revoked && key != h.Key && h.State == Approved {
@@ -115,7 +115,7 @@ func (r *Registrar) newcomer(b *book, a application) (Host, error) {
 		return h, err
 	}
 	if g.Name == "" && isPerson(h.Role) && b.wasRevoked(h.ID()) {
-		return h, refuse("assign the name", h.ID().String(), redoubt.ErrExists, namedTokenHint(h.ID()), "the name has been used before")
+		return h, refuse("assign the name", h.ID().String(), redoubt.ErrExists, namedTokenHint(h.ID()), "the name belonged to a person whose certificate was revoked")
 	}
 	if old, err := b.find(h.ID().String()); err == nil && g.Name != "" { // it takes that one's place, and labels
 		h.Name, h.Alias, h.Labels = old.Name, old.Alias, nil

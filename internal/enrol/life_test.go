@@ -178,7 +178,7 @@ func TestOfflineRootBoundsTheSite(t *testing.T) {
 	w.pass(time.Minute)
 	w.ok(w.site().Revoke(t.Context(), "operator/alice"))
 	_, err = w.site().Approve(t.Context(), "alice", w.load(root+"/alice").Certificate().Leaf)
-	w.refused(err, "after the host was revoked")
+	w.refused(err, "after the revocation")
 	w.pass(-time.Minute)
 	w.ok(w.site().Revoke(t.Context(), "alice"))
 	w.must(pki.Issue(root, root+"/again", alice, nil, day))

@@ -11,7 +11,7 @@ import (
 func TestTokenOfAnotherMachineHarmsNeither(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	one, two := w.join(pki.RoleSource, "one"), w.join(pki.RoleSource, "two")
-	w.refused(w.use(Newcomer{Dir: one, Name: "one", Fixed: true, Now: w.now}, w.token(Grant{Role: pki.RoleSource, Name: "two"})), "has named this host two")
+	w.refused(w.use(Newcomer{Dir: one, Name: "one", Fixed: true, Now: w.now}, w.token(Grant{Role: pki.RoleSource, Name: "two"})), "has assigned this host a different name, two")
 	w.must(w.renew(w.load(one), ""))
 	w.must(w.renew(w.load(two), ""))
 }

@@ -41,7 +41,7 @@ func TestRevocationEndsTokens(t *testing.T) {
 
 func TestOperatorsCannotTakeNames(t *testing.T) {
 	w := newWorld(t, 1, nil)
-	const alice, taken = "operator/alice", "another person's name"
+	const alice, taken = "operator/alice", "a name that belongs to another person"
 	w.site().ReserveNames(func(id pki.Identity) string { return map[string]string{"carol": "a plan names it"}[id.Name] })
 	early := w.token(Grant{Role: pki.RoleOperator, Name: "bob", By: alice})
 	bob := w.load(w.join(pki.RoleOperator, "bob"))
@@ -51,7 +51,7 @@ func TestOperatorsCannotTakeNames(t *testing.T) {
 	}
 	w.join(pki.RoleOperator, "dave")
 	w.ok(w.site().Remove(t.Context(), "dave"))
-	w.refused(w.use(w.newcomer("dave"), w.token(Grant{Role: pki.RoleOperator, Approved: true, By: "uid 0"})), "been used before")
+	w.refused(w.use(w.newcomer("dave"), w.token(Grant{Role: pki.RoleOperator, Approved: true, By: "uid 0"})), "a person whose certificate was revoked")
 
 	w.must(w.use(w.newcomer("erin"), w.token(Grant{Role: pki.RoleOperator, Name: "erin", By: alice})))
 	for _, name := range []string{"bob", "carol", "dave"} {

@@ -52,7 +52,7 @@ func renewAt(ctx context.Context, cred *pki.Credentials, d desk) error {
 			return nil
 		}
 	}
-	return refuse("renew the certificate of", cred.Identity().String(), redoubt.ErrUnavailable, "if the node with the key cannot be recovered, run: redoubt site rotate", "the node does not have the key of one of the site's CAs")
+	return refuse("renew the certificate of", cred.Identity().String(), redoubt.ErrUnavailable, "if the node that has the CA's private key cannot be recovered, run: redoubt site rotate", "the node lacks the private key of one of the secondary site's CAs")
 }
 
 // ready returns the next authority if the holder is prepared for it.

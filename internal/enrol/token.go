@@ -83,7 +83,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 		g.Approved = true
 	}
 	if g.Uses < 1 || g.Uses > maxUses || g.Name != "" && g.Uses > 1 || life <= 0 || life > Life {
-		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "a token must have 1 to %d uses (only one if it has a name) and expire within a year", maxUses)
+		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "a token must expire within a year and allow 1 to %d uses; a token created with --name allows only one use", maxUses)
 	}
 	token := Token{Role: g.Role, Secret: rand.Text()[:26]}
 	g.Hash, g.Used, g.Ends = hashSecret(token.Secret), 0, r.cred.Now().Add(life)

@@ -35,7 +35,7 @@ func Load(fsys vfs.FS, dir string) (policy.Edition, error) {
 	}
 	e, err := decode(b)
 	if err != nil {
-		return e, &redoubt.Error{Op: "read site policies", Object: path, Err: err, Hint: "the next contact with the secondary site replaces the file"}
+		return e, &redoubt.Error{Op: "read site policies", Object: path, Err: err, Hint: "the file will be replaced when this host next reaches the secondary site"}
 	}
 	return e, nil
 }

@@ -81,7 +81,7 @@ func (o Order) guard(op, object string, changes []Change) error {
 	}
 	c, others := shorter[0], ""
 	if len(shorter) > 1 {
-		others = fmt.Sprintf(", and the retention of %d more", len(shorter)-1)
+		others = fmt.Sprintf(", and also the retention of %d more groups", len(shorter)-1)
 	}
 	return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("the change shortens the retention of group %s from %s to %s%s: %w", c.Group, c.From, c.To, others, redoubt.ErrState),
 		Hint: fmt.Sprintf("nothing was changed; --dry-run lists the affected groups, and \"redoubt retention plan %s --policy %s\" lists the recovery points that would be deleted; add --shorten to proceed", c.Group, c.To)}

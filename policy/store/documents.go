@@ -27,7 +27,7 @@ func (format) MarshalJSON() ([]byte, error) { return []byte("1"), nil }
 
 func (*format) UnmarshalJSON(b []byte) error {
 	if string(b) != "1" {
-		return fmt.Errorf("the document has format %.20s", b)
+		return fmt.Errorf("the stored policy document has the unsupported format version %.20s", b)
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (r retention) setting() policy.Setting {
 	x := policy.Setting{Key: policy.KeyRetention, Policy: r.by, Wanted: r.wants.String(), InForce: r.inForce.Policy.String(), State: policy.Pending}
 	switch {
 	case r.held():
-		x.State, x.Note = policy.Held, "recovery points would be deleted sooner; to allow that, run: redoubt policy accept "+string(r.g.ID)
+		x.State, x.Note = policy.Held, "the policy's retention is not applied, because it would delete recovery points sooner; to allow that, run: redoubt policy accept "+string(r.g.ID)
 	case x.InForce == x.Wanted:
 		x.State = policy.Applied
 	case r.inForce.Set:
@@ -91,7 +91,7 @@ func (s *Store) checks(g *catalog.Group, p *policy.Policy) policy.Setting {
 	x := policy.Setting{Key: policy.KeyChecks, Policy: p, Wanted: p.Values[policy.KeyChecks], InForce: p.Values[policy.KeyChecks], State: policy.Applied}
 	for _, c := range p.Checks {
 		if !s.checkedWithin(g, c.Script, 2*c.Every) {
-			x.InForce, x.State, x.Note = "", policy.Pending, fmt.Sprintf("check %s is due on node %s; if it does not run, see that node's log", c.Script, g.Owner)
+			x.InForce, x.State, x.Note = "", policy.Pending, fmt.Sprintf("recovery check %s is due on node %s; if it does not run, see that node's log", c.Script, g.Owner)
 		}
 	}
 	return x

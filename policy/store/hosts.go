@@ -150,7 +150,7 @@ func (s *Store) admit(host string, r policy.Report) error {
 	defer s.mu.Unlock()
 	now := s.o.Now()
 	if now.Before(s.quiet[host]) {
-		return fmt.Errorf("the report came too soon after the previous one: %w", redoubt.ErrUnavailable)
+		return fmt.Errorf("the host sent this policy report too soon after its previous one: %w", redoubt.ErrUnavailable)
 	}
 	s.quiet[host] = now.Add(time.Duration(1+len(b)/reportRate) * time.Second)
 	return nil

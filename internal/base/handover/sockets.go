@@ -56,7 +56,7 @@ func (s *Sockets) Listen(key string, open func() (net.Listener, error)) (net.Lis
 	fd, err := Dup(sc)
 	if err != nil {
 		l.Close()
-		return nil, &redoubt.Error{Op: "keep open across restarts the socket", Object: key, Err: err}
+		return nil, &redoubt.Error{Op: "preserve the listening socket", Object: key, Err: err}
 	}
 	s.open = append(s.open, kept{Listener{Key: key, FD: fd}, l, was})
 	return l, nil

@@ -196,7 +196,7 @@ func (m *Mux) handshake(t *trackedConn) {
 	if err := tc.Handshake(); err != nil {
 		if len(said.protos) > 0 && !slices.ContainsFunc(said.protos, func(p string) bool { return slices.Contains(offered, p) }) && !m.ready.Load() {
 			t.Close() // it comes again, and finds the protocol served
-			m.log.Debug("a peer requested a protocol that is still starting", "peer", peerAddr, "err", err)
+			m.log.Debug("closed a peer's connection, because this daemon is still starting and does not serve the requested protocol yet", "peer", peerAddr, "err", err)
 			return
 		}
 		m.cred.Refused(err)
@@ -240,7 +240,7 @@ func (m *Mux) handshake(t *trackedConn) {
 	var out net.Conn = tc
 	if !admin {
 		if err := sendGreeting(tc, nil); err != nil {
-			refuse("cannot confirm a new connection to the peer", err)
+			refuse("cannot send the first message on a connection that a peer opened", err)
 			return
 		}
 		out = &Conn{Conn: tc, peer: peer, proto: proto, below: below}

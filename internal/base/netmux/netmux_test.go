@@ -183,7 +183,7 @@ func TestEarlyCallsAreNoMistake(t *testing.T) {
 	defer m.Close()
 	m.Listener(netmux.ProtoPeer)
 	cred := c.of(pki.RoleTarget, "n2")
-	const early, mistake = "a protocol that is still starting", "tls handshake failed"
+	const early, mistake = "does not serve the requested protocol yet", "tls handshake failed"
 	said := func(want string) {
 		t.Helper()
 		if conn, err := netmux.Dial(t.Context(), m.Addr().String(), netmux.ProtoShip, cred); err == nil {

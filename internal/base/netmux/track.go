@@ -44,7 +44,7 @@ func (m *Mux) track(c net.Conn) (*trackedConn, bool) {
 	if old, full := m.lobby.Enter(t, &t.place, m.limits.MaxHandshakes); full {
 		m.forget(old)
 		old.Conn.Close()
-		m.complaints.handshakes.Warn(m.log, time.Now(), "too many TLS handshakes at once, closing the oldest", "peer", old.RemoteAddr().String(), "limit", m.limits.MaxHandshakes)
+		m.complaints.handshakes.Warn(m.log, time.Now(), "too many TLS handshakes are in progress; closing the oldest of these connections", "peer", old.RemoteAddr().String(), "limit", m.limits.MaxHandshakes)
 	}
 	m.open[t] = struct{}{}
 	m.wg.Add(1)

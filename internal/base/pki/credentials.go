@@ -146,7 +146,7 @@ func (m *material) verifyServer(s tls.ConnectionState, now time.Time, want []Rol
 		return Explain(err)
 	}
 	if len(want) > 0 && !slices.Contains(want, id.Role) {
-		return &redoubt.Error{Op: "check peer", Object: id.String(), Hint: "check the address: the daemon there has a different role than expected",
+		return &redoubt.Error{Op: "check peer", Object: id.String(), Hint: "check the address, because the daemon at that address does not have the expected role",
 			Err: fmt.Errorf("the peer has the role %s instead of %v: %w", id.Role, want, redoubt.ErrDenied)}
 	}
 	return nil

@@ -34,7 +34,7 @@ func Explain(err error) error {
 		return &redoubt.Error{Op: "complete the TLS handshake", Hint: hint, Err: fmt.Errorf("%s: %w: %w", what, redoubt.ErrDenied, err)}
 	}
 	const (
-		renew = "check the clocks of both hosts; renew the certificate with `redoubt renew`, or replace it if it was issued by hand"
+		renew = "check the clocks of both computers; renew the certificate with `redoubt renew`, or replace it if it was issued by hand"
 		other = "both sides need certificates from the same certificate authority (ca.crt)"
 	)
 	var (

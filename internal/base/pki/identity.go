@@ -41,7 +41,7 @@ func ParseRole(s string) (Role, error) {
 	if r := Role(s); slices.Contains(Roles(), r) {
 		return r, nil
 	}
-	return "", &redoubt.Error{Op: "parse role", Object: s, Hint: "roles are source, target, operator, viewer, keeper, client, runner, relay", Err: redoubt.ErrInvalid}
+	return "", &redoubt.Error{Op: "parse role", Object: s, Hint: "the valid roles are source, target, operator, viewer, keeper, client, runner, relay", Err: redoubt.ErrInvalid}
 }
 
 // Identity is who holds a certificate.

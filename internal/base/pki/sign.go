@@ -57,7 +57,7 @@ func VerifySignature(caFile, context string, text []byte, s Signature, at time.T
 		return fail("the signer's certificate is not from a CA in "+filepath.Base(caFile)+", or was not valid at the time of signing", err)
 	}
 	if err := cert.CheckSignature(x509.ECDSAWithSHA256, append([]byte(context+"\n"), text...), s.Value); err != nil {
-		return fail("the signed text was changed", err)
+		return fail("the signature does not match the signed text", err)
 	}
 	return CertificateIdentity(cert)
 }

@@ -44,7 +44,7 @@ func TestARefusalLeavesNothingBehind(t *testing.T) {
 	files, groups := b.files(), b.r.InForce()
 	for why, s := range map[string]Spec{
 		"no such file":          {Disks: []Disk{{Path: b.dir + "/typo"}}},
-		"is relative":           {Disks: []Disk{{Path: "x.img"}}},
+		"is a relative path":    {Disks: []Disk{{Path: "x.img"}}},
 		"qemu-img convert":      {Disks: []Disk{qcow}},
 		"that redoubtd manages": {Disks: []Disk{inside}},
 		"belongs to group a":    {Disks: []Disk{{Name: "x", Path: b.dir + "/link"}}},
@@ -65,7 +65,7 @@ func TestARefusalLeavesNothingBehind(t *testing.T) {
 			}
 		}
 	}
-	for name, why := range map[string]string{"a": "exists", "admin": "own sockets", "..": "not valid", "": "missing"} {
+	for name, why := range map[string]string{"a": "exists", "admin": "admin or metrics socket", "..": "not valid", "": "missing"} {
 		_, err := b.r.Create(t.Context(), Adoption{}, Spec{Name: name, Disks: []Disk{good}})
 		b.says(err, why)
 	}
