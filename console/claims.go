@@ -54,7 +54,7 @@ func (c claims) person(o *config.OIDC) (who Person, err error) {
 		return who, denied("sign in", fmt.Sprintf("%s is in no group that has a role in this console; the claim %s contains %q", who.Name, o.GroupsClaim, groups),
 			"list one of the user's groups, exactly as shown, in console.oidc.operators, keepers or viewers")
 	case c.get("_claim_names."+o.GroupsClaim) != nil:
-		return who, denied("sign in", "the identity provider left out the claim "+o.GroupsClaim+" of "+who.Name+", as Entra ID does for more than 200 groups",
+		return who, denied("sign in", "the identity provider left out the claim "+o.GroupsClaim+" of "+who.Name+"; Entra ID does this for users in more than 200 groups",
 			"assign app roles and set console.oidc.groups_claim to roles, or send only the groups that are assigned to the application")
 	default:
 		return who, c.missing(o.GroupsClaim, "configure the provider to add the claim to the ID token, or change console.oidc.groups_claim: see docs/guides/console.md")
@@ -64,5 +64,5 @@ func (c claims) person(o *config.OIDC) (who Person, err error) {
 
 // missing returns the error for a claim that the provider did not send.
 func (c claims) missing(name, hint string) error {
-	return denied("sign in", fmt.Sprintf("the identity provider sent no claim %s, only %s", name, strings.Join(slices.Sorted(maps.Keys(c)), ", ")), hint)
+	return denied("sign in", fmt.Sprintf("the identity provider did not send the claim %s; it sent only %s", name, strings.Join(slices.Sorted(maps.Keys(c)), ", ")), hint)
 }

@@ -74,14 +74,14 @@ func (v visitor) logIn(change url.Values) string {
 
 func TestRolesComeFromTheProvidersGroups(t *testing.T) {
 	for want, d := range map[string]directory{
-		`"name":"ann","role":"operator"`:      {inToken: claims{"preferred_username": "ann", "groups": []string{"staff", "legal", "dr"}}},
-		`"name":"test-user2","role":"keeper"`: {inToken: claims{"groups": "legal"}},
-		`"name":"test-user2","role":"viewer"`: {inUserInfo: claims{"groups": []string{"staff"}}},
-		"test-user2 is in no group":           {inToken: claims{"groups": []any{"DR", []string{"dr"}}}},
-		`contains [\"/dr\"]`:                  {inToken: claims{"groups": []string{"/dr"}}},
-		"sent no claim groups, only":          {inToken: claims{"roles": "dr"}},
-		"assign app roles":                    {inToken: claims{"_claim_names": claims{"groups": "src1"}, "_claim_sources": claims{"src1": claims{}}}},
-		"printable characters":                {inToken: claims{"preferred_username": "a\nb", "groups": "dr"}},
+		`"name":"ann","role":"operator"`:              {inToken: claims{"preferred_username": "ann", "groups": []string{"staff", "legal", "dr"}}},
+		`"name":"test-user2","role":"keeper"`:         {inToken: claims{"groups": "legal"}},
+		`"name":"test-user2","role":"viewer"`:         {inUserInfo: claims{"groups": []string{"staff"}}},
+		"test-user2 is in no group":                   {inToken: claims{"groups": []any{"DR", []string{"dr"}}}},
+		`contains [\"/dr\"]`:                          {inToken: claims{"groups": []string{"/dr"}}},
+		"did not send the claim groups; it sent only": {inToken: claims{"roles": "dr"}},
+		"assign app roles":                            {inToken: claims{"_claim_names": claims{"groups": "src1"}, "_claim_sources": claims{"src1": claims{}}}},
+		"printable characters":                        {inToken: claims{"preferred_username": "a\nb", "groups": "dr"}},
 	} {
 		v := newBed(t).visitor()
 		v.useProvider(d)

@@ -96,7 +96,7 @@ func (all *passes) keys(p pass) (keys string, err error) {
 	for _, who := range []string{p.Person.String(), p.By} {
 		key, revoked := trust.Revoked[who]
 		if revoked && key == "" {
-			return "", denied("sign in", who+" is revoked", "see redoubt host list, and docs/guides/certificates.md")
+			return "", denied("sign in", "access for "+who+" has been revoked", "see redoubt host list, and docs/guides/certificates.md")
 		}
 		keys += string(key)
 	}

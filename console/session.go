@@ -95,7 +95,7 @@ func (s *Server) showSession(w http.ResponseWriter, r *http.Request) {
 		message, hint, _ := strings.Cut(failure, "\n")
 		s.unauthenticated(w, refusal{Message: message, Hint: hint})
 	case s.cookie(r, sessionCookie) != "":
-		s.unauthenticated(w, refusal{Message: "Your session has ended, or was started from another network.", Hint: "Sign in again."})
+		s.unauthenticated(w, refusal{Message: "Your session has ended, or your network address has changed since you signed in.", Hint: "Sign in again."})
 	default:
 		s.unauthenticated(w, refusal{})
 	}

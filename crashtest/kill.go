@@ -187,7 +187,7 @@ func (k *killer) check(s *site) error {
 			return err
 		}
 		if d := differ(got, k.images[i]); d != "" {
-			return found(1, "disk %d (%s) at write %d: %s", i+1, filepath.Base(imagePath(k.w.Dir, i)), head, d)
+			return found(1, "disk %d (%s) has the wrong content after write %d: %s", i+1, filepath.Base(imagePath(k.w.Dir, i)), head, d)
 		}
 	}
 	return nil

@@ -32,7 +32,7 @@ var errNoticed = errors.New("noticed")
 
 // errUnproven ends a world whose disk lied when the journal had no room left for
 // writes that vouch for what is gone.
-var errUnproven = errors.New("nothing was written after the ignored sync")
+var errUnproven = errors.New("this round proves nothing, because no write followed the sync that the simulated disk ignored")
 
 // livesPerWorld bounds how long one world goes on.
 const livesPerWorld = 6
@@ -113,7 +113,7 @@ func (w *world) life(f fate) error {
 	if f == fateFault {
 		what += fmt.Sprintf(" (%v, permanent: %v)", p.fault, p.stayDown)
 	}
-	w.story = append(w.story, fmt.Sprintf("%s, journal applied every %s", what, apply))
+	w.story = append(w.story, fmt.Sprintf("%s, with the journal applied to the images every %s", what, apply))
 	if err := w.reopen(p, apply); err != nil {
 		if w.excused(err) {
 			return nil

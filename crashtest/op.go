@@ -75,9 +75,9 @@ func (o *op) play(images [][]byte) {
 func (o *op) matches(w *redoubt.Write) string {
 	switch {
 	case int(w.Disk) != o.disk+1 || w.Kind != o.kind || w.Extent != o.e:
-		return fmt.Sprintf("journal record %d is a %s of disk %d at %s, but the request was a %s of disk %d at %s", w.LSN, w.Kind, w.Disk, w.Extent, o.kind, o.disk+1, o.e)
+		return fmt.Sprintf("journal record %d is a %s of disk %d, range %s, but the request was a %s of disk %d, range %s", w.LSN, w.Kind, w.Disk, w.Extent, o.kind, o.disk+1, o.e)
 	case !bytes.Equal(w.Data, o.data()):
-		return fmt.Sprintf("journal record %d of disk %d at %s differs from the data that was written", w.LSN, w.Disk, w.Extent)
+		return fmt.Sprintf("journal record %d (disk %d, range %s) differs from the data that was written", w.LSN, w.Disk, w.Extent)
 	}
 	return ""
 }

@@ -113,12 +113,12 @@ func (x *runner) sound(ctx context.Context) error {
 	simErr := x.within(ctx, part, func(ctx context.Context) error { return x.simulate(ctx, Sound) })
 	t := x.r.Tally
 	x.say("simulated: %d rounds, %d power cuts, %d kills, %d failures during recovery, %d disk failures", t.Rounds, t.Cuts, t.Kills, t.Recoveries, t.Faults)
-	x.say("simulated: %d ignored syncs and %d corrupted bytes; %d were detected on opening the journal, and the others did no harm", t.Lies, t.Damaged, t.Noticed)
-	x.say("simulated: %d crashes with unapplied writes in the journal", t.Backlogs)
+	x.say("simulated: %d syncs that the disk ignored and %d corrupted bytes; the journal detected %d of these faults when it was opened, and the others did no harm", t.Lies, t.Damaged, t.Noticed)
+	x.say("simulated: %d crashes while the journal held writes that were not yet in the image", t.Backlogs)
 	var killErr error
 	if x.o.Command != nil && ctx.Err() == nil {
 		killErr = x.within(ctx, part, func(ctx context.Context) error { return x.kill(ctx, Sound) })
-		x.say("real: %d processes killed in %s", x.r.Tally.RealKills, x.o.Dir)
+		x.say("real: %d processes killed while writing to files in %s", x.r.Tally.RealKills, x.o.Dir)
 	}
 	return x.conclude(simErr, killErr)
 }

@@ -28,7 +28,7 @@ func checkHead(head, floor, issued redoubt.LSN) error {
 	case head < floor:
 		return found(int64(floor-head), "writes %d to %d were acknowledged as durable but are missing: the journal ends at write %d", head+1, floor, head)
 	case head > issued:
-		return found(1, "the journal ends at %d, but only %d writes were made", head, issued)
+		return found(1, "the journal ends at write %d, but only %d writes were made", head, issued)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func checkJournal(j *journal.Journal, opOf func(redoubt.LSN) *op) error {
 	for {
 		err := j.Replay(next, func(w *redoubt.Write) error {
 			if w.LSN != next {
-				return found(1, "record %d follows %d in the journal", w.LSN, next-1)
+				return found(1, "the journal is out of order: record %d follows record %d", w.LSN, next-1)
 			}
 			next++
 			if d := opOf(w.LSN).matches(w); d != "" {
@@ -87,7 +87,7 @@ func (w *world) checkDisks() error {
 			return err
 		}
 		if d := differ(got, want[i]); d != "" {
-			return found(1, "disk %d at write %d: %s", i+1, len(w.ops), d)
+			return found(1, "disk %d has the wrong content after write %d: %s", i+1, len(w.ops), d)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (w *world) end() error {
 	want := w.model()
 	for i, d := range w.disks {
 		if diff := differ(d.durable(), want[i]); diff != "" {
-			return found(1, "disk %d after a clean shutdown: %s", i+1, diff)
+			return found(1, "disk %d has the wrong content after a clean shutdown: %s", i+1, diff)
 		}
 	}
 	w.tally.Acknowledged += int64(w.acked - w.born)

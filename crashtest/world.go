@@ -118,12 +118,12 @@ func (w *world) stop(kill bool) {
 	if kill {
 		w.tally.Kills++
 		w.floor = w.acked
-		w.story = append(w.story, fmt.Sprintf("killed at write %d", w.acked))
+		w.story = append(w.story, fmt.Sprintf("process killed after write %d", w.acked))
 	} else {
 		w.tally.Cuts++
 		w.floor = w.synced
 		w.acked = w.synced // the others may be gone, or there
-		w.story = append(w.story, fmt.Sprintf("power cut at I/O operation %d, after write %d, flushed up to write %d", w.p.count(), len(w.ops), w.synced))
+		w.story = append(w.story, fmt.Sprintf("power cut at I/O operation %d, after write %d; the last flushed write was number %d", w.p.count(), len(w.ops), w.synced))
 	}
 	w.born = w.acked
 }

@@ -71,13 +71,13 @@ func (t *tour) receipt(ctx context.Context) error {
 	fork, head := position(r.Receipt.Fork), position(r.Receipt.OldHead)
 	// The change that was on its way at the kill is in the journal or not: its head tells.
 	if drift, err := t.model.Anchor(1, head.LSN); err != nil || drift != 0 {
-		return fmt.Errorf("the host's last write is %s, which is %+d LSNs from the last one that it acknowledged (%v)", head, drift, err)
+		return fmt.Errorf("the loss receipt puts the host's last write at position %s, which differs by %+d LSNs from the last write that the host acknowledged (%v)", head, drift, err)
 	}
 	lost := t.model.Changes(1, fork.LSN, head.LSN)
 	if err := sameWrites(lost, r.Receipt.Writes); err != nil {
 		return fmt.Errorf("the loss receipt is wrong: %w", err)
 	}
-	t.headline("loss receipt", "%d writes, %s after %s: exactly the expected writes, saved as a branch", len(lost), size(bytesOf(lost)), fork)
+	t.headline("loss receipt", "%d writes (%s) lost after position %s: exactly the expected writes, saved as a branch", len(lost), size(bytesOf(lost)), fork)
 	return nil
 }
 
@@ -89,7 +89,7 @@ func sameWrites(want []oracle.Placed, got []*adminv1.LostWrite) error {
 		g := got[i]
 		if redoubt.LSN(g.Lsn) != w.Position.LSN || redoubt.DiskID(g.Disk) != w.Disk ||
 			g.GetExtent().GetOff() != w.Extent.Off || g.GetExtent().GetLen() != w.Extent.Len {
-			return fmt.Errorf("write %d is %v, but the expected write is %s disk %d %s", i, g, w.Position, w.Disk, w.Extent)
+			return fmt.Errorf("entry %d of the receipt is %v, but should be the write at position %s to disk %d, range %s", i, g, w.Position, w.Disk, w.Extent)
 		}
 	}
 	return nil
@@ -119,9 +119,9 @@ func (t *tour) reverse(ctx context.Context) error {
 	t.headline("data changed at either site", "%s of %s", size(differs), size(fsSize+rawSize))
 	t.headline("sent back to the host", "%s (%.3f x the changed data), %s on the network, in %.1f s", size(v.GetBytesCopied()),
 		float64(v.GetBytesCopied())/float64(max(differs, 1)), size(v.GetWireBytes()), time.Since(began).Seconds())
-	t.fact("lost writes undone on the host", "%d; state %s", r.OrphanRecords, g.State)
+	t.fact("lost writes undone on the host", "%d; the group's state is %s", r.OrphanRecords, g.State)
 	if r.Full {
-		return errors.New("a full resynchronisation was needed")
+		return errors.New("reverse replication needed a full resynchronisation, but should have sent only the changed blocks")
 	}
 	if float64(v.GetBytesCopied()) > 1.05*float64(differs)+4096 {
 		return fmt.Errorf("%d bytes were sent, more than 1.05 times the %d bytes that differ", v.GetBytesCopied(), differs)
@@ -136,7 +136,7 @@ func (t *tour) failback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.fact("copy records in this epoch", "%d", drift)
+	t.fact("journal records that Redoubt added for copying", "%d", drift)
 	r := &adminv1.FailbackResponse{}
 	began := time.Now()
 	if err := t.site.Call(ctx, t.prod, r, "failback", group); err != nil {
@@ -144,13 +144,13 @@ func (t *tour) failback(ctx context.Context) error {
 	}
 	p := position(r.Position)
 	if head := t.model.Head(t.epoch); p.Epoch != t.epoch || p.LSN != head {
-		return fmt.Errorf("failed back at %s, but the last write at the secondary site was %d:%d", p, t.epoch, head)
+		return fmt.Errorf("failed back at position %s, but the last write at the secondary site was at position %d:%d", p, t.epoch, head)
 	}
 	t.headline("failback", "%.1f s, write downtime %d ms, nothing lost", time.Since(began).Seconds(), r.PausedMs)
 	e := redoubt.Epoch(r.Epoch)
 	g, err := t.site.Wait(ctx, t.site.Source, patience, "the host to accept writes again", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetReadOnly() || redoubt.Epoch(g.GetEpoch()) != e || !strings.HasPrefix(g.GetWriter(), "source/") {
-			return fmt.Errorf("epoch %d, writer %s, read-only %v %s", g.GetEpoch(), g.GetWriter(), g.GetReadOnly(), g.GetReadOnlyReason())
+			return fmt.Errorf("the host is not writing in the new epoch yet (epoch: %d, writer: %s, read-only: %v %s)", g.GetEpoch(), g.GetWriter(), g.GetReadOnly(), g.GetReadOnlyReason())
 		}
 		return nil
 	})
@@ -184,19 +184,19 @@ func (t *tour) workAtPrimary(ctx context.Context) error {
 		return err
 	}
 	if drift != 0 {
-		return fmt.Errorf("the host's last LSN differs by %+d from the writes that the demo recorded", drift)
+		return fmt.Errorf("the host's last LSN differs by %+d from the LSN that the demo expects", drift)
 	}
 	p := redoubt.Position{Epoch: t.epoch, LSN: t.model.Head(t.epoch)}
 	g, err := t.site.Wait(ctx, t.site.Source, patience, "all writes to be stored at the secondary site", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if got := position(g.GetCommitted()); got != p {
-			return fmt.Errorf("replicated up to %s, but the last write is %s", got, p)
+			return fmt.Errorf("writes are replicated up to position %s, but the last write is at position %s", got, p)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	t.fact("primary", "at %s", p)
+	t.fact("primary", "at position %s", p)
 	if err := t.judge(ctx, g.Disks, p); err != nil {
 		return err
 	}

@@ -113,7 +113,7 @@ func (t *tour) steps() []stage {
 		{"test failover to an early recovery point, alongside production", t.testFailover},
 		{"change back to the latest recovery point, and commit the failover", t.commit},
 		{"write to the production disks at the secondary site", t.workAtSecondary},
-		{"restart the host: it is fenced (read-only), and the loss receipt is completed", t.sourceReturns},
+		{"restart the host: its disks become read-only, and it reports which writes the failover lost", t.sourceReturns},
 		{"reverse replication: send the host only the blocks that differ", t.reverse},
 		{"failback", t.failback},
 		{"write on the host again, and check that both sites hold the same data", t.workAtPrimary},

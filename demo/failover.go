@@ -28,7 +28,7 @@ func (t *tour) failoverLatest(ctx context.Context) (err error) {
 	p := position(r.Promotion.GetPosition())
 	head := t.model.Head(1)
 	if p.Epoch != 1 || p.LSN > head {
-		return fmt.Errorf("failed over to %s, but the host's last write was 1:%d", p, head)
+		return fmt.Errorf("failed over to position %s, but the host's last write was at position 1:%d", p, head)
 	}
 	// The change that was on its way at the kill was promised to nobody.
 	lost := slices.DeleteFunc(t.model.Changes(1, p.LSN, head), func(c oracle.Placed) bool { return c.Maybe() })
@@ -38,7 +38,7 @@ func (t *tour) failoverLatest(ctx context.Context) (err error) {
 	}
 	t.headline("RTO, unplanned failover", "%d ms in redoubtd, %d ms for the whole command", r.TookMs, took.Milliseconds())
 	t.headline("RPO, unplanned failover", "%d ms: %d acknowledged writes lost, %s", max(rpo, 0).Milliseconds(), len(lost), size(bytesOf(lost)))
-	t.fact("promoted", "%s on %s, epoch %d; the host's writes were known up to LSN %d", p, t.prod.Name, r.Promotion.GetEpoch(), r.Promotion.GetKnownHeadLsn())
+	t.fact("promoted", "recovery point %s on %s, in epoch %d; the last write that the host had reported was LSN %d", p, t.prod.Name, r.Promotion.GetEpoch(), r.Promotion.GetKnownHeadLsn())
 	if err := t.judge(ctx, r.Export.GetDisks(), p); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (t *tour) change(ctx context.Context, at string) (*adminv1.ChangeRecoveryPo
 		return nil, redoubt.Position{}, err
 	}
 	p := position(r.Promotion.GetPosition())
-	t.fact("opened", "%s in %d ms, last write at %s", p, r.TookMs, r.Promotion.GetPointTime().AsTime().Format("15:04:05.000000"))
+	t.fact("opened", "recovery point %s in %d ms; its last write was made at %s", p, r.TookMs, r.Promotion.GetPointTime().AsTime().Format("15:04:05.000000"))
 	return r, p, t.judge(ctx, r.Export.GetDisks(), p)
 }
 
@@ -93,7 +93,7 @@ func (t *tour) testFailover(ctx context.Context) error {
 	}
 	for _, e := range x.Exports {
 		if e.Kind == "failover" {
-			t.fact("production", "still at %s", position(e.Position))
+			t.fact("production", "still at position %s", position(e.Position))
 			return t.judge(ctx, e.Disks, position(e.Position))
 		}
 	}
@@ -109,7 +109,7 @@ func (t *tour) openTest(ctx context.Context, n *site.Node, p redoubt.Position, w
 			return err
 		}
 		x := r.Export
-		t.fact("test failover", "%s on %s in %d ms", position(x.GetPosition()), n.Name, r.TookMs)
+		t.fact("test failover", "opened recovery point %s on %s in %d ms", position(x.GetPosition()), n.Name, r.TookMs)
 		if position(x.GetPosition()) != p {
 			return fmt.Errorf("requested recovery point %s, but got %s", p, position(x.GetPosition()))
 		}
@@ -174,10 +174,10 @@ func (t *tour) workAtSecondary(ctx context.Context) error {
 		return err
 	}
 	if drift != 0 {
-		return fmt.Errorf("the last LSN on %s differs by %+d from the writes that the demo recorded", t.prod.Name, drift)
+		return fmt.Errorf("the last LSN on %s differs by %+d from the LSN that the demo expects", t.prod.Name, drift)
 	}
 	n, bytes := t.model.Count(t.epoch)
-	t.fact("changes", "%d, %s, in epoch %d", n, size(bytes), t.epoch)
+	t.fact("changes", "%d writes (%s) in epoch %d", n, size(bytes), t.epoch)
 	return nil
 }
 

@@ -32,7 +32,7 @@ type fileCount struct{ created, appended, renamed, deleted, synced int }
 
 // String lists the counts.
 func (c fileCount) String() string {
-	return fmt.Sprintf("%d created, %d appended to, %d renamed, %d deleted, %d synced", c.created, c.appended, c.renamed, c.deleted, c.synced)
+	return fmt.Sprintf("%d files created, %d appended to, %d renamed, %d deleted, %d synced", c.created, c.appended, c.renamed, c.deleted, c.synced)
 }
 
 // startLoad begins to write: files under fsDir, a mounted file system (or
@@ -67,7 +67,7 @@ func startLoad(fsDir string, relay *oracle.Relay, disks []redoubt.Disk, seed uin
 		for ctx.Err() == nil {
 			op := w.Next()
 			if err := op.Do(clients[op.Disk.ID]); err != nil {
-				return fmt.Errorf("raw %s of %s: %w", op.Kind, op.Extent, err)
+				return fmt.Errorf("%s of range %s on the raw disk: %w", op.Kind, op.Extent, err)
 			}
 			<-pace.C
 		}

@@ -32,7 +32,7 @@ func (t *tour) replicate(ctx context.Context) error {
 		return err
 	}
 	if drift != 0 {
-		return fmt.Errorf("the host's last LSN differs by %+d from the writes that the demo recorded", drift)
+		return fmt.Errorf("the host's last LSN differs by %+d from the LSN that the demo expects", drift)
 	}
 	_, g, err := t.site.Status(ctx, t.site.Source)
 	if err != nil {
@@ -96,7 +96,7 @@ func (t *tour) killTarget(ctx context.Context) error {
 func (t *tour) committedBeyond(ctx context.Context, lsn redoubt.LSN) error {
 	_, err := t.site.Wait(ctx, t.site.Source, patience, "replication to continue", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if got := redoubt.LSN(g.GetCommitted().GetLsn()); got <= lsn {
-			return fmt.Errorf("replicated up to LSN %d, and the kill was at LSN %d; link: %v", got, lsn, g.GetLink())
+			return fmt.Errorf("writes are replicated only up to LSN %d, not beyond LSN %d, at which the node was killed; link: %v", got, lsn, g.GetLink())
 		}
 		return nil
 	})
@@ -128,7 +128,7 @@ func (t *tour) killSource(context.Context) error {
 	}
 	t.unmount()
 	n, bytes := t.model.Count(1)
-	t.fact("writes before the kill", "%d, %s; the last has LSN %d", n, size(bytes), t.model.Head(1))
+	t.fact("writes before the kill", "%d writes (%s); the last one has LSN %d", n, size(bytes), t.model.Head(1))
 	return nil
 }
 

@@ -19,7 +19,7 @@ func (t *tour) plannedFailover(ctx context.Context) error {
 		return err
 	}
 	if p := (redoubt.Position{Epoch: redoubt.Epoch(r.Job.GetEpoch()), LSN: redoubt.LSN(r.Job.GetHeadLsn())}); p != head {
-		return fmt.Errorf("failed over at %s, but the last write is %s", p, head)
+		return fmt.Errorf("failed over at position %s, but the last write is at position %s", p, head)
 	}
 	t.headline("planned failover", "%.1f s, write downtime %d ms, nothing lost", time.Since(began).Seconds(), r.Job.GetPausedMs())
 	_, g, err := t.site.Status(ctx, t.prod)
@@ -34,7 +34,7 @@ func (t *tour) plannedFailover(ctx context.Context) error {
 	}
 	g, err = t.site.Wait(ctx, t.prod, patience, "reverse replication to start automatically", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !g.GetReverse().GetInSync() {
-			return fmt.Errorf("state %s", g.GetState())
+			return fmt.Errorf("the group's state is %s", g.GetState())
 		}
 		return nil
 	})
@@ -56,7 +56,7 @@ func (t *tour) homeAgain(ctx context.Context, head redoubt.Position) error {
 	}
 	g, err := t.site.Wait(ctx, t.site.Source, patience, "the host to accept writes again", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetReadOnly() || g.GetEpoch() != r.Epoch {
-			return fmt.Errorf("epoch %d, read-only %v", g.GetEpoch(), g.GetReadOnly())
+			return fmt.Errorf("the host is not writing in the new epoch yet (epoch: %d, read-only: %v)", g.GetEpoch(), g.GetReadOnly())
 		}
 		return nil
 	})

@@ -41,7 +41,7 @@ func (t *tour) buildSites(ctx context.Context) (err error) {
 			}
 		}
 		if leader == "" || alive < len(t.site.Targets) {
-			return fmt.Errorf("leader %q, %d of %d nodes running", leader, alive, len(t.site.Targets))
+			return fmt.Errorf("the leader is %q, with %d of %d nodes running", leader, alive, len(t.site.Targets))
 		}
 		return nil
 	})
@@ -62,8 +62,8 @@ func (t *tour) makeDisks(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	t.fact("files", "ext4, %s, made from %s", size(fsSize), t.tree)
-	t.fact("raw", "%s, one third sparse", size(rawSize))
+	t.fact("files", "ext4, %s, filled with the files of %s", size(fsSize), t.tree)
+	t.fact("raw", "%s, of which one third is holes", size(rawSize))
 	if t.model, err = oracle.New(t.path("model"), md); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (t *tour) protect(ctx context.Context) error {
 			t.progress("%s: copied %s of %s", g.State, size(c.DoneBytes), size(c.TotalBytes))
 		}
 		if !c.GetComplete() || g.State != states.Protected {
-			return fmt.Errorf("state %s, copied %d of %d bytes", g.GetState(), c.GetDoneBytes(), c.GetTotalBytes())
+			return fmt.Errorf("the group's state is %s, with %d of %d bytes copied", g.GetState(), c.GetDoneBytes(), c.GetTotalBytes())
 		}
 		return nil
 	})

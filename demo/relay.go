@@ -51,7 +51,7 @@ func (t *tour) showWay(ctx context.Context) error {
 		return err
 	}
 	return t.untilRelay(ctx, "the relay's statistics", func(r *adminv1.Relay) bool {
-		t.headline("sent between the sites", "%s, for %s received from the host", size(r.SentBytes), size(r.OfferedBytes))
+		t.headline("sent between the sites", "the relay sent %s for the %s that it received from the host", size(r.SentBytes), size(r.OfferedBytes))
 		return true
 	})
 }
@@ -118,9 +118,9 @@ func (t *tour) failoverFromRelay(ctx context.Context) error {
 	}
 	p := position(r.Promotion.GetPosition())
 	if p.LSN != t.model.Head(1) {
-		return fmt.Errorf("failed over to %s, but the relay had the writes up to 1:%d", p, t.model.Head(1))
+		return fmt.Errorf("failed over to position %s, but the relay held writes up to position 1:%d", p, t.model.Head(1))
 	}
-	t.headline("failover --wait-for-relay", "failed over to %s, the host's last write", p)
+	t.headline("failover --wait-for-relay", "failed over to position %s, the host's last write", p)
 	return t.judge(ctx, r.Export.GetDisks(), p)
 }
 
@@ -146,7 +146,7 @@ func (t *tour) untilRelay(ctx context.Context, what string, ok func(*adminv1.Rel
 
 // draw waits until the way has these legs, up or down, and shows the source's status.
 func (t *tour) draw(ctx context.Context, up ...bool) error {
-	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("the hops of the replication path to have the connection states ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("each hop of the replication path to be connected (true) or not (false): ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !slices.EqualFunc(g.GetWay().GetLegs(), up, func(l *adminv1.Leg, up bool) bool { return l.Connected == up && (!up || l.GetBytesPerSecond() > 0) }) {
 			return fmt.Errorf("the replication path is %v", g.GetWay())
 		}

@@ -151,7 +151,7 @@ func (s *Showcase) Replicated(ctx context.Context, name string) error {
 			}
 			g := st.Groups[i]
 			if g.BaselineLsn == 0 || g.GetCommitted().GetLsn() < max(head, g.BaselineLsn) {
-				return fmt.Errorf("state %s, replicated up to %d", g.State, g.GetCommitted().GetLsn())
+				return fmt.Errorf("the group's state is %s, and it is replicated up to LSN %d", g.State, g.GetCommitted().GetLsn())
 			}
 			head = g.GetHead().GetLsn()
 			return nil

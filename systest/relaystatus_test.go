@@ -56,7 +56,7 @@ func TestStatusAndFailoverTellOfTheRelay(t *testing.T) {
 		}
 	}
 	for _, n := range []*site.Node{hasty.site.Source, relay, t1} {
-		f.statusMatches(n, hasty.site.Group+`: losing the relay would lose the recovery points of [1-9]`)
+		f.statusMatches(n, hasty.site.Group+`: if the relay failed now, [1-9].* would have no recovery points`)
 	}
 	for _, h := range f.hosts {
 		h.undelivered(t1)

@@ -282,7 +282,7 @@ func TestStartingOver(t *testing.T) {
 	for _, c := range []typed{{"t1", "redoubt site init"}, {"t2", "redoubt join NODE-TOKEN"}, {"t3", "redoubt join NODE-TOKEN"}} {
 		n, err := r.site.Node(c.machine)
 		r.must(err)
-		r.refuses(c, "the directory holds node "+n.Name+" of another site")
+		r.refuses(c, "the directory holds the data of node "+n.Name+", which belongs to another site")
 		r.must(os.Rename(n.Dir+"/data", n.Dir+"/data.old"))
 		r.noteTokens(r.run(c)) // the refusal has not used the token up
 	}

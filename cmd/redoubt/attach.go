@@ -65,7 +65,7 @@ does not support TLS, so nbds:// is refused.`,
 	}
 	c.Flags().StringVar(&export, "export", "", "the export's `ID`, if several recovery points of the disk are open; see \"redoubt export list\"")
 	c.Flags().StringVar(&o.Device, "device", "", "the `DEVICE` to use, such as /dev/nbd0 (default: a free one)")
-	c.Flags().BoolVar(&o.Reconnect, "reconnect", false, "replace the lost connections of --device while it stays in use; its timeouts are kept unless given")
+	c.Flags().BoolVar(&o.Reconnect, "reconnect", false, "reconnect the device in --device while it stays in use; it keeps its timeouts unless you give new ones")
 	c.Flags().DurationVar(&o.Timeout, "io-timeout", 0, "disconnect permanently, with I/O errors, if a request takes longer than this (default: no limit)")
 	c.Flags().DurationVar(&o.DeadTimeout, "dead-timeout", 5*time.Minute, "how long requests wait for --reconnect after redoubtd has died")
 	c.Flags().IntVar(&o.BlockSize, "block-size", 0, "sector size of the device, 512 to 4096 (default: the disk's sector size)")
@@ -194,7 +194,7 @@ func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv
 	}
 	switch {
 	case len(ids) == 0:
-		return fail(redoubt.ErrNotFound, "run redoubt disk list to see the disks that are served here")
+		return fail(redoubt.ErrNotFound, "run redoubt disk list to see the disks that this daemon serves")
 	case len(ids) > 1:
 		return fail(fmt.Errorf("the disk is open at several recovery points: %w", redoubt.ErrInvalid), "choose an export with --export "+strings.Join(ids, "|"))
 	}

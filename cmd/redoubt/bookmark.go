@@ -70,7 +70,7 @@ func (a *app) bookmark(ctx context.Context, group, name string, kind adminv1.Boo
 }
 
 func printBookmark(w io.Writer, name string, r *adminv1.AddBookmarkResponse) {
-	fmt.Fprintf(w, "%s is %s, %s, %s-consistent\n", name, position(r.Position), stamp(r.Time), consistency(r.AppConsistent))
+	fmt.Fprintf(w, "bookmark %s is at position %s, %s, %s-consistent\n", name, position(r.Position), stamp(r.Time), consistency(r.AppConsistent))
 	if r.WhyNot != "" {
 		fmt.Fprintf(w, "not application-consistent: %s\n", r.WhyNot)
 	}
@@ -125,6 +125,6 @@ func printBookmarks(w io.Writer, r *adminv1.ListBookmarksResponse) {
 		delete(names, b.Name)
 	}
 	if r.Truncated {
-		fmt.Fprintln(w, "… and more; raise --limit to list them")
+		fmt.Fprintln(w, "there are more bookmarks; raise --limit to list them")
 	}
 }

@@ -11,14 +11,14 @@ import (
 )
 
 func branchCommand(a *app) *cobra.Command {
-	return parent("branch", "manage saved writes that a failover left out of a group's history",
+	return parent("branch", "manage branches: saved writes that are not in a group's current history",
 		branchListCommand(a), branchDropCommand(a))
 }
 
 func branchListCommand(a *app) *cobra.Command {
 	return groupCall(a, "list GROUP", "list the branches of a group",
 		`A branch holds saved writes that are not part of the group's current history. Run this at either site. A
-branch kept by a host or node holds writes that a failover left behind there: open it with "redoubt failover
+branch kept by a host or node holds writes that it had but a failover lost: open it with "redoubt failover
 test GROUP --branch ID", or save a disk with "redoubt export --to FILE GROUP/DISK --branch ID". A branch kept
 by "history" is opened like any recovery point, with --at ID.`,
 		(*admin.Client).ListBranches,
@@ -38,12 +38,12 @@ by "history" is opened like any recovery point, with --at ID.`,
 func branchDropCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "drop GROUP ID", Short: "permanently delete a branch that a host or node keeps", Args: args("GROUP", "ID"),
-		Long: `Deletes the branch and releases the recovery point that it builds on. A branch kept by "history" is deleted by
+		Long: `Deletes the branch and unpins the recovery point where it starts. A branch kept by "history" is deleted by
 the group's retention policy instead.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DropBranch, &adminv1.DropBranchRequest{Group: args[0], Id: args[1]},
 				func(w io.Writer, r *adminv1.DropBranchResponse) {
-					fmt.Fprintf(w, "dropped %s: %d writes, %s\n", r.GetDropped().GetId(), r.GetDropped().GetRecords(), iec(r.GetDropped().GetBytes()))
+					fmt.Fprintf(w, "dropped branch %s: %d writes, %s\n", r.GetDropped().GetId(), r.GetDropped().GetRecords(), iec(r.GetDropped().GetBytes()))
 				})
 		}),
 	}

@@ -45,13 +45,13 @@ func (a *app) onTokenSite() bool {
 }
 
 func tokenInstead(role, name string) string {
-	return "run `redoubt token create --role " + role + " --name " + name + "` on a node, and `redoubt join TOKEN` where the certificate is needed"
+	return "run `redoubt token create --role " + role + " --name " + name + "` on a node, and `redoubt join TOKEN` on the computer that needs the certificate"
 }
 
 // warnOfTokenSite only warns, because the authority may be meant for another site.
 func (a *app) warnOfTokenSite(role, name string) {
 	if a.onTokenSite() {
-		a.warn([]string{"this computer's site has its own CA and rejects certificates from any other; instead, " + tokenInstead(role, name)})
+		a.warn([]string{"this computer belongs to a site that accepts certificates only from its own CA; instead, " + tokenInstead(role, name)})
 	}
 }
 

@@ -24,7 +24,7 @@ at its next contact, and the loss receipt lists these new writes as lost.`,
 			return &adminv1.CancelFailoverRequest{Group: g, Force: force}
 		},
 		func(w io.Writer, r *adminv1.CancelFailoverResponse) {
-			fmt.Fprintf(w, "failover cancelled: the group is %s, and %s continues writing in epoch %d\n", r.State, r.Writer, r.Epoch)
+			fmt.Fprintf(w, "failover cancelled: the group's state is %s, and %s continues writing in epoch %d\n", r.State, r.Writer, r.Epoch)
 		})
 	c.Flags().BoolVar(&force, "force", false, "on the protected host, accept writes again without confirmation from the secondary site")
 	return c

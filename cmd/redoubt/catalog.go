@@ -14,7 +14,7 @@ func catalogCommand(a *app) *cobra.Command {
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return cluster.Dump(args[0], raw(a.out)) }),
 	}
 	verify := &cobra.Command{
-		Use: "verify DIR", Short: "check the catalog's snapshots, Raft log and state files, stopping at the first damage", Args: args("DIR"),
+		Use: "verify DIR", Short: "check the catalog's snapshots, Raft log and state files, up to the first corrupt entry", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			r, err := cluster.Verify(args[0])
 			if err != nil {
@@ -26,7 +26,7 @@ func catalogCommand(a *app) *cobra.Command {
 					cluster.Report
 				}{args[0], r})
 			}
-			fmt.Fprintf(a.out, "node %s in Raft term %d: %d snapshots, %d log entries from %d to %d\n", r.Node, r.Term, r.Snapshots, r.Entries, r.FirstIndex, r.LastIndex)
+			fmt.Fprintf(a.out, "node %s in Raft term %d: %d snapshots, %d log entries from index %d to %d\n", r.Node, r.Term, r.Snapshots, r.Entries, r.FirstIndex, r.LastIndex)
 			if r.TornBytes > 0 {
 				fmt.Fprintf(a.out, "note: the Raft log ends with %s of an incomplete write, which was never acknowledged\n", iec(uint64(r.TornBytes)))
 			}

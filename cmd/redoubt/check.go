@@ -31,7 +31,7 @@ func checkRunCommand(a *app) *cobra.Command {
 group's VM is booted on an isolated network instead of running a script.
 
 The exit code is 7 if the script found the disks bad or timed out, or if they could not be read, and 1 if the
-script could not examine them. The receipt hash is not comparable with the root hash of "redoubt verify".`,
+script could not examine them. The disks' hash in the receipt differs from the root hash of "redoubt verify".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if _, err := admin.ParsePoint(r.Point); err != nil {
 				return err
@@ -59,7 +59,7 @@ script could not examine them. The receipt hash is not comparable with the root 
 	atFlag(c.Flags(), &r.Point)
 	c.Flags().StringVar(&r.Script, "script", "", "name of the script to run, from the node's directory of check scripts")
 	c.Flags().StringVar(&r.Node, "node", "", "node that runs the check (default: the node that receives the command)")
-	c.Flags().BoolVar(&r.NoHash, "no-hash", false, "omit the hash from the receipt, to avoid reading the whole disks")
+	c.Flags().BoolVar(&r.NoHash, "no-hash", false, "do not hash the disks for the receipt, which avoids reading them in full")
 	c.Flags().BoolVar(&r.Boot, "boot", false, "start the group's VM and check that it boots, instead of running a script")
 	c.Flags().Var(&screenshot, "screenshot", "with --boot, save a screenshot of the VM to this PNG file")
 	c.MarkFlagsOneRequired("script", "boot")

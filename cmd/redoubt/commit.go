@@ -19,7 +19,7 @@ func commitCommand(a *app) *cobra.Command {
 			return &adminv1.CommitFailoverRequest{Group: g}
 		},
 		func(w io.Writer, r *adminv1.CommitFailoverResponse) {
-			fmt.Fprintf(w, "committed %s as epoch %d\n", position(r.Position), r.Epoch)
+			fmt.Fprintf(w, "committed recovery point %s as epoch %d\n", position(r.Position), r.Epoch)
 			fmt.Fprintf(w, "\nnext: redoubt reverse %s --wait, once the protected host is back (after a planned failover, reverse replication starts automatically)\n", group)
 		})
 }

@@ -48,11 +48,11 @@ func printConfigured(w io.Writer, g *adminv1.ConfiguredGroup, all bool) {
 	valueRows(t, g.Settings, all)
 	t.flush()
 	for _, key := range slices.Sorted(maps.Keys(g.Deviations)) {
-		fmt.Fprintf(w, "overrides the policy setting %s=%s (%s)\n", key, g.Deviations[key].Value, g.Deviations[key].From)
+		fmt.Fprintf(w, "the group overrides the policy setting %s=%s (%s)\n", key, g.Deviations[key].Value, g.Deviations[key].From)
 	}
 	for _, key := range slices.Sorted(maps.Keys(g.Unapplied)) {
 		u := g.Unapplied[key]
-		fmt.Fprintf(w, "not applied: %s=%s (%s): %s\n", key, u.Value, u.From, u.WhyNot)
+		fmt.Fprintf(w, "policy setting not applied: %s=%s (%s): %s\n", key, u.Value, u.From, u.WhyNot)
 	}
 	if g.Error != "" {
 		fmt.Fprintln(w, "NOT SERVED:", g.Error)

@@ -17,7 +17,7 @@ func consoleInvite(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "invite NAME", Short: "create a single-use sign-in link for a node's console", Args: args("NAME"),
 		Long: `The link is a secret. The node must have console.listen set. Operators can invite viewers and
-themselves; create other links on the node itself.`,
+themselves; to invite anyone else, run the command on that node.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 {
@@ -36,7 +36,7 @@ func consoleSignOut(a *app) *cobra.Command {
 		Use: "sign-out NAME", Short: "end a person's console sessions on a node, and cancel their unused links", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).SignOutOfConsole, &adminv1.SignOutOfConsoleRequest{Name: args[0]}, func(w io.Writer, r *adminv1.SignOutOfConsoleResponse) {
-				fmt.Fprintf(w, "console sessions and sign-in links of %s cancelled on this node: %d\n", args[0], r.GetEnded())
+				fmt.Fprintf(w, "signed out %s on this node; sessions and sign-in links cancelled: %d\n", args[0], r.GetEnded())
 			})
 		}),
 	}

@@ -68,7 +68,7 @@ the result. The exit code is 7 if a write was lost.
 		}),
 	}
 	f := c.Flags()
-	f.Float64Var(&seconds, "seconds", 60, "duration of the test: half simulated, half with real processes")
+	f.Float64Var(&seconds, "seconds", 60, "duration of the test: half for simulated crashes, half for killing real processes")
 	f.StringVar(&o.Dir, "dir", ".", "an existing `DIR` on the disk to test; the test works in a new subdirectory")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed of the workload and the crashes (default: from the clock)")
 	f.StringVar(&broken, "broken", "", "run with a deliberate `BUG` until it is detected: skip-sync, early-ack, no-crc, early-reply, recycled or all")
@@ -89,6 +89,6 @@ func crashtestWorkerCommand(a *app) *cobra.Command {
 	f.StringVar(&w.Dir, "dir", "", "the directory that crashtest created")
 	f.Uint64Var(&w.Seed, "seed", 0, "random seed of the workload")
 	f.Uint64Var(&w.Life, "life", 0, "sequence number of this worker process")
-	f.StringVar(&mode, "broken", "", "the deliberate bug to run with: only early-reply")
+	f.StringVar(&mode, "broken", "", "the deliberate bug to enable; workers support only early-reply")
 	return c
 }

@@ -56,7 +56,7 @@ func access(d *adminv1.Disk) string {
 		return "read-only"
 	}
 	if j := d.Joining; j != nil {
-		return fmt.Sprintf("read-write, being added: %s of %s", iec(j.DoneBytes), iec(j.TotalBytes))
+		return fmt.Sprintf("read-write, being added: %s of %s copied", iec(j.DoneBytes), iec(j.TotalBytes))
 	}
 	return "read-write"
 }

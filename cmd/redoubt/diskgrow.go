@@ -19,8 +19,8 @@ func growCommand(a *app) *cobra.Command {
 		Long: `Run it on the host, after enlarging the image with truncate or lvextend. Earlier recovery points
 keep the old size. NBD clients see the new size when they reconnect. A disk cannot shrink.
 
-Existing data in the new range is copied to the secondary site, and the group gets no new
-recovery points until the copy finishes. The new range of a block device is read completely. If
+Existing data in the added space is copied to the secondary site, and the group gets no new
+recovery points until the copy finishes. The added space of a block device is read completely. If
 you do not need its contents, use --zero to avoid the copy.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r := &adminv1.GrowDiskRequest{Group: args[0], Disk: args[1], Zero: zero}
@@ -38,7 +38,7 @@ you do not need its contents, use --zero to avoid the copy.`,
 				}
 				fmt.Fprintf(w, "%s grew from %s to %s\n", args[1], iec(o.Before), iec(o.After))
 				if o.CopyBytes > 0 {
-					fmt.Fprintf(w, "%s of the new range may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary site has caught up\n", iec(o.CopyBytes), args[0])
+					fmt.Fprintf(w, "%s of the added space may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary site has caught up\n", iec(o.CopyBytes), args[0])
 				}
 				if o.Clients > 0 {
 					fmt.Fprintf(w, "%d NBD clients will see the new size when they reconnect\n", o.Clients)
@@ -47,6 +47,6 @@ you do not need its contents, use --zero to avoid the copy.`,
 		}),
 	}
 	c.Flags().StringVar(&size, "size", "", "the new `SIZE`, such as 20GiB (default: the size of the image)")
-	c.Flags().BoolVar(&zero, "zero", false, "discard the contents of the new range, so that it reads as zeros")
+	c.Flags().BoolVar(&zero, "zero", false, "discard the contents of the added space, so that it reads as zeros")
 	return c
 }

@@ -32,7 +32,7 @@ isolated network. Production and replication continue. "redoubt failover cleanup
 			}
 			l.follow(ctx, r.Export)
 			return l.end(a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "opened %s (%s) in %s\n\n", position(r.Export.GetPosition()), stamp(r.Export.GetTime()), millis(r.TookMs))
+				fmt.Fprintf(w, "opened recovery point %s (%s) in %s\n\n", position(r.Export.GetPosition()), stamp(r.Export.GetTime()), millis(r.TookMs))
 				printExport(w, r.Export)
 				fmt.Fprintf(w, "\nto end the test, run: redoubt failover cleanup %s %s\n", group, r.Export.GetId())
 			}))
@@ -68,7 +68,7 @@ func cleanupCommand(a *app) *cobra.Command {
 						fmt.Fprintln(w, "no test failover is open")
 						return
 					}
-					fmt.Fprintf(w, "closed %s, %s freed\n", strings.Join(r.Ids, ", "), iec(r.FreedBytes))
+					fmt.Fprintf(w, "closed test failover %s, %s freed\n", strings.Join(r.Ids, ", "), iec(r.FreedBytes))
 				})
 		}),
 	}

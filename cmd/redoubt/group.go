@@ -36,7 +36,7 @@ func printGroup(w io.Writer, n *adminv1.NodeInfo, g *adminv1.Group) {
 		"group", g.Id+" ("+g.Uuid+"), local role "+g.Role,
 		"state", g.State,
 		"health", g.GetHealth().GetLevel(),
-		"allowed now", strings.Join(g.AllowedOperations, ", "),
+		"allowed operations", strings.Join(g.AllowedOperations, ", "),
 		"epoch", number(g.Epoch),
 		"lineage", lineage(g.Lineage),
 		"writer", g.Writer,
@@ -47,7 +47,7 @@ func printGroup(w io.Writer, n *adminv1.NodeInfo, g *adminv1.Group) {
 		"applied", number(g.AppliedLsn),
 		"replicated", join(position(g.Committed), stamp(g.CommittedTime)),
 		"lag", rpo(g),
-		"points from LSN", number(g.BaselineLsn),
+		"first recoverable LSN", number(g.BaselineLsn),
 		"journal", journalUse(g.Journal),
 		"link", link(g.Link),
 		"redundancy", redundancy(g.Redundancy),
@@ -70,7 +70,7 @@ func lineage(fs []*adminv1.Fork) string {
 		if f.Parent == 0 {
 			out = append(out, fmt.Sprintf("epoch %d", f.Epoch))
 		} else {
-			out = append(out, fmt.Sprintf("epoch %d from %d:%d", f.Epoch, f.Parent, f.At))
+			out = append(out, fmt.Sprintf("epoch %d from position %d:%d", f.Epoch, f.Parent, f.At))
 		}
 	}
 	return strings.Join(out, ", ")
@@ -90,21 +90,21 @@ func journalUse(j *adminv1.Journal) string {
 	if j == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s of %s, from LSN %d", iec(j.UsedBytes), iec(j.MaxBytes), j.TailLsn)
+	return fmt.Sprintf("%s of %s used, starting at LSN %d", iec(j.UsedBytes), iec(j.MaxBytes), j.TailLsn)
 }
 
 func link(l *adminv1.Link) string {
 	if l == nil || !l.Connected {
 		return ""
 	}
-	return fmt.Sprintf("%s, %s sent as %s", l.Peer, iec(l.RawBytes), iec(l.WireBytes))
+	return fmt.Sprintf("%s, %s of data sent as %s on the network", l.Peer, iec(l.RawBytes), iec(l.WireBytes))
 }
 
 func redundancy(r *adminv1.Redundancy) string {
 	if r == nil {
 		return ""
 	}
-	return fmt.Sprintf("%d+%d, %d segments, %s stored", r.Data, r.Parity, r.Segments, iec(r.StoredBytes))
+	return fmt.Sprintf("%d+%d shards, %d segments, %s stored", r.Data, r.Parity, r.Segments, iec(r.StoredBytes))
 }
 
 func promotion(p *adminv1.Promotion) string {
@@ -119,7 +119,7 @@ func promotion(p *adminv1.Promotion) string {
 	if p.PointTime != nil {
 		at += " (" + stamp(p.PointTime) + ")"
 	}
-	return fmt.Sprintf("%s as epoch %d on %s, %s", at, p.Epoch, p.Node, state)
+	return fmt.Sprintf("recovery point %s opened as epoch %d on %s, %s", at, p.Epoch, p.Node, state)
 }
 
 func receiptNote(g *adminv1.Group) string {

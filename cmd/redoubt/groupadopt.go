@@ -123,7 +123,7 @@ func printAdopted(w io.Writer, g *adminv1.ConfiguredGroup, failedOver bool) {
 func printWaiting(out io.Writer, waiting []*adminv1.WaitingGroup) {
 	for _, w := range waiting {
 		spec := waitingSpec(w)
-		fmt.Fprintf(out, "\nGroup %s is waiting for its disks: %s. To give their paths on this host, run:\n  %s\n", w.Name, spec.DiskList(iec), spec.Command())
+		fmt.Fprintf(out, "\nGroup %s needs these disks on this host: %s. To give their paths, run:\n  %s\n", w.Name, spec.DiskList(iec), spec.Command())
 		if w.FailedOver {
 			fmt.Fprintln(out, "The group has failed over. Add --create to create empty images, or --overwrite to use disks that hold data.")
 		} else {

@@ -28,7 +28,7 @@ unreachable.`,
 			return askAndShow(c.Context(), a, (*admin.Client).PauseGroup, &adminv1.PauseGroupRequest{Group: args[0], Reason: reason}, func(w io.Writer, r *adminv1.PauseGroupResponse) {
 				printOutcome(w, r.Outcome)
 				if r.JournalLastsSeconds != nil {
-					fmt.Fprintf(w, "journal space lasts about %s\n", span(time.Duration(*r.JournalLastsSeconds*float64(time.Second))))
+					fmt.Fprintf(w, "the journal will be full in about %s\n", span(time.Duration(*r.JournalLastsSeconds*float64(time.Second))))
 				}
 			})
 		}),
@@ -90,7 +90,7 @@ nodes. If a host still protects a group of that name, the group is created again
 
 func printOutcome(w io.Writer, o *adminv1.GroupOutcome) {
 	if !o.GetAgreed() {
-		fmt.Fprintf(w, "%s on this host, epoch %d; the secondary site is unreachable and will be notified at the next contact\n", o.GetState(), o.GetEpoch())
+		fmt.Fprintf(w, "the group is %s on this host, in epoch %d; the secondary site is unreachable and will be notified at the next contact\n", o.GetState(), o.GetEpoch())
 		return
 	}
 	fmt.Fprintf(w, "%s, epoch %d\n", o.GetState(), o.GetEpoch())
@@ -110,10 +110,10 @@ func standing(g *adminv1.Group) (out []string) {
 		out = append(out, fmt.Sprintf("the secondary site has not received the %s request yet", s.Untold))
 	}
 	if d := s.GetDeletion(); len(d.GetNodesLeft()) > 0 {
-		out = append(out, fmt.Sprintf("deleting %d segments (%s); not finished yet on the nodes %v", d.Segments, iec(d.Bytes), d.NodesLeft))
+		out = append(out, fmt.Sprintf("deleting %d segments (%s); the nodes %v have not finished yet", d.Segments, iec(d.Bytes), d.NodesLeft))
 	}
 	if l := g.GetJournal(); l.GetLastsSeconds() > 0 && g.State == states.Paused {
-		out = append(out, fmt.Sprintf("journal space lasts about %s", span(time.Duration(*l.LastsSeconds*float64(time.Second)))))
+		out = append(out, fmt.Sprintf("the journal will be full in about %s", span(time.Duration(*l.LastsSeconds*float64(time.Second)))))
 	}
 	return out
 }

@@ -87,7 +87,7 @@ host.`,
 			return tellHost(c.Context(), a, "approved", (*admin.Client).ApproveHost, q)
 		}),
 	}
-	c.Flags().StringVar(&file, "certificate", "", "readmit a revoked host with only this certificate `FILE`, issued by \"redoubt ca issue\"")
+	c.Flags().StringVar(&file, "certificate", "", "readmit a revoked host, and accept only the certificate in `FILE`, from \"redoubt ca issue\"")
 	return c
 }
 

@@ -57,7 +57,7 @@ func (p *installProgress) end(r push.Result) {
 		delete(p.steps, r.Host)
 		switch {
 		case r.Failure != nil:
-			say("FAILED at %s: %s", r.Step, r.Failure.Message)
+			say("FAILED at step %s: %s", r.Step, r.Failure.Message)
 			if r.Failure.Hint != "" {
 				say("hint: %s", r.Failure.Hint)
 			}

@@ -14,7 +14,7 @@ import (
 
 func indexCommand(a *app) *cobra.Command {
 	dump := &cobra.Command{
-		Use: "dump DIR", Short: "print one line for each sorted run of index entries", Args: args("DIR"),
+		Use: "dump DIR", Short: "print one line for each sorted run (batch of entries) in the index", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
 			return a.printDump(args[0], func(w io.Writer) error { return index.Dump(vfs.OS, args[0], w) })
 		}),

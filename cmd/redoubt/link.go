@@ -20,8 +20,8 @@ func linkSetCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set NAME LIMIT", Short: "add or replace a bandwidth limit that hosts share", Args: args("NAME", "LIMIT"),
 		Long: `Run it on a node. LIMIT is a rate in bytes per second, or a list of rules "[DAYS] [HOURS] RATE",
-of which the first match applies. Hours are in UTC unless you name a time zone. Busy hosts use
-the share of idle hosts. Planned failovers are not limited.`,
+of which the first match applies. Hours are in UTC unless you name a time zone. Busy hosts get
+the bandwidth that idle hosts do not use. Planned failovers are not limited.`,
 		Example: `  redoubt link set wan 10MiB
   redoubt link set berlin 'mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin' --label site=berlin`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {

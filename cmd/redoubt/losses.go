@@ -22,7 +22,7 @@ import (
 
 // unreadableBranches is a consequence of deleting a group's points: a branch holds only the writes
 // after one of them.
-const unreadableBranches = "branches saved on the protected host become unreadable, because they build on the deleted recovery points"
+const unreadableBranches = "branches saved on the protected host become unreadable, because they need data from the deleted recovery points"
 
 // maxGroupsCounted limits for how many groups a question counts the points.
 const maxGroupsCounted = 20
@@ -70,7 +70,7 @@ func unprotectLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	for _, tier := range kept.Tiers {
 		points.add(tier.Points, tier.Oldest)
 	}
-	lines = append(lines, fmt.Sprintf("  %s; pinned: %d", points.asPoints(), len(kept.Pins)))
+	lines = append(lines, fmt.Sprintf("  %s; pinned points: %d", points.asPoints(), len(kept.Pins)))
 	branches, err := ask(c.Context(), a, (*admin.Client).ListBranches, &adminv1.ListBranchesRequest{Group: args[0]})
 	if err != nil {
 		return lines, err
@@ -87,7 +87,7 @@ func unprotectLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 }
 
 func describeBranch(b *adminv1.Branch) string {
-	return fmt.Sprintf("branch %s at %s: %d writes, %s, the last from %s", b.Id, b.KeptBy, b.Records, iec(b.Bytes), dated(b.LastTime))
+	return fmt.Sprintf("branch %s on %s: %d writes, %s, last written at %s", b.Id, b.KeptBy, b.Records, iec(b.Bytes), dated(b.LastTime))
 }
 
 func branchLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
@@ -150,7 +150,7 @@ func unpinLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	kept, err := ask(c.Context(), a, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: args[0]})
 	for _, p := range kept.GetPins() {
 		if p.Name == args[1] && p.Kind != "hold" {
-			return []string{fmt.Sprintf("Without this pin, set by %s, retention may delete point %s from %s.", p.By, position(p.Position), dated(p.Time))}, nil
+			return []string{fmt.Sprintf("Without this pin, set by %s, the retention policy may delete recovery point %s, written at %s.", p.By, position(p.Position), dated(p.Time))}, nil
 		}
 	}
 	return nil, err
@@ -219,7 +219,7 @@ func spoolLoss(a *app, c *cobra.Command, args []string) (lines []string, _ error
 	for _, relay := range st.GetRelays() {
 		for _, s := range relay.Spools {
 			if s.Host+"/"+s.Group == args[0] && s.HeldLsn > s.CommittedLsn {
-				lines = append(lines, fmt.Sprintf("This deletes what may be the only copy of %d writes of %s (%s), the oldest %s old.",
+				lines = append(lines, fmt.Sprintf("This deletes what may be the only copy of %d writes of %s (%s); the oldest was made %s ago.",
 					s.HeldLsn-s.CommittedLsn, args[0], iec(s.Bytes), spanOf(s.GetDelivery().GetLagSeconds())))
 			}
 		}

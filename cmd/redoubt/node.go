@@ -68,7 +68,7 @@ func printNodes(w io.Writer, st *adminv1.GetStatusResponse) {
 			fmt.Fprintf(w, "the cluster has no leader; trying to reach node %s at %s\n", n.Id, n.Address)
 		}
 		if n.Failed != "" {
-			owns := "it owns no groups"
+			owns := "the node owns no groups"
 			if len(n.Groups) > 0 {
 				owns = strings.Join(n.Groups, ", ") + " will move to another node as soon as one is available"
 			}

@@ -48,7 +48,7 @@ func drained(n *adminv1.ClusterNode) (bool, string) {
 	if n == nil || n.State != states.NodeDraining || len(n.Holds) == 0 {
 		return true, ""
 	}
-	return false, fmt.Sprintf("the node still has %s; %d shards are being moved", strings.Join(n.Holds, ", "), n.ShardsGoing)
+	return false, fmt.Sprintf("the node cannot leave yet because it still has %s; %d shards are being moved", strings.Join(n.Holds, ", "), n.ShardsGoing)
 }
 
 // gone accepts a node of which nothing is left.
@@ -59,7 +59,7 @@ func gone(n *adminv1.ClusterNode) (bool, string) {
 	case n.Shards > 0:
 		return false, fmt.Sprintf("%d shards are still assigned to the node; %d are being moved", n.Shards, n.ShardsGoing)
 	case len(n.Holds) > 0:
-		return false, "the node still has " + strings.Join(n.Holds, ", ")
+		return false, "the node cannot leave yet because it still has " + strings.Join(n.Holds, ", ")
 	}
 	return false, "the node is leaving the cluster"
 }

@@ -30,7 +30,7 @@ still committed; run the command again to retry.`,
 					left, failures = append(left, group), errors.Join(failures, err)
 					continue
 				}
-				lines = append(lines, fmt.Sprintf("%s: committed %s as epoch %d", group, position(done.Position), done.Epoch))
+				lines = append(lines, fmt.Sprintf("%s: committed recovery point %s as epoch %d", group, position(done.Position), done.Epoch))
 			}
 			r.Run.Uncommitted = left
 			return errors.Join(failures, a.show(r.Run, func(w io.Writer) {

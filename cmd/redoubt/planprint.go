@@ -16,7 +16,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 		"point", r.Point,
 		"state", fmt.Sprintf("%s, %d of %d steps", runState(r), r.Done, r.Total),
 		"failed", number(uint64(r.Failed)),
-		"run by node", fmt.Sprintf("%s, term %d", r.Node, r.Term),
+		"run by node", fmt.Sprintf("%s, Raft term %d", r.Node, r.Term),
 		"started", join(stamp(r.Started), "by "+r.By),
 		"ended", stamp(r.Ended),
 	)
@@ -73,7 +73,7 @@ func printStep(w io.Writer, s *adminv1.PlanStep) {
 	}
 	fmt.Fprintf(w, "\n%s", s.Key)
 	if s.OutputBytes > uint64(len(s.Output)) {
-		fmt.Fprintf(w, ", last part of %s of output (sha256 %s)", iec(s.OutputBytes), s.OutputSha256)
+		fmt.Fprintf(w, ", end of its output (the full output has %s, sha256 %s)", iec(s.OutputBytes), s.OutputSha256)
 	}
 	fmt.Fprintf(w, ":\n  %s\n", strings.ReplaceAll(strings.TrimRight(s.Output, "\n"), "\n", "\n  "))
 }

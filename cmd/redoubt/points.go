@@ -27,7 +27,7 @@ func pointsCommand(a *app) *cobra.Command {
 
 GAP is the time since the previous point, and KEPT FOR is the retention tier or pin that keeps the point.
 DISKS appears if a point has different disks than the group has now. INCONSISTENT marks points written while a
-VM had an external snapshot; they may hold a state that the guest never had. Further tables list the periods
+VM had an external snapshot; their disks may not be crash-consistent. Further tables list the periods
 without recovery points, and the contents of each retention tier.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if limit == 0 {
@@ -101,7 +101,7 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	fmt.Fprintln(w)
 	printTiers(w, r.Tiers)
 	if r.Truncated {
-		fmt.Fprintln(w, "… and more; use --limit or --around to list them")
+		fmt.Fprintln(w, "there are more recovery points; use --limit or --around to list them")
 	}
 }
 
@@ -113,7 +113,7 @@ func printOverlaySpans(w io.Writer, spans []*adminv1.OverlaySpan) {
 	fmt.Fprintln(w)
 	t := newTable(w, "MAY BE INCONSISTENT AFTER", "SINCE", "UNTIL", "AT", "BECAUSE OF")
 	for _, s := range spans {
-		t.row(cmp.Or(s.Before, "the beginning"), stamp(s.BeforeTime), cmp.Or(s.After, "not merged"), stamp(s.AfterTime), "external snapshot")
+		t.row(cmp.Or(s.Before, "the beginning"), stamp(s.BeforeTime), cmp.Or(s.After, "snapshot not merged yet"), stamp(s.AfterTime), "external snapshot")
 	}
 	t.flush()
 }

@@ -74,7 +74,7 @@ func printExplanation(w io.Writer, r *adminv1.ExplainPolicyResponse) {
 		t.flush()
 	}
 	if r.Local {
-		fmt.Fprintln(w, "\nthis is the host's view; to see redundancy, retention and checks, run the command on a node of the secondary site")
+		fmt.Fprintln(w, "\nthis host knows only some of the settings; to see redundancy, retention and checks, run the command on a node of the secondary site")
 	}
 }
 

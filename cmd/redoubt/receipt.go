@@ -29,17 +29,17 @@ func lost(r *adminv1.LossReceipt) string {
 	all := r.GetRecords() + r.GetGivenUp()
 	switch {
 	case !r.GetComplete():
-		return fmt.Sprintf("%d writes known so far", all)
+		return fmt.Sprintf("at least %d writes", all)
 	case r.GetGivenUp() > 0:
-		return fmt.Sprintf("up to %d writes; the last %d of them total %s", all, r.GetRecords(), iec(r.GetBytes()))
+		return fmt.Sprintf("up to %d writes; the newest %d of them contain %s", all, r.GetRecords(), iec(r.GetBytes()))
 	}
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }
 
 func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
-	complete := "yes: the old host's journal was read"
+	complete := "yes: all lost writes were counted from the old host's journal"
 	if !r.GetComplete() {
-		complete = "NO: more writes may be lost. The receipt is completed when the old host returns, unless its journal is lost or the failover was from another secondary node"
+		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost, or if the failover was from one secondary node to another"
 	}
 	fields(w,
 		"group", r.GetGroup(),
@@ -53,13 +53,13 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		"saved as a branch in", r.GetBranch(),
 	)
 	if n := r.GetKeptElsewhere(); n > 0 {
-		fmt.Fprintf(w, "%d older writes after %s are not listed: they are no longer in the host's journal, but the secondary site keeps them as a branch of epoch %d\n",
+		fmt.Fprintf(w, "%d older lost writes, after position %s, are not listed: they are no longer in the host's journal, but the secondary site keeps them as a branch of epoch %d\n",
 			n, position(r.GetFork()), r.GetFork().GetEpoch())
 	}
 	if n := r.GetGivenUp(); n > 0 && !r.GetComplete() {
-		fmt.Fprintf(w, "%d older writes after %s are not listed: they are no longer in the host's journal\n", n, position(r.GetFork()))
+		fmt.Fprintf(w, "%d older lost writes, after position %s, are not listed: they are no longer in the host's journal\n", n, position(r.GetFork()))
 	} else if n > 0 {
-		fmt.Fprintf(w, "%d older writes after %s are not listed: the host's journal was full and dropped them; the ranges that they changed are included in each disk's extents\n",
+		fmt.Fprintf(w, "%d older lost writes, after position %s, are not listed: the host's journal was full and dropped them; the byte ranges listed for each disk include their changes\n",
 			n, position(r.GetFork()))
 	}
 	names := map[uint32]string{}

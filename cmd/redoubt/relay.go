@@ -49,7 +49,7 @@ failover.`,
 				return usage(c, "run redoubt relay list to see the HOST/GROUP of each spool", "%q is not HOST/GROUP", args[0])
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).DropSpool, &adminv1.DropSpoolRequest{Host: host, Group: group, Force: force}, func(w io.Writer, r *adminv1.DropSpoolResponse) {
-				fmt.Fprintf(w, "dropped %s of %s\n", iec(r.Bytes), args[0])
+				fmt.Fprintf(w, "dropped %s of writes that the relay held for %s\n", iec(r.Bytes), args[0])
 			})
 		}),
 	}

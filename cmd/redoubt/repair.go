@@ -14,7 +14,7 @@ func repairCommand(a *app) *cobra.Command {
 them with the secondary site's data, and verifies the result. Clients stay connected, and none of their writes
 is overwritten, but a client may still have damaged blocks in its cache.
 
-Use it when "redoubt verify" reports a change on the host and that change is damage. If the change was
+Use it when "redoubt verify" reports that the host's disks changed, and the cause is corruption. If the change was
 intended, such as a file system check of the image, use "redoubt resync" instead.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			req := &adminv1.VerifyRequest{Group: args[0], Repair: true}

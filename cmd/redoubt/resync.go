@@ -36,11 +36,11 @@ If two hosts claim to be the group's source, such as a server and its clone, cho
 				}
 			}
 			return a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "resynchronising %s against recovery point %d:%d, in new epoch %d; run redoubt status on the protected host to see the progress\n", args[0], r.FromEpoch, r.FromLsn, r.Epoch)
+				fmt.Fprintf(w, "resynchronising %s: comparing the host's disks with recovery point %d:%d, in new epoch %d; run redoubt status on the protected host to see the progress\n", args[0], r.FromEpoch, r.FromLsn, r.Epoch)
 			})
 		}),
 	}
-	c.Flags().StringVar(&host, "host", "", "if two hosts claim the group, the one with the correct disks: its address or start ID, as shown by redoubt status")
+	c.Flags().StringVar(&host, "host", "", "if two hosts claim the group, use the disks of this one; give its address or start ID from redoubt status")
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the group has new recovery points")
 	return c
 }

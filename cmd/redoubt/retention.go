@@ -36,7 +36,7 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	}
 	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s\npruning  %d passes, %d segments deleted, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {
-		fmt.Fprintf(w, "         the current pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
+		fmt.Fprintf(w, "         the current pruning pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
 	}
 	if r.Stopped != "" {
 		fmt.Fprintf(w, "stopped  %s\nhint     %s\n", r.Stopped, r.Hint)
@@ -100,7 +100,7 @@ func pinCommand(a *app) *cobra.Command {
 func holdCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
-		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date that cannot be brought forward", Args: args("GROUP", "NAME", "[POINT]"),
+		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date; no one can delete it earlier", Args: args("GROUP", "NAME", "[POINT]"),
 		Long: `Keeps POINT (default: as for pin) until the date in --until, at most 12 years ahead. A hold cannot be removed
 early; repeat the command with a later date to extend it. Requires the keeper or operator role.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
@@ -158,7 +158,7 @@ func confirmCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "confirm GROUP", Short: "confirm that the clocks are correct after a time jump, so that pruning resumes", Args: args("GROUP"),
 		Long: `If the timestamps of a group's writes jump forward by more than a week, pruning stops until you confirm the
-new time. Recovery points and holds then expire by that time. Requires the keeper role or the local socket.`,
+new time. The new time then decides which recovery points and holds expire. Requires the keeper role or the local socket.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ConfirmClock, &adminv1.ConfirmClockRequest{Group: args[0]},
 				func(w io.Writer, r *adminv1.ConfirmClockResponse) {

@@ -26,7 +26,7 @@ nodes have enough free space. It changes nothing.`,
 }
 
 func printRetentionPlan(w io.Writer, r *adminv1.PlanRetentionResponse) {
-	fmt.Fprintf(w, "policy %s at %s\n\n", r.Policy, stamp(r.Now))
+	fmt.Fprintf(w, "policy %s, if applied at %s\n\n", r.Policy, stamp(r.Now))
 	t := newTable(w, "KEEP", "POINTS")
 	for _, k := range r.Keep {
 		t.row(k.Reason, number(k.Points))
@@ -48,13 +48,13 @@ func printForecast(w io.Writer, r *adminv1.PlanRetentionResponse) {
 	fmt.Fprintf(w, "free space   %s on the nodes\n", iec(r.FreeBytes))
 	switch {
 	case r.GrowthBytesPerDay == 0 && (len(r.Tiers) == 0 || r.Tiers[len(r.Tiers)-1].Points == 0): // none is older than the policy
-		fmt.Fprintln(w, "forecast     there is not enough history yet to measure its growth")
+		fmt.Fprintln(w, "forecast     the group is too new to estimate how fast its stored data grows")
 	case r.GrowthBytesPerDay == 0:
-		fmt.Fprintln(w, "forecast     the history already covers the policy's full period")
+		fmt.Fprintln(w, "forecast     the recovery points already span the policy's whole retention period")
 	case r.ShortAt != nil:
-		fmt.Fprintf(w, "forecast     the history grows by %s a day and needs %s more: free space runs out at %s, when the history covers %s\n",
+		fmt.Fprintf(w, "forecast     stored data grows by %s a day, and the policy needs %s more: free space runs out at %s, when the recovery points span %s\n",
 			iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes), stamp(r.ShortAt), span(time.Duration(r.ShortReachSeconds*float64(time.Second))))
 	default:
-		fmt.Fprintf(w, "forecast     the history grows by %s a day and needs %s more: there is enough free space\n", iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes))
+		fmt.Fprintf(w, "forecast     stored data grows by %s a day, and the policy needs %s more: there is enough free space\n", iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes))
 	}
 }

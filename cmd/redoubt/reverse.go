@@ -71,7 +71,7 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 	if r.OrphanRecords > 0 {
 		orphan = fmt.Sprintf("%d writes that only the host had, saved as a branch", r.OrphanRecords)
 	}
-	fields(w, "to", r.Peer, "last common write", position(r.Fork), "left behind", orphan, "differs", differs)
+	fields(w, "to", r.Peer, "last common write", position(r.Fork), "lost writes", orphan, "differs", differs)
 	for _, d := range r.Disks {
 		fmt.Fprintf(w, "  %s: %s in %d extents\n", d.Name, iec(d.Bytes), len(d.Extents))
 	}

@@ -18,7 +18,7 @@ func newRoot(a *app) *cobra.Command {
 	a.out, a.err = safeWriter{w: a.out, json: &a.json}, safeWriter{w: a.err}
 	root := &cobra.Command{
 		Use:   "redoubt",
-		Short: "protect Linux disks, fail over to any retained second, and fail back",
+		Short: "protect Linux disks, fail over to any stored point in time, and fail back",
 		Long: `redoubt is the client of redoubtd. By default it connects to the daemon on this computer.
 
 Write a recovery point (--at) as latest, latest-app (the newest application-consistent

@@ -39,12 +39,12 @@ func scrubLine(c *adminv1.Scrub) string {
 	if c.GetRate() == 0 {
 		return "disabled by target.scrub.rate"
 	}
-	pace := fmt.Sprintf("limited to %s/s, a full pass takes %s and starts every %s", iec(c.Rate), seconds(c.GetPassSeconds()), seconds(c.IntervalSeconds))
+	pace := fmt.Sprintf("reading at most %s/s, a full scrub pass takes %s and starts every %s", iec(c.Rate), seconds(c.GetPassSeconds()), seconds(c.IntervalSeconds))
 	switch {
 	case c.Running:
-		return fmt.Sprintf("pass %d, %s of %s (%s); %s", c.Pass, iec(c.DoneBytes), iec(c.TotalBytes), percent(min(c.DoneBytes, c.TotalBytes), c.TotalBytes), pace)
+		return fmt.Sprintf("pass %d has checked %s of %s (%s); %s", c.Pass, iec(c.DoneBytes), iec(c.TotalBytes), percent(min(c.DoneBytes, c.TotalBytes), c.TotalBytes), pace)
 	case c.Pass == 0:
-		return "no pass yet; " + pace
+		return "no scrub has run yet; " + pace
 	}
 	return fmt.Sprintf("pass %d finished at %s, the next starts at %s; %s", c.Pass, stamp(c.Finished), stamp(c.Next), pace)
 }
@@ -66,10 +66,10 @@ func findings(f *adminv1.ScrubFindings) string {
 	}
 	add(f.GetRotten(), "corrupt")
 	add(f.GetMissing(), "missing")
-	add(f.GetOrphans(), "unreferenced shards kept for now")
+	add(f.GetOrphans(), "shards that the catalog does not list (not deleted yet)")
 	add(f.GetDeleted(), "obsolete shards deleted")
-	add(f.GetFiles(), "log files repaired")
-	add(f.GetRuns(), "parts of the index to be rebuilt")
+	add(f.GetFiles(), "shard log files repaired")
+	add(f.GetRuns(), "damaged parts of the block index to be rebuilt")
 	return strings.Join(out, ", ")
 }
 
@@ -81,15 +81,15 @@ func repairLine(r *adminv1.Repair) string {
 	if r.MissingSegments == 0 {
 		return fmt.Sprintf("no shards are missing; %d rebuilt since redoubtd started", r.RepairedShards)
 	}
-	line := fmt.Sprintf("%d shards (%s) to be rebuilt, %s/s of at most %s/s (%s)", r.MissingSegments, iec(r.MissingBytes), iec(uint64(r.BytesPerSecond)), iec(r.AllowedBytesPerSecond), r.Pace)
+	line := fmt.Sprintf("%d shards (%s) to be rebuilt, at %s/s with a limit of %s/s (%s)", r.MissingSegments, iec(r.MissingBytes), iec(uint64(r.BytesPerSecond)), iec(r.AllowedBytesPerSecond), r.Pace)
 	if r.EtaSeconds != nil {
 		line += ", done in about " + seconds(r.GetEtaSeconds())
 	}
 	if r.BareSegments > 0 {
-		line += fmt.Sprintf("; %d of them belong to segments without redundancy and are rebuilt first", r.BareSegments)
+		line += fmt.Sprintf("; %d of these shards belong to segments without redundancy and are rebuilt first", r.BareSegments)
 	}
 	if r.FailedSegments > 0 {
-		line += fmt.Sprintf("; %d could not be rebuilt: %s", r.FailedSegments, r.LastError)
+		line += fmt.Sprintf("; %d shards could not be rebuilt: %s", r.FailedSegments, r.LastError)
 	}
 	return line
 }
@@ -118,7 +118,7 @@ func keptNote(j *adminv1.Journal, safe uint64) string {
 	case j == nil || j.WholeLsn >= safe:
 		return ""
 	case j.GaveUpLsn > j.WholeLsn:
-		return fmt.Sprintf("writes %d to %d are not yet fully redundant at the secondary site; the journal is nearly full and keeps only those after LSN %d (%s)", j.WholeLsn+1, safe, j.GaveUpLsn, iec(j.KeptBytes))
+		return fmt.Sprintf("the writes from LSN %d to %d are not yet fully redundant at the secondary site; the journal is nearly full and keeps only those after LSN %d (%s)", j.WholeLsn+1, safe, j.GaveUpLsn, iec(j.KeptBytes))
 	}
-	return fmt.Sprintf("writes %d to %d are not yet fully redundant at the secondary site; the journal keeps them (%s) until they are", j.WholeLsn+1, safe, iec(j.KeptBytes))
+	return fmt.Sprintf("the writes from LSN %d to %d are not yet fully redundant at the secondary site; the journal keeps them (%s) until they are", j.WholeLsn+1, safe, iec(j.KeptBytes))
 }

@@ -54,7 +54,7 @@ func verifySegments(a *app, dir string) error {
 	if a.json {
 		return errors.Join(a.printJSON(out), bad)
 	}
-	fmt.Fprintf(a.out, "%d shards in %d files, %s, %d deleted\n", r.Shards, r.Files, iec(uint64(r.Bytes)), r.Deleted)
+	fmt.Fprintf(a.out, "%d shards in %d files, %s, %d shards deleted\n", r.Shards, r.Files, iec(uint64(r.Bytes)), r.Deleted)
 	for _, d := range out.Damage {
 		fmt.Fprintf(a.out, "damage: %s at offset %d, %d bytes: %s\n", d.File, d.Offset, d.Length, d.Reason)
 	}

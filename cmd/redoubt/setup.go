@@ -30,7 +30,7 @@ func (m *memberSetup) flags(c *cobra.Command) {
 	f.StringVar(&m.Listen, "listen", "", "the `ADDRESS` for redoubtd to listen on (configuration key listen)")
 	f.StringVar(&m.DataDir, "data-dir", "", "`DIR` for redoubtd's data (configuration key data_dir)")
 	f.StringVar(&m.RunDir, "run-dir", "", "`DIR` for redoubtd's sockets (configuration key run_dir)")
-	f.StringVar(&m.ConfigPath, "config", config.DefaultPath, "the configuration `FILE`, written unless it exists; another path implies --no-start")
+	f.StringVar(&m.ConfigPath, "config", config.DefaultPath, "the configuration `FILE`, created if missing; a non-default path implies --no-start")
 	f.BoolVar(&m.noStart, "no-start", false, "do not enable or start the systemd unit")
 }
 
@@ -125,10 +125,10 @@ func (m *memberSetup) report(ctx context.Context, runs bool) error {
 	case !runs:
 		fmt.Fprintf(m.out, "%s is set up as %s at %s. To start the daemon, run: redoubtd --config %s\n", m.Name, m.Role, m.Advertise, m.ConfigPath)
 	case len(waiting) > 0:
-		fmt.Fprintf(m.out, "%s has joined as a source at %s.\n", m.Name, m.Advertise)
+		fmt.Fprintf(m.out, "%s has joined as a protected host at %s.\n", m.Name, m.Advertise)
 		printWaiting(m.out, waiting)
 	case m.Role == pki.RoleSource:
-		fmt.Fprintf(m.out, "%s has joined as a source at %s. To protect a disk, run: redoubt protect PATH\n", m.Name, m.Advertise)
+		fmt.Fprintf(m.out, "%s has joined as a protected host at %s. To protect a disk, run: redoubt protect PATH\n", m.Name, m.Advertise)
 	case m.Role == pki.RoleRelay:
 		fmt.Fprintf(m.out, "%[1]s has joined as a relay at %[2]s. Next, run on each host: redoubt join --relay %[1]s@%[2]s TOKEN\n", m.Name, m.Advertise)
 	case m.Role == pki.RoleRunner:

@@ -90,8 +90,8 @@ func siteRotate(a *app) *cobra.Command {
 	q := &adminv1.RotateAuthorityRequest{}
 	c := &cobra.Command{
 		Use: "rotate", Short: "replace the site's certificate authority without an outage", Args: args(),
-		Long: `In three steps, all hosts trust the new CA, get certificates from it, and stop trusting the old
-CA. "redoubt host list" shows which hosts a step is waiting for. People must run "redoubt renew"
+		Long: `All hosts (1) start trusting the new CA, (2) get certificates from it, and (3) stop trusting the
+old CA. "redoubt host list" shows which hosts a step is waiting for. People must run "redoubt renew"
 at each step.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if authority != "" {

@@ -33,7 +33,7 @@ type spoolReport struct {
 }
 
 func (r spoolReport) err() error {
-	return damage(nil, "verify the spools in", r.Dir, len(r.Damage), "when the relay reaches the damaged data, the protected host resends those writes or the blocks that they changed")
+	return damage(nil, "verify the spools in", r.Dir, len(r.Damage), "when the relay tries to forward the damaged writes, the protected host resends those writes or the blocks that they changed")
 }
 
 func (r spoolReport) printDamage(w io.Writer) {

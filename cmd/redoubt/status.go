@@ -122,13 +122,13 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("replication is throttled by %s", l)
 	}
 	if c := g.GetCopy(); c.GetComparing() && !c.Complete && g.BaselineLsn == 0 {
-		add("comparing the disks at both sites, %s of %s (%s), %s differed; no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
+		add("comparing the disks at both sites, %s of %s done (%s), %s differed; no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
 	} else if c.GetComparing() && !c.Complete {
 		add("resynchronising, %s of %s compared (%s), %s differed; earlier recovery points are kept", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes), iec(c.DifferingBytes))
 	} else if c != nil && !c.Complete && c.TotalBytes == 0 {
-		add("copying, nothing copied yet; no recovery point yet")
+		add("the first copy has not sent any data yet; no recovery point yet")
 	} else if c != nil && !c.Complete {
-		add("copying, %s of %s (%s); no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes))
+		add("copying the disks, %s of %s done (%s); no recovery point yet", iec(c.DoneBytes), iec(c.TotalBytes), percent(c.DoneBytes, c.TotalBytes))
 	}
 	if l := g.GetLink(); l != nil && !l.Connected {
 		seen := " since redoubtd was started"
@@ -144,7 +144,7 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		if r.InSync {
 			add("reverse replication to %s is in sync; redoubt failback %s will need only a short pause", r.Peer, g.Id)
 		} else {
-			add("reverse replication to %s, %s of %s (%s)", r.Peer, iec(r.BytesCopied), iec(r.BytesToCopy), percent(r.BytesCopied, r.BytesToCopy))
+			add("reverse replication to %s has copied %s of %s (%s)", r.Peer, iec(r.BytesCopied), iec(r.BytesToCopy), percent(r.BytesCopied, r.BytesToCopy))
 		}
 	}
 	if b := g.GetBookmarks(); b.GetFrozenSince() != nil {
@@ -159,7 +159,7 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("read-only: %s", g.ReadOnlyReason)
 	}
 	if r := g.GetRedundancy(); r != nil && r.DegradedSegments > 0 {
-		add("degraded: %d of %d segments have fewer than %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
+		add("degraded: %d of %d segments lack some of their %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
 		if r.LostSegments > 0 {
 			add("%d of these segments cannot be recovered: too few of their shards are left", r.LostSegments)
 		}

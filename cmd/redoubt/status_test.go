@@ -12,8 +12,8 @@ import (
 // A first copy of which nothing is known is not called whole.
 func TestUntouchedCopy(t *testing.T) {
 	for total, want := range map[uint64]string{
-		0:       "copying, nothing copied yet; no recovery point yet",
-		1 << 20: "copying, 0 B of 1.0 MiB (0 %); no recovery point yet",
+		0:       "the first copy has not sent any data yet; no recovery point yet",
+		1 << 20: "copying the disks, 0 B of 1.0 MiB done (0 %); no recovery point yet",
 	} {
 		g := &adminv1.Group{Id: "db", Role: "source", Copy: &adminv1.CopyProgress{TotalBytes: total}}
 		if got := concerns(&adminv1.NodeInfo{}, g); !slices.Contains(got, want) {

@@ -21,8 +21,8 @@ func tokenCreate(a *app) *cobra.Command {
 	q := &adminv1.CreateTokenRequest{}
 	c := &cobra.Command{
 		Use: "create", Short: "create a token for \"redoubt join\"", Args: args(),
-		Long: `The token is a secret and is shown only once. Tokens for the roles target and keeper, or for the
-name of another known person, can be created only on a node.`,
+		Long: `The token is a secret and is shown only once. You must run the command on a node to create a
+token for the role target or keeper, or for another person who has already joined.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 || q.Uses == 0 {

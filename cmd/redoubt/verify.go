@@ -149,7 +149,7 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 			unsettled = fmt.Sprintf("%d blocks (%s) changed during every pass and could not be compared", v.UnsettledBlocks, iec(v.UnsettledBlocks*verifyBlock))
 		}
 		if result = "equal"; v.UnsettledBlocks > 0 {
-			result = "equal, except for the unsettled blocks"
+			result = "equal, except for the blocks that could not be compared"
 		}
 		if v.DifferingBlocks > 0 {
 			result = fmt.Sprintf("%d blocks (%s) DIFFER", v.DifferingBlocks, iec(v.DifferingBlocks*verifyBlock))
@@ -159,7 +159,7 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 	if v.HashBytes > 0 {
 		link = fmt.Sprintf("%s of checksums transferred, %s read on the protected host", iec(v.HashBytes), iec(v.ReadBytes))
 	}
-	fields(w, "group", group, "point", fmt.Sprintf("%d:%d", v.Epoch, v.Lsn), "root", v.Root, "blocks", fmt.Sprintf("%d of 4 KiB (%s)", v.Blocks, iec(v.Blocks*verifyBlock)),
+	fields(w, "group", group, "point", fmt.Sprintf("%d:%d", v.Epoch, v.Lsn), "root", v.Root, "blocks", fmt.Sprintf("%d blocks of 4 KiB (%s)", v.Blocks, iec(v.Blocks*verifyBlock)),
 		"moved", moved, "unsettled", unsettled, "result", result, "took", span(took), "link", link)
 	if len(v.Extents) > 0 {
 		fmt.Fprintln(w)
@@ -180,13 +180,13 @@ func verifyNote(st *adminv1.VerifyStatus, now time.Time) string {
 	case st.GetError() != "":
 		return "the last verification failed: " + st.Error
 	case v == nil && st.GetBackground():
-		return "not verified yet; the first verification has reached " + percent(st.DoneBlocks, st.AllBlocks)
+		return "not verified yet; the first verification has compared " + percent(st.DoneBlocks, st.AllBlocks)
 	case v == nil:
 		return ""
 	case v.DifferingBlocks > 0:
-		return fmt.Sprintf("%d blocks (%s) DIFFER at %d:%d, found %s ago", v.DifferingBlocks, iec(v.DifferingBlocks*verifyBlock), v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
+		return fmt.Sprintf("%d blocks (%s) DIFFER at position %d:%d, found %s ago", v.DifferingBlocks, iec(v.DifferingBlocks*verifyBlock), v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
 	}
-	return fmt.Sprintf("both sites were equal at %d:%d, %s ago", v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
+	return fmt.Sprintf("both sites were equal at position %d:%d, %s ago", v.Epoch, v.Lsn, span(now.Sub(v.Finished.AsTime())))
 }
 
 // lastProof says how well the content of a recovery point was proven at the time now.

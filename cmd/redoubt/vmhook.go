@@ -12,7 +12,7 @@ import (
 // vmHookCommand is run by the libvirt hook, with a domain's XML on its standard input.
 func vmHookCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "hook RECORDS", Short: "report to the libvirt hook whether a domain may start", Hidden: true, Args: args("RECORDS"),
+		Use: "hook RECORDS", Short: "report to the libvirt hook whether a VM may start", Hidden: true, Args: args("RECORDS"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			xml, err := io.ReadAll(c.InOrStdin())
 			if err != nil {

@@ -152,7 +152,7 @@ down, the failover used --no-machine, or the runner is lost. TEST is the ID of a
 			return cmp.Or(a.show(r, func(w io.Writer) { printPlacement(w, r.Placement) }), l.failure)
 		}),
 	}
-	c.Flags().StringVar(&runner, "runner", "", "start the VM on this `RUNNER`; a running instance loses its disks, as in a power cut")
+	c.Flags().StringVar(&runner, "runner", "", "start the VM on this `RUNNER`; if it still runs elsewhere, that instance is cut off from its disks")
 	l.screenshotFlag(c)
 	return c
 }

@@ -166,7 +166,7 @@ func (v vmStatus) print(w io.Writer) {
 	}
 	fields(w, append(pairs, "move", v.unfinished(), "problem", v.Problem, "hint", v.Hint, "old images", strings.Join(v.Originals, ", "))...)
 	if v.Unguarded && v.Move == "" {
-		fmt.Fprintf(w, "\nother VMs can start on this VM's disks; to install the libvirt hook that prevents this, run redoubt vm protect %s\n", move.Word(v.Name))
+		fmt.Fprintf(w, "\nnothing stops another VM from using this VM's disks; to install the libvirt hook that prevents this, run redoubt vm protect %s\n", move.Word(v.Name))
 	}
 	if len(v.Originals) > 0 && v.Move == "" {
 		again := "protect"

@@ -99,7 +99,7 @@ func wayNotes(way *adminv1.Way) (out []string) {
 		if e.Since != nil {
 			since = " (" + iec(e.Bytes) + ") since " + e.Since.AsTime().Format(time.RFC3339)
 		}
-		out = append(out, fmt.Sprintf("losing %s would lose the recovery points of %d writes%s, up to LSN %d; the data itself is also on the host's disks",
+		out = append(out, fmt.Sprintf("if %s failed now, %d writes%s, up to LSN %d, would have no recovery points; the host's disks would still have the latest data",
 			relay, e.Writes, since, e.UpToLsn))
 	} else if way.SafeAt == "relay" && !slices.ContainsFunc(way.Backlogs, (*adminv1.Backlog).GetSilent) {
 		out = append(out, "losing "+relay+" now would lose no writes or recovery points")

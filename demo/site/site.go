@@ -108,7 +108,7 @@ func New(ctx context.Context, o Options) (*Site, error) {
 func Again(o Options, ports []int) (*Site, error) {
 	o.defaults()
 	if len(ports) != o.Targets+2 {
-		return nil, fmt.Errorf("%d ports is the wrong number for a site with %d nodes", len(ports), o.Targets)
+		return nil, fmt.Errorf("got %d ports, but a site with %d nodes needs one per node and two more", len(ports), o.Targets)
 	}
 	return lay(o, ports)
 }
@@ -134,7 +134,7 @@ func lay(o Options, ports []int) (*Site, error) {
 		}
 	}
 	if len(o.Hosts) != 0 && len(o.Hosts) < o.Targets+1 {
-		return nil, fmt.Errorf("%d test hosts is the wrong number for one protected host and %d nodes", len(o.Hosts), o.Targets)
+		return nil, fmt.Errorf("%d test hosts are too few for one protected host and %d nodes", len(o.Hosts), o.Targets)
 	}
 	s.Source, s.nbdPort = s.node("s1", ports[0]), ports[o.Targets+1]
 	for i := range o.Targets {

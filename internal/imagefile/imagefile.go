@@ -218,7 +218,7 @@ func (im *File) failure() error {
 	case err == nil:
 		return nil
 	case vfs.IsNoSpace(*err):
-		return writeError(im.path, *err, "free some space; redoubt export --format raw checks at the start whether there is enough")
+		return writeError(im.path, *err, "free some disk space; with --format raw, redoubt export checks for enough space before it starts")
 	}
 	return *err
 }

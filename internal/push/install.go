@@ -111,7 +111,7 @@ func (in *Installation) RunAll(ctx context.Context, hosts []string, parallel int
 		return results, nil
 	}
 	return results, &redoubt.Error{
-		Op: "install Redoubt", Err: fmt.Errorf("%d of %d hosts not finished: %s", len(failed), len(hosts), strings.Join(failed, ", ")),
+		Op: "install Redoubt", Err: fmt.Errorf("the installation did not finish on %d of %d hosts: %s", len(failed), len(hosts), strings.Join(failed, ", ")),
 		Hint: "fix the problems, and run the same command again to complete the remaining steps",
 	}
 }

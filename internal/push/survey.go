@@ -62,7 +62,7 @@ func (s survey) needs(p *Packages, upgrade bool) (*packageFile, error) {
 	case s.version != "" && s.version != p.Version && !upgrade:
 		return nil, &Failure{OtherVersion, fmt.Sprintf("the host has Redoubt version %s, not %s", s.version, p.Version), "add --upgrade to replace an older version"}
 	case !offered:
-		return nil, &Failure{Unsupported, fmt.Sprintf("there is no .%s for %s among the packages", s.format, s.arch), `"make package" builds packages for amd64 and arm64`}
+		return nil, &Failure{Unsupported, fmt.Sprintf("the package directory has no .%s package for the architecture %s", s.format, s.arch), `"make package" builds packages for amd64 and arm64`}
 	}
 	need := roomFactor * file.size
 	for _, folder := range folders() {

@@ -30,7 +30,7 @@ func (m *Member) CreateSite(authority string) error {
 		return nil
 	case cred != nil || m.configured:
 		return &redoubt.Error{Op: "create the secondary site", Err: fmt.Errorf("this computer already has a certificate in %s or the configuration file %s: %w", m.Identity, m.ConfigPath, redoubt.ErrExists),
-			Hint: "to start over, move both away; to give a manually configured site its own CA, run redoubt site rotate as described in docs/guides/certificates.md"}
+			Hint: "to start over, move the certificate directory and the configuration file elsewhere; to give a manually configured site its own CA, run redoubt site rotate as described in docs/guides/certificates.md"}
 	}
 	if err := m.checkDataDir(""); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 		return &redoubt.Error{Op: "join as", Object: name, Err: fmt.Errorf("%s sets a different name, %s: %w", m.ConfigPath, m.Name, redoubt.ErrInvalid), Hint: "change the name in that file, and run this command again"}
 	}
 	if err = enrol.Renew(ctx, cred, token.Nodes, token.Authority); errors.Is(err, redoubt.ErrDenied) {
-		return &redoubt.Error{Op: "join the site", Err: fmt.Errorf("the certificate in %s was issued by a different site, or the token's site rejects it: %w", m.Identity, err),
+		return &redoubt.Error{Op: "join the site", Err: fmt.Errorf("the certificate in %s was issued by a different site, or the site that issued the token rejects it: %w", m.Identity, err),
 			Hint: "to get a new certificate, run redoubt join --replace TOKEN; if the site already knows this name, use a token created with --name " + name}
 	} else if err != nil {
 		return err
@@ -130,5 +130,5 @@ func (m *Member) checkDataDir(authority pki.Fingerprint) error {
 	if sameSite { // the node has lost only its key
 		return nil
 	}
-	return refuse(fmt.Errorf("the directory holds node %s of another site: %w", old.ID, redoubt.ErrExists))
+	return refuse(fmt.Errorf("the directory holds the data of node %s, which belongs to another site: %w", old.ID, redoubt.ErrExists))
 }

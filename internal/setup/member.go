@@ -79,7 +79,7 @@ func (m *Member) Prepare(nodes []string) (err error) {
 	}
 	cfg, err := config.Parse(m.configuration())
 	if err != nil {
-		return &redoubt.Error{Op: "create", Object: m.ConfigPath, Err: err, Hint: "correct the flags that set these keys; --help lists them"}
+		return &redoubt.Error{Op: "create", Object: m.ConfigPath, Err: err, Hint: "correct the flags for the configuration keys in this error; --help shows which flag sets each key"}
 	}
 	m.dataDirInUse = cfg.DataDir
 	return nil
@@ -95,7 +95,7 @@ func (m *Member) useConfig(cfg *config.Config) error {
 		{"data-dir", m.DataDir, cfg.DataDir}, {"run-dir", m.RunDir, cfg.RunDir},
 	} {
 		if f.given != "" && f.given != f.configured && !strings.HasPrefix(f.configured, f.given+":") {
-			return m.UsageError("change the configuration file, or omit the flag", "--%s differs from %s in %s", f.name, f.configured, m.ConfigPath)
+			return m.UsageError("change the configuration file, or omit the flag", "--%s differs from the value %s in %s", f.name, f.configured, m.ConfigPath)
 		}
 	}
 	m.configured, m.Name, m.Advertise, m.Identity = true, cfg.Name, cfg.Advertise, cfg.Identity

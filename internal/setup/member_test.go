@@ -31,7 +31,7 @@ func TestCreateSiteCanBeRepeated(t *testing.T) {
 			t.Errorf("with %+v: got %s at %s, %v", flags, m.Name, m.Advertise, err)
 		}
 	}
-	if _, err := run(Member{Name: "t2"}); err == nil || !strings.Contains(err.Error(), "--name differs from t1") {
+	if _, err := run(Member{Name: "t2"}); err == nil || !strings.Contains(err.Error(), "--name differs from the value t1") {
 		t.Errorf("with another name: %v", err)
 	}
 }

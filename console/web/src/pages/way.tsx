@@ -82,7 +82,7 @@ export function Backlogs({ group: { id, way }, named }: { group: Group; named: b
               Relay {relay} {writes > 0n ? `holds ${plural(writes, "write")}` : "may hold writes"}
               {named && ` of ${id}`} that this site has not stored.
             </strong>{" "}
-            {silent ? "The relay does not respond" : "The relay delivers them even without the host"}
+            {silent ? "The relay does not respond" : "The relay delivers these writes even if the host is down"}
             {heard && (
               <>
                 , and last reported <Ago at={heard} />

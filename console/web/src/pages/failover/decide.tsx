@@ -46,7 +46,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
           "Production on": writer(group),
           "Recovery point": point,
           "Disks as of": <Time at={opened?.time} exact />,
-          "Lost writes": planned && "None that had reached the disks",
+          "Lost writes": planned && "None, except unflushed data",
         }}
       />
       <Warnings of={opened?.warnings ?? []} />

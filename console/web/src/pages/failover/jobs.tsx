@@ -10,18 +10,18 @@ import { State, Step } from "../../ui/state";
 import { Ago, Time, took } from "../../ui/time";
 
 const titles: Record<string, string> = {
-  ship: "Catch up with the host",
+  ship: "Wait for replication to catch up",
   quiesce: "Stop writes on the host",
   drain: "Store the last writes",
   compare: "Compare both sites",
-  promote: "Make this site the writer",
+  promote: "Move production to the secondary site",
   export: "Open the disks",
   commit: "Make the recovery point final",
   cancel: "Return production to the host",
   close: "Close the disks at the secondary site",
   reverse: "Start reverse replication",
   connect: "Connect to the host",
-  "catch-up": "Let the host catch up",
+  "catch-up": "Send the host the writes it lacks",
   switch: "Send the last writes and switch over",
   writer: "Open the disks on the host",
   resume: "Resume writes on the host",

@@ -22,7 +22,7 @@ export function Course({ group, kind, node, boots }: { group: Group; kind: Kind;
     planned: [
       `${from} ${group.machine ? "shuts the VM down" : "stops accepting writes"} and sends its last writes.`,
       `The disks open as production on ${there}.`,
-      `You commit, or cancel and continue on ${from}.`,
+      `You commit the failover, or cancel it and continue on ${from}.`,
     ],
     unplanned: [
       `${from} is fenced: its disks become read-only.`,
@@ -76,11 +76,11 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
   const uncounted = !head || group.gap || [GroupState.resyncRequired, GroupState.unprotected].includes(group.state);
   return (
     <ul>
-      {point?.onBranch && <li>Everything since the earlier failover that left this point behind.</li>}
+      {point?.onBranch && <li>All writes since an earlier failover, which lost this recovery point.</li>}
       {!!point?.laterWrites && <li>{plural(point.laterWrites, "replicated write")} after this point.</li>}
       {unreplicated > 0n && (
         <li>
-          {plural(unreplicated, "write")} that {from} has reported and not replicated.
+          {plural(unreplicated, "write")} that {from} made but has not replicated.
         </li>
       )}
       {machine?.critical && (

@@ -23,7 +23,7 @@ const ways = {
     kind: "test",
     direction: "failover",
     title: "Test",
-    text: "Open copies of all groups as of one instant. Production is not affected.",
+    text: "Open copies of all groups at the same point in time. Production is not affected.",
   },
   planned: {
     kind: "planned",

@@ -87,7 +87,7 @@ export function Events({
 }
 
 const meanings: Record<string, string> = {
-  branch: "Writes that a failover left behind",
+  branch: "Saved writes that are not in the current history, because a failover used an earlier point",
   overlay: "A disk had an external snapshot. Recovery points from this period may be inconsistent.",
 };
 
