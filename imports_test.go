@@ -88,7 +88,7 @@ var importTable = []importRule{
 	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
-	{"demo", []string{".", "internal/oracle", "admin", "internal/states"}},
+	{"demo", []string{".", "internal/base/uptime", "internal/oracle", "admin", "internal/states"}},
 	{"bench", []string{".", "internal/oracle", "internal/base/vfs", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site", "internal/states"}},
 	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan", "internal/states"}},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -113,10 +114,6 @@ func once(err error) bool { return errors.Is(err, unix.EINVAL) || errors.Is(err,
 
 // cannot tells "this way does not exist here" from a real failure.
 func cannot(err error) bool {
-	for _, e := range []error{unix.EOPNOTSUPP, unix.ENOSYS, unix.ENOTTY, unix.EINVAL, unix.ENODEV, unix.EBUSY} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	causes := []error{unix.EOPNOTSUPP, unix.ENOSYS, unix.ENOTTY, unix.EINVAL, unix.ENODEV, unix.EBUSY}
+	return slices.ContainsFunc(causes, func(e error) bool { return errors.Is(err, e) })
 }

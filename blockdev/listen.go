@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -53,10 +54,6 @@ func ListenUnix(path string) (net.Listener, error) {
 
 // isResource tells a lack of descriptors or memory from a broken listener.
 func isResource(err error) bool {
-	for _, e := range []error{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	causes := []error{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED}
+	return slices.ContainsFunc(causes, func(e error) bool { return errors.Is(err, e) })
 }

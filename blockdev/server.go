@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -156,12 +157,7 @@ func (s *Server) Remove(name string) error {
 func (s *Server) Exports() []Export {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var out []Export
-	for _, e := range s.exports {
-		out = append(out, e)
-	}
-	slices.SortFunc(out, func(a, b Export) int { return strings.Compare(a.Name, b.Name) })
-	return out
+	return slices.SortedFunc(maps.Values(s.exports), func(a, b Export) int { return strings.Compare(a.Name, b.Name) })
 }
 
 var errNoExport = fmt.Errorf("no such export: %w", redoubt.ErrNotFound)
@@ -225,8 +221,7 @@ func (s *Server) serve(l net.Listener, sec *Security) error {
 			if errors.Is(err, net.ErrClosed) {
 				return nil
 			}
-			var ne net.Error
-			if errors.As(err, &ne) && ne.Timeout() || isResource(err) {
+			if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() || isResource(err) {
 				s.log.Warn("cannot accept NBD connections at present", "err", err)
 				time.Sleep(50 * time.Millisecond) // out of descriptors: nothing tells when there are some again
 				continue

@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -37,10 +38,7 @@ func (o *AttachOptions) SetURI(uri string) error {
 		return fail(fmt.Errorf("the kernel's NBD client does not support TLS: %w", redoubt.ErrInvalid),
 			"attach the disk on the computer that runs redoubtd, open the address with nbdfuse or qemu, or use a tunnel to the daemon's loopback address")
 	case u.Scheme == "nbd" && u.Hostname() != "" && socket == "":
-		port := u.Port()
-		if port == "" {
-			port = nbdPort
-		}
+		port := cmp.Or(u.Port(), nbdPort)
 		address := net.JoinHostPort(u.Hostname(), port)
 		o.Socket = ""
 		o.Dial = func(ctx context.Context) (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, "tcp", address) }

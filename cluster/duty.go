@@ -6,25 +6,18 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // duty is what the leader does by itself, until Close: it replaces owners that
 // are silent or cannot store, and lets all nodes compare the checksums of their
 // logs.
 func (n *Node) duty() {
-	t := time.NewTicker(n.o.Timeouts.Ping)
-	defer t.Stop()
 	checkpoint := n.o.Now()
-	for {
-		select {
-		case <-t.C:
-		case <-n.ctx.Done():
-			return
-		}
+	for range uptime.Every(n.ctx, n.o.Timeouts.Ping) {
 		if !n.IsLeader() {
 			checkpoint = n.o.Now()
 			continue

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // health is what this node knows of the others from calling them.
@@ -107,9 +108,7 @@ func readPong(b []byte) (role string, applied uint64, ok bool) {
 // pingAll calls every other registered node in turn, until Close. A node that
 // does not answer holds nobody else up.
 func (n *Node) pingAll() {
-	t := time.NewTicker(n.o.Timeouts.Ping)
-	defer t.Stop()
-	for {
+	for range uptime.NowAndEvery(n.ctx, n.o.Timeouts.Ping) {
 		if _, ok := n.Leader(); ok {
 			n.health.led()
 		}
@@ -117,11 +116,6 @@ func (n *Node) pingAll() {
 			if p.State.Member() && p.ID != n.o.ID && n.health.claim(p.ID) {
 				n.run(func() { n.ping(p.NodeInfo) })
 			}
-		}
-		select {
-		case <-t.C:
-		case <-n.ctx.Done():
-			return
 		}
 	}
 }

@@ -3,13 +3,13 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // catchUp is how many commands a node may be behind the leader to become a voter.
@@ -113,14 +113,7 @@ func majority(servers []raft.Server, without redoubt.NodeID, there func(redoubt.
 
 // memberDuty keeps Raft's membership as the catalog says, while this node leads.
 func (n *Node) memberDuty() {
-	t := time.NewTicker(n.o.Timeouts.Ping)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-		case <-n.ctx.Done():
-			return
-		}
+	for range uptime.Every(n.ctx, n.o.Timeouts.Ping) {
 		if me, ok := n.catalog.Node(n.o.ID); ok && me.State == catalog.NodeRemoved && me.Instance == n.self.Instance && !n.IsLeader() {
 			n.fatal(fail("run cluster node", string(n.o.ID), fmt.Errorf("this node was removed from the cluster: %w", redoubt.ErrState),
 				rejoinHint))

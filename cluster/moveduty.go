@@ -2,23 +2,16 @@ package cluster
 
 import (
 	"context"
-	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // moveDuty plans new homes for the shards of nodes that leave, or that hold
 // much more than others, while this node leads. The plan is in the catalog, so
 // the next leader goes on with it.
 func (n *Node) moveDuty() {
-	t := time.NewTicker(n.o.Timeouts.Ping)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-		case <-n.ctx.Done():
-			return
-		}
+	for range uptime.Every(n.ctx, n.o.Timeouts.Ping) {
 		if !n.IsLeader() {
 			continue
 		}

@@ -141,13 +141,7 @@ func (n *Node) patiently(f func() error, limit time.Duration) bool {
 	}
 }
 
-func (n *Node) run(f func()) {
-	n.wg.Add(1)
-	go func() {
-		defer n.wg.Done()
-		f()
-	}()
-}
+func (n *Node) run(f func()) { n.wg.Go(f) }
 
 // fatal tells the program once that this node must end.
 func (n *Node) fatal(err error) {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -92,9 +93,7 @@ func (o *Options) defaults() error {
 	if o.OnFatal == nil {
 		o.OnFatal = func(error) {}
 	}
-	if o.LevelLeast == 0 {
-		o.LevelLeast = 1 << 30
-	}
+	o.LevelLeast = cmp.Or(o.LevelLeast, 1<<30)
 	t := &o.Timeouts
 	set := func(d *time.Duration, v time.Duration) {
 		if *d <= 0 {
@@ -108,8 +107,6 @@ func (o *Options) defaults() error {
 	set(&t.Attempt, 3*time.Second)
 	set(&t.Hang, 20*time.Second)
 	set(&t.Checkpoint, time.Minute)
-	if t.SnapshotEvery == 0 {
-		t.SnapshotEvery = 16384
-	}
+	t.SnapshotEvery = cmp.Or(t.SnapshotEvery, 16384)
 	return nil
 }

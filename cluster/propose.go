@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -145,12 +146,8 @@ func retry(ctx context.Context, n *Node, try func(context.Context) (uint64, []by
 // final tells the errors of an attempt that another attempt cannot mend. What
 // the FSM said is not among them: that comes as an answer, not as an error.
 func final(err error) bool {
-	for _, is := range []error{redoubt.ErrDenied, redoubt.ErrInvalid, redoubt.ErrVersion, redoubt.ErrFailed} {
-		if errors.Is(err, is) {
-			return true
-		}
-	}
-	return false
+	causes := []error{redoubt.ErrDenied, redoubt.ErrInvalid, redoubt.ErrVersion, redoubt.ErrFailed}
+	return slices.ContainsFunc(causes, func(is error) bool { return errors.Is(err, is) })
 }
 
 // ask sends a request to the leader.

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
 
@@ -159,12 +160,8 @@ func (t *tour) workAtSecondary(ctx context.Context) error {
 	if err := t.startWriting(13); err != nil {
 		return err
 	}
-	timer := time.NewTimer(3 * time.Second)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
+	if uptime.Sleep(ctx, 3*time.Second) != nil {
 		return ctx.Err()
-	case <-timer.C:
 	}
 	if err := t.stopWriting(); err != nil {
 		return err

@@ -77,9 +77,7 @@ func startLoad(fsDir string, relay *oracle.Relay, disks []redoubt.Disk, seed uin
 }
 
 func (l *load) goDo(fn func() error) {
-	l.wg.Add(1)
-	go func() {
-		defer l.wg.Done()
+	l.wg.Go(func() {
 		if err := fn(); err != nil {
 			l.mu.Lock()
 			if l.err == nil {
@@ -88,7 +86,7 @@ func (l *load) goDo(fn func() error) {
 			l.err = errors.Join(l.err, err)
 			l.mu.Unlock()
 		}
-	}()
+	})
 }
 
 // end stops writing and returns what went wrong meanwhile.

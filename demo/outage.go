@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // replicate lets the users write, marks two moments, and holds the source to
@@ -48,12 +49,8 @@ func (t *tour) replicate(ctx context.Context) error {
 
 // write lets the users go on for a while; they must not fail.
 func (t *tour) write(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
+	if uptime.Sleep(ctx, d) != nil {
 		return ctx.Err()
-	case <-timer.C:
 	}
 	if err := t.load.failed(); err != nil {
 		return fmt.Errorf("a write failed: %w", err)

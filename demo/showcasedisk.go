@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
 
@@ -74,12 +75,7 @@ func burst(disk *oracle.Client, n int) error {
 func (s *Showcase) keepWriting(ctx context.Context, name string, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	pause := func() bool {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(time.Duration(100+rng.IntN(900)) * time.Millisecond):
-			return true
-		}
+		return uptime.Sleep(ctx, time.Duration(100+rng.IntN(900))*time.Millisecond) == nil
 	}
 	for pause() {
 		disk, err := s.dial(ctx, name)

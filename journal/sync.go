@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -129,7 +130,7 @@ func (j *Journal) syncAll() error {
 		}
 		keep := j.dirty[:0]
 		for _, s := range j.dirty {
-			if i := indexOf(list, s); i >= 0 && s.p.end == seen[i].end {
+			if i := slices.Index(list, s); i >= 0 && s.p.end == seen[i].end {
 				s.dirty = false
 			} else {
 				keep = append(keep, s)
@@ -147,15 +148,6 @@ func (j *Journal) syncAll() error {
 		return j.fail("sync journal", name, err)
 	}
 	return nil
-}
-
-func indexOf(list []*segment, s *segment) int {
-	for i := range list {
-		if list[i] == s {
-			return i
-		}
-	}
-	return -1
 }
 
 // unpin gives a segment up. It is called with mu held.

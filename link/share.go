@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -20,7 +21,7 @@ type Call func(ctx context.Context, method string, question, answer any) error
 type Share struct {
 	call   Call
 	bucket *throttle.Bucket
-	wake   chan struct{} // holds one when Join was called since the last question
+	wake   bell.Bell // rung by Join
 
 	mu       sync.Mutex
 	joined   bool
@@ -31,7 +32,7 @@ type Share struct {
 
 // NewShare returns that of a host under no limit, which asks nothing before Join.
 func NewShare(call Call) *Share {
-	return &Share{call: call, bucket: throttle.NewBucket(), wake: make(chan struct{}, 1)}
+	return &Share{call: call, bucket: throttle.NewBucket(), wake: bell.New()}
 }
 
 // Join says that the secondary has a limit for this host.
@@ -39,10 +40,7 @@ func (s *Share) Join() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.joined = true
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.Ring()
 }
 
 // Leave says that the secondary takes a stream under no limit; it may be of a version that

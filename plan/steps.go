@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -45,7 +46,7 @@ func (p *Plan) Steps(kind catalog.RunKind, direction catalog.RunDirection) []Ste
 			if !a.runs(kind, direction) {
 				continue
 			}
-			st := Step{Key: s.Name + "/" + list + "/" + a.Name, Type: script, Stage: s.Name, Action: a, Node: or(a.Node, p.Node)}
+			st := Step{Key: s.Name + "/" + list + "/" + a.Name, Type: script, Stage: s.Name, Action: a, Node: cmp.Or(a.Node, p.Node)}
 			if a.Confirm != "" {
 				st.Type, st.Node = catalog.TaskConfirm, ""
 			}
@@ -55,7 +56,7 @@ func (p *Plan) Steps(kind catalog.RunKind, direction catalog.RunDirection) []Ste
 	groups := func(s *Stage, list string, t catalog.TaskType) {
 		for i := range s.Groups {
 			g := &s.Groups[i]
-			out = append(out, Step{Key: s.Name + "/" + list + "/" + g.Name, Type: t, Stage: s.Name, Group: g, Node: or(g.Node, p.Node)})
+			out = append(out, Step{Key: s.Name + "/" + list + "/" + g.Name, Type: t, Stage: s.Name, Group: g, Node: cmp.Or(g.Node, p.Node)})
 		}
 	}
 	for i := range p.Stages {
@@ -73,13 +74,6 @@ func (p *Plan) Steps(kind catalog.RunKind, direction catalog.RunDirection) []Ste
 		groups(s, "close", catalog.TaskClose)
 	}
 	return out
-}
-
-func or(a, b string) string {
-	if a != "" {
-		return a
-	}
-	return b
 }
 
 // Batches groups steps that are carried out at the same time: the groups of one stage.

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,7 +27,7 @@ func (p *Plan) Scripts() (out []ScriptAt) {
 	for i := range p.Stages {
 		for _, l := range p.Stages[i].lists() {
 			for _, a := range l.actions {
-				at := ScriptAt{or(a.Node, p.Node), a.Script}
+				at := ScriptAt{cmp.Or(a.Node, p.Node), a.Script}
 				if a.Script != "" && at.Node != "" && !slices.Contains(out, at) {
 					out = append(out, at)
 				}
@@ -69,7 +70,7 @@ func (k *checker) scriptIn(key string, a *Action, w *World) {
 		k.Add(key+".node", fmt.Sprintf("there is no node %q", a.Node), known("nodes", append(slices.Clone(w.Targets), w.Sources...)))
 		return
 	}
-	at := ScriptAt{or(a.Node, k.p.Node), a.Script}
+	at := ScriptAt{cmp.Or(a.Node, k.p.Node), a.Script}
 	if err := w.Scripts[at]; err != nil {
 		k.Add(key+".script", "on "+at.Node+": "+err.Error(), redoubt.Hint(err))
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -108,15 +109,8 @@ func (k *keeper) status(acked redoubt.LSN) (whole redoubt.LSN, kept int64, gaveU
 
 // watch settles also while there is no stream: writes fill the journal then.
 func (k *keeper) watch(ctx context.Context, every time.Duration, acked func() redoubt.LSN) {
-	t := time.NewTicker(every)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			_ = k.settle(acked()) // a failed journal ends Run elsewhere
-		case <-ctx.Done():
-			return
-		}
+	for range uptime.Every(ctx, every) {
+		_ = k.settle(acked()) // a failed journal ends Run elsewhere
 	}
 }
 

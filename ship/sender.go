@@ -219,8 +219,7 @@ func (s *Sender) failed(addr string, err error) {
 
 // causeOf is err's text without the ports of this side, which differ each time.
 func causeOf(err error) string {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Op + " " + op.Err.Error()
 	}
 	return err.Error()

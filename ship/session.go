@@ -292,10 +292,8 @@ func (x *session) unavailable(err error) error {
 
 // sendHeartbeats sends the journal's head and the clock about once a second.
 func (x *session) sendHeartbeats() error {
-	t := time.NewTicker(x.s.o.Heartbeat)
-	defer t.Stop()
 	j := x.s.o.Journal
-	for {
+	for range uptime.NowAndEvery(x.ctx, x.s.o.Heartbeat) {
 		if err := x.sendDelays(); err != nil {
 			return err
 		}
@@ -306,12 +304,8 @@ func (x *session) sendHeartbeats() error {
 		if err != nil {
 			return x.explain(err)
 		}
-		select {
-		case <-t.C:
-		case <-x.ctx.Done():
-			return context.Cause(x.ctx)
-		}
 	}
+	return context.Cause(x.ctx)
 }
 
 // readReplies handles the receiver's frames. It fails if none arrives for PeerTimeout.
@@ -322,8 +316,7 @@ func (x *session) readReplies() error {
 			if x.ctx.Err() != nil {
 				return context.Cause(x.ctx)
 			}
-			var ne net.Error
-			if errors.As(err, &ne) && ne.Timeout() {
+			if ne, ok := errors.AsType[net.Error](err); ok && ne.Timeout() {
 				err = fmt.Errorf("%w for %s", errSilent, x.s.o.PeerTimeout)
 			}
 			return x.unavailable(err)

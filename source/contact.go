@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -24,7 +25,7 @@ type contact struct {
 	receipts  *receipts
 	limit     *limit
 
-	acked chan struct{} // holds one when the secondary has acknowledged something
+	acked bell.Bell     // rung when the secondary has acknowledged something
 	sent  atomic.Uint64 // LSN up to which something may have left this host
 
 	mu     sync.Mutex // guards what follows
@@ -44,7 +45,7 @@ type heard struct {
 }
 
 func newContact(a *authority, rs *receipts) *contact {
-	c := &contact{core: a.core, authority: a, receipts: rs, acked: make(chan struct{}, 1)}
+	c := &contact{core: a.core, authority: a, receipts: rs, acked: bell.New()}
 	c.limit = &limit{core: a.core, contact: c, bucket: throttle.NewBucket()}
 	return c
 }
@@ -202,7 +203,7 @@ func (c *contact) keepAskError(err error) {
 }
 
 // noteAck tells the copier that the secondary has acknowledged something.
-func (c *contact) noteAck() { signal(c.acked) }
+func (c *contact) noteAck() { c.acked.Ring() }
 
 // awaitAck returns when there may be an acknowledgement.
 func (c *contact) awaitAck(ctx context.Context) {

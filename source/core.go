@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -61,10 +62,7 @@ func (c *core) despiteTrims(read func() error) error {
 }
 
 func (c *core) journalDir() string {
-	if c.cfg.JournalDir != "" {
-		return c.cfg.JournalDir
-	}
-	return filepath.Join(c.folder(), "journal")
+	return cmp.Or(c.cfg.JournalDir, filepath.Join(c.folder(), "journal"))
 }
 
 func (c *core) flush(upTo redoubt.LSN) error { return c.journal.Sync(context.Background(), upTo) }

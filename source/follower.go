@@ -86,4 +86,4 @@ func (m follower) waitToAsk(ctx context.Context) {
 }
 
 // askSoon has a follower ask the secondary now instead of within a second.
-func (m follower) askSoon() { signal(m.nudge) }
+func (m follower) askSoon() { m.nudge.Ring() }

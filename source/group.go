@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -41,7 +42,7 @@ type Group struct {
 	stopper  *stopper
 
 	// Of a fenced source and a replica.
-	nudge    chan struct{}           // holds one while it shall ask who the writer is at once
+	nudge    bell.Bell               // rung to make it ask who the writer is at once
 	reverse  atomic.Pointer[reverse] // the reverse stream that is open, if any
 	stranded atomic.Pointer[error]   // why it is not the writer that the catalog names; nil otherwise
 	running  context.Context         // ends with run: for what outlasts a stream's connection
@@ -52,7 +53,7 @@ type Group struct {
 func newGroup(host *Config, cfg GroupConfig) *Group {
 	c := &core{cfg: cfg, host: host, log: host.Logger.With("group", string(cfg.Name))}
 	c.enforce(cfg)
-	g := &Group{core: c, authority: newAuthority(c), nudge: make(chan struct{}, 1)}
+	g := &Group{core: c, authority: newAuthority(c), nudge: bell.New()}
 	g.running, g.end = context.WithCancel(context.Background())
 	a := g.authority
 	g.receipts = &receipts{core: c, authority: a}
@@ -67,10 +68,10 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.verify = newVerifier(g)
 	g.growth = &growth{core: c, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
-	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: make(chan struct{}, 1)}
+	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: bell.New()}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
-	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: make(chan struct{}, 1)}
+	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: bell.New()}
 	g.tuner = &tuner{Group: g}
 	return g
 }

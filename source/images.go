@@ -82,10 +82,7 @@ func (o *opening) checkDevices() error {
 		if old.Device == "" {
 			continue // checkImages notes that the file is another one
 		}
-		what := "a device that cannot be identified"
-		if m.Device != "" {
-			what = m.Device
-		}
+		what := cmp.Or(m.Device, "a device that cannot be identified")
 		if other != "" {
 			what += ", which is disk " + other
 		}

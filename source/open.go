@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"path/filepath"
@@ -38,9 +39,7 @@ func openGroup(host *Config, cfg GroupConfig) (*Group, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if cfg.PollInterval == 0 {
-		cfg.PollInterval = time.Second
-	}
+	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
 	g := newGroup(host, cfg)
 	if host.Tenant != nil {
 		g.lodger = host.Tenant(cfg.Name, Premises{g})

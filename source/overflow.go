@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
@@ -22,8 +23,8 @@ type overflow struct {
 	contact   *contact
 	copy      *copier
 	growth    *growth
-	kick      chan struct{} // asks track for a round
-	sparedAt  time.Time     // since when track waits for a relay; see sparing
+	kick      bell.Bell // asks track for a round
+	sparedAt  time.Time // since when track waits for a relay; see sparing
 
 	ahead   []announced // not acknowledged yet, in order
 	pending uint64      // bytes of these
@@ -44,7 +45,7 @@ const (
 )
 
 // full asks track for a round now. It does not block.
-func (c *overflow) full() { signal(c.kick) }
+func (c *overflow) full() { c.kick.Ring() }
 
 // track gives up the oldest records that were not shipped when the journal has
 // no room for more: until ctx is done, if the group is to track at all.
@@ -64,13 +65,7 @@ func (c *overflow) keepRoom(ctx context.Context) {
 	t := time.NewTicker(trackEvery)
 	defer t.Stop()
 	var complained time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		case <-c.kick:
-		}
+	for c.kick.Wait(ctx, t.C) {
 		if err := c.relieve(); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
 			complained = time.Now()
 			c.log.Error("the journal is full and its unreplicated records cannot be dropped: writes wait and then fail", "err", err, "hint", redoubt.Hint(err))

@@ -65,7 +65,7 @@ func (p *planned) run(ctx context.Context) {
 }
 
 // noteNews has the order looked at.
-func (sp *stopper) noteNews() { signal(sp.news) }
+func (sp *stopper) noteNews() { sp.news.Ring() }
 
 // round asks once and does what is asked. It returns how long to wait before
 // the next question.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source/freeze"
@@ -36,7 +37,7 @@ type stopper struct {
 	authority *authority
 	contact   *contact
 	bookmarks *bookmarks
-	news      chan struct{} // holds one when the secondary may ask for something
+	news      bell.Bell // rung when the secondary may ask for something
 
 	mu     sync.Mutex
 	frozen func() freeze.Report // thaws what was frozen for it; nil: nothing is; guarded by mu

@@ -27,6 +27,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/digest"
 )
 
@@ -105,8 +106,8 @@ type verifier struct {
 	// inspect looks for interference at once. A decision that relies on the verifier calls it first.
 	inspect func() error
 
-	wake chan struct{} // holds one when the loop should look at the state again
-	news chan struct{} // holds one when the secondary should be told the standing
+	wake bell.Bell // rung when the loop should look at the state again
+	news bell.Bell // rung when the secondary should be told the standing
 
 	mu        sync.Mutex
 	state     verifyState
@@ -120,15 +121,7 @@ type verifier struct {
 func newVerifier(g *Group) *verifier {
 	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, branches: g.branches,
 		inspect: func() error { return g.interference.inspect() },
-		wake:    make(chan struct{}, 1), news: make(chan struct{}, 1)}
-}
-
-// signal wakes the reader of a channel of capacity one, unless a signal is pending.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+		wake:    bell.New(), news: bell.New()}
 }
 
 // load reads the state and the stored sums. The journal is open, and the disks are not yet.
@@ -236,8 +229,8 @@ func (v *verifier) distrust(owed bool, suspicion string) error {
 		v.attempt.interrupt()
 	}
 	v.notBefore = time.Time{}
-	signal(v.wake)
-	signal(v.news)
+	v.wake.Ring()
+	v.news.Ring()
 	return nil
 }
 
@@ -260,7 +253,7 @@ func (v *verifier) owe() error {
 }
 
 func (v *verifier) oweLocked() error {
-	defer signal(v.wake)
+	defer v.wake.Ring()
 	return v.changeLocked(func(s *verifyState) { s.Owed = true })
 }
 
@@ -311,7 +304,7 @@ func (v *verifier) request(kind passKind) error {
 	}
 	v.st.Err, v.st.Repaired = nil, Repair{}
 	v.attempt.interrupt()
-	signal(v.wake)
+	v.wake.Ring()
 	return nil
 }
 
@@ -353,7 +346,7 @@ func (v *verifier) suspend() (resume func()) {
 		v.mu.Lock()
 		v.suspended = false
 		v.mu.Unlock()
-		signal(v.wake)
+		v.wake.Ring()
 	}
 }
 

@@ -84,7 +84,7 @@ func (a *attempt) stop() {
 func (v *verifier) beginLocked(kind passKind, epoch redoubt.Epoch) error {
 	now := v.host.Now()
 	if v.st.Last == nil {
-		signal(v.news) // the secondary learns when the first proof is overdue
+		v.news.Ring() // the secondary learns when the first proof is overdue
 	}
 	return v.changeLocked(func(s *verifyState) {
 		s.dropPass()
@@ -290,7 +290,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 		return err
 	}
 	v.st.Last = &r
-	defer signal(v.news)
+	defer v.news.Ring()
 	return v.changeLocked(func(s *verifyState) {
 		if s.Pass == p {
 			s.Pass = nil

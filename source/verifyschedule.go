@@ -88,7 +88,7 @@ func (v *verifier) run(ctx context.Context) {
 		case <-time.After(wait):
 		case <-v.wake:
 		case <-settings.replaced:
-			signal(v.news)
+			v.news.Ring()
 		case <-ctx.Done():
 		}
 	}

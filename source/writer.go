@@ -95,7 +95,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, retryAfter) {
 			err := m.copy.run(ctx)
 			if err == nil {
-				signal(m.verify.wake)
+				m.verify.wake.Ring()
 				return
 			}
 			if ctx.Err() == nil {
@@ -119,7 +119,7 @@ func (m writer) onWelcome(w ship.Welcome) {
 	if w.Refused() {
 		return
 	}
-	signal(m.verify.news) // the secondary may have been restored
+	m.verify.news.Ring() // the secondary may have been restored
 	if w.Hold != nil && w.Epoch == m.authority.Role().Epoch {
 		m.adoptHold(w.Hold)
 	}

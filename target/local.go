@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/history"
 )
 
@@ -76,15 +77,8 @@ func (t *tasks) beginClose() (first bool) {
 // every starts a task that calls fn after each interval.
 func (t *tasks) every(interval time.Duration, fn func(context.Context)) {
 	t.Go(func() {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-t.ctx.Done():
-				return
-			case <-tick.C:
-				fn(t.ctx)
-			}
+		for range uptime.Every(t.ctx, interval) {
+			fn(t.ctx)
 		}
 	})
 }

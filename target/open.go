@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/thin"
 	"github.com/redoubt-dr/redoubt/target/view"
@@ -98,9 +99,7 @@ func (o *pointOpener) Unreadable(id redoubt.GroupID) error {
 
 // trialLoop tests the newest point of one group after another until ctx is cancelled.
 func (o *pointOpener) trialLoop(ctx context.Context) {
-	tick := time.NewTicker(o.tick)
-	defer tick.Stop()
-	for {
+	for range uptime.NowAndEvery(ctx, o.tick) {
 		of := map[redoubt.GroupID]trial{}
 		for _, g := range o.catalog.Groups() {
 			t := o.trials[g.ID]
@@ -127,11 +126,6 @@ func (o *pointOpener) trialLoop(ctx context.Context) {
 		o.trialMu.Lock()
 		o.trials = of
 		o.trialMu.Unlock()
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }
 

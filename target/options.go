@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -89,12 +90,8 @@ func (o *Options) defaults() error {
 	if o.K == 0 {
 		o.K, o.M = 2, 1
 	}
-	if o.RetainEvery == 0 {
-		o.RetainEvery = time.Minute
-	}
-	if o.ScrubBytes == 0 {
-		o.ScrubBytes = 16 << 20
-	}
+	o.RetainEvery = cmp.Or(o.RetainEvery, time.Minute)
+	o.ScrubBytes = cmp.Or(o.ScrubBytes, 16<<20)
 	setDefault(&o.CacheBytes, 128<<20)
 	setDefault(&o.IndexBytes, 64<<20)
 	setDefault(&o.ListBytes, 16<<20)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -124,9 +125,7 @@ tls-certificates in an nbds:// URI.`,
 			if err := id.Validate(); err != nil {
 				return err
 			}
-			if out == "" {
-				out = name
-			}
+			out = cmp.Or(out, name)
 			if err := pki.Issue(ca, out, id, hosts, time.Duration(days)*day); errors.Is(err, redoubt.ErrNotFound) {
 				hint := "on a site created by `redoubt site init`, " + tokenInstead(role, name)
 				if !a.onTokenSite() {

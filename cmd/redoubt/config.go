@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,10 +21,7 @@ func configCommand(a *app) *cobra.Command {
 		Long: `FILE defaults to /etc/redoubt/redoubtd.yaml. The command also warns of disks, certificates,
 script directories and journal sizes that would not work on this computer.`,
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
-			path := optional(args, 0)
-			if path == "" {
-				path = config.DefaultPath
-			}
+			path := cmp.Or(optional(args, 0), config.DefaultPath)
 			c, err := config.Load(path)
 			if err != nil {
 				return err

@@ -117,8 +117,7 @@ func faultOf(f *adminv1.PlanFault) string {
 }
 
 func faultsOf(err error) (out []*adminv1.PlanFault) {
-	var fs config.Faults
-	if errors.As(err, &fs) {
+	if fs, ok := errors.AsType[config.Faults](err); ok {
 		for _, f := range fs {
 			out = append(out, &adminv1.PlanFault{Line: uint32(f.Line), Column: uint32(f.Column), Key: f.Key, Message: f.Message, Hint: f.Hint})
 		}

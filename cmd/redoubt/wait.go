@@ -12,6 +12,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // No command waits silently. A command that polls ranges over app.poll and reports its
@@ -48,28 +49,13 @@ type wait struct {
 
 type waitKey struct{}
 
-// ticks yields 1 at once, and the next number after each interval, until ctx is done.
-func ticks(ctx context.Context, interval time.Duration) iter.Seq[int] {
-	return func(yield func(int) bool) {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
-		for n := 1; yield(n); n++ {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-		}
-	}
-}
-
 // poll runs the body of a range loop at each of the ticks, inside one wait (see waitFor).
 // The loop ends by itself only if ctx is done.
 func (a *app) poll(ctx context.Context, what, group string, interval time.Duration) iter.Seq2[context.Context, *wait] {
 	return func(yield func(context.Context, *wait) bool) {
 		ctx, w := a.waitFor(ctx, what, group)
 		defer w.end()
-		for range ticks(ctx, interval) {
+		for range uptime.NowAndEvery(ctx, interval) {
 			if !yield(ctx, w) {
 				return
 			}
@@ -110,7 +96,7 @@ func (w *wait) end() {
 }
 
 func (w *wait) watch(ctx context.Context) {
-	for n := range ticks(ctx, cmp.Or(w.app.waitInterval, waitInterval)) {
+	for n := range uptime.NowAndEvery(ctx, cmp.Or(w.app.waitInterval, waitInterval)) {
 		if n == 1 {
 			continue // a short wait stays quiet
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/rates"
 )
 
@@ -25,7 +27,7 @@ func (a *app) watchStatus(ctx context.Context, group string, every time.Duration
 		show = a.redraw()
 	}
 	var old *adminv1.GetStatusResponse
-	for n := range ticks(ctx, max(every, 100*time.Millisecond)) {
+	for n := range uptime.NowAndEvery(ctx, max(every, 100*time.Millisecond)) {
 		st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
 		if err == nil {
 			rates.Fill(old, st)
@@ -205,9 +207,7 @@ func (a *app) appendRows() func(*adminv1.GetStatusResponse) error {
 // line writes cells in columns of fixed width: the lines to come are not known.
 func line(w io.Writer, cells []string) {
 	for i, c := range cells {
-		if c == "" {
-			c = "-"
-		}
+		c = cmp.Or(c, "-")
 		switch i {
 		case 0:
 			fmt.Fprintf(w, "%-8s", c)

@@ -2,9 +2,10 @@ package main
 
 import (
 	"context"
-	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // feedWatchdog tells systemd that the process runs, twice in each WatchdogSec, if the
@@ -14,15 +15,8 @@ func feedWatchdog(ctx context.Context) {
 	if err != nil || limit == 0 {
 		return
 	}
-	t := time.NewTicker(limit / 2)
-	defer t.Stop()
-	for {
+	for range uptime.NowAndEvery(ctx, limit/2) {
 		// One that is not heard is followed by the next.
 		_, _ = daemon.SdNotify(false, daemon.SdNotifyWatchdog)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return
-		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -111,10 +112,7 @@ func (s *Site) Wait(ctx context.Context, n *Node, patience time.Duration, what s
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return nil, fmt.Errorf("timed out after %s waiting for %s: %w", patience, what, errors.Join(ctx.Err(), err))
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond): // the operator's view can only be polled
-		}
+		_ = uptime.Sleep(ctx, 100*time.Millisecond) // the operator's view can only be polled
 	}
 }
 

@@ -101,8 +101,7 @@ func CheckExt4(ctx context.Context, image string) error {
 func replay(ctx context.Context, image string) error {
 	if CanMount() != nil {
 		_, err := command(ctx, "e2fsck", "-p", image)
-		var exit *exec.ExitError
-		if errors.As(err, &exit) && exit.ExitCode() == 1 {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
 			return nil // 1: the journal was replayed, orphans were let go
 		}
 		return err

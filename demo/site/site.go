@@ -114,9 +114,7 @@ func Again(o Options, ports []int) (*Site, error) {
 }
 
 func (o *Options) defaults() {
-	if o.Targets == 0 {
-		o.Targets = 3
-	}
+	o.Targets = cmp.Or(o.Targets, 3)
 	if o.Data == 0 {
 		o.Data, o.Parity = 2, 1
 	}

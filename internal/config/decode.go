@@ -253,8 +253,7 @@ func (d *decoder) nearest(key string) position {
 
 func (d *decoder) syntax(err error) {
 	f := Fault{Message: err.Error(), Hint: "indent with two spaces per level"}
-	var ye yamlError
-	if errors.As(err, &ye) {
+	if ye, ok := errors.AsType[yamlError](err); ok {
 		f.Message = ye.GetMessage()
 		if strings.Contains(f.Message, "escape character") {
 			f.Hint = singleQuotes

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"net"
 	"path/filepath"
 	"time"
@@ -56,9 +57,7 @@ func (c *Config) derive() {
 	if _, port, err := net.SplitHostPort(c.Listen); err == nil && c.Name != "" && c.Advertise == "" {
 		c.Advertise = net.JoinHostPort(c.Name, port)
 	}
-	if c.Metrics.Listen == "" {
-		c.Metrics.Listen = "unix:" + filepath.Join(c.RunDir, "metrics.sock")
-	}
+	c.Metrics.Listen = cmp.Or(c.Metrics.Listen, "unix:"+filepath.Join(c.RunDir, "metrics.sock"))
 	if c.Console != nil {
 		c.Console.derive(c.Advertise)
 	}

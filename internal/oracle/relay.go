@@ -59,8 +59,7 @@ func NewRelay(m *Model, e redoubt.Epoch, dir string, ups []Upstream) (*Relay, er
 			return nil, err
 		}
 		r.listeners[u.Disk.Name] = l
-		r.wg.Add(1)
-		go r.accept(l, u)
+		r.wg.Go(func() { r.accept(l, u) })
 	}
 	return r, nil
 }
@@ -69,7 +68,6 @@ func NewRelay(m *Model, e redoubt.Epoch, dir string, ups []Upstream) (*Relay, er
 func (r *Relay) Socket(disk string) string { return filepath.Join(r.dir, disk+".sock") }
 
 func (r *Relay) accept(l net.Listener, u Upstream) {
-	defer r.wg.Done()
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -79,14 +77,12 @@ func (r *Relay) accept(l net.Listener, u Upstream) {
 			c.Close()
 			return
 		}
-		r.wg.Add(1)
-		go func() {
-			defer r.wg.Done()
+		r.wg.Go(func() {
 			defer r.track(c, false)
 			defer c.Close()
 			s := &session{relay: r, up: u, conn: c}
 			s.serve()
-		}()
+		})
 	}
 }
 

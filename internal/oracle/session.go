@@ -180,8 +180,7 @@ func (s *session) write(off uint64, p []byte, flags uint16) error {
 // answer sends the simple reply. A lost upstream closes the session instead.
 func (s *session) answer(handle []byte, err error, data []byte) error {
 	code := uint32(0)
-	var remote *ErrRemote
-	if errors.As(err, &remote) {
+	if remote, ok := errors.AsType[*ErrRemote](err); ok {
 		code = remote.Code
 	} else if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/rand/v2"
 
@@ -42,9 +43,7 @@ func NewWorkload(seed uint64, disks []redoubt.Disk, mix Mix) *Workload {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
 	src := rand.NewChaCha8(key)
-	if mix.MaxLen == 0 {
-		mix.MaxLen = redoubt.MaxWriteData
-	}
+	mix.MaxLen = cmp.Or(mix.MaxLen, redoubt.MaxWriteData)
 	return &Workload{rng: rand.New(src), src: src, disks: disks, mix: mix, buf: make([]byte, mix.MaxLen)}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/policy"
 )
@@ -31,7 +32,7 @@ type Options struct {
 // Follower keeps a host in step with the site. Its methods may be called concurrently.
 type Follower struct {
 	o    Options
-	wake chan struct{}
+	wake bell.Bell
 
 	turn    chan struct{} // held for an exchange with the site, and for these:
 	digest  string        // that the site answered last
@@ -50,7 +51,7 @@ func Open(o Options) *Follower {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		o.Logger.Error("cannot read the saved site policies; starting the groups without them", "err", err, "hint", redoubt.Hint(err))
 	}
-	return &Follower{o: o, edition: e, heard: err == nil, wake: make(chan struct{}, 1), turn: make(chan struct{}, 1), fetched: make(chan struct{})}
+	return &Follower{o: o, edition: e, heard: err == nil, wake: bell.New(), turn: make(chan struct{}, 1), fetched: make(chan struct{})}
 }
 
 // Set returns the host's policies, and whether it has ever got them from a site.
@@ -171,10 +172,7 @@ func (f *Follower) Contact(ctx context.Context) {
 	if fetched == nil {
 		return
 	}
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	f.wake.Ring()
 	if !heard {
 		select {
 		case <-fetched:

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -60,15 +61,8 @@ func (s *Store) Run(ctx context.Context) {
 }
 
 func (s *Store) repeat(ctx context.Context, what string, round func(context.Context) error) {
-	t := time.NewTicker(tick)
-	defer t.Stop()
 	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range uptime.Every(ctx, tick) {
 		err := round(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			s.o.Logger.Warn("cannot apply the site policies; will retry", "what", what, "err", err, "hint", redoubt.Hint(err))

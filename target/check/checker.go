@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -107,20 +108,13 @@ func (c *Checker) Close() error {
 const sweepEvery = time.Second
 
 func (c *Checker) sweep() {
-	t := time.NewTicker(sweepEvery)
-	defer t.Stop()
-	for {
+	for range uptime.NowAndEvery(c.ctx, sweepEvery) {
 		for _, in := range c.o.Exports.Instances() {
 			if in.Check == "" || c.isActive(in.Check) {
 				continue
 			}
 			_, _, err := c.o.Exports.Cleanup(in.Group, in.ID)
 			c.o.Logger.Warn("a recovery check was interrupted; cleaned up its test failover", "group", string(in.Group), "export", in.ID, "err", err)
-		}
-		select {
-		case <-t.C:
-		case <-c.ctx.Done():
-			return
 		}
 	}
 }

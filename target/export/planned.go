@@ -2,6 +2,7 @@ package export
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -19,9 +20,7 @@ const DefaultLimit = 60 * time.Second
 // driven in the background. fixed: to no other node. limit bounds the time for
 // which the clients cannot write; 0 is DefaultLimit.
 func (m *Manager) Planned(ctx context.Context, id redoubt.GroupID, fixed bool, limit time.Duration, hydrate bool) (catalog.Job, error) {
-	if limit == 0 {
-		limit = DefaultLimit
-	}
+	limit = cmp.Or(limit, DefaultLimit)
 	g, err := m.group(ctx, id)
 	if err != nil {
 		return catalog.Job{}, err

@@ -81,8 +81,7 @@ func (p *production) ship() {
 		if p.ctx.Err() != nil {
 			return
 		}
-		var fenced *ship.FencedError
-		if errors.As(err, &fenced) {
+		if _, ok := errors.AsType[*ship.FencedError](err); ok {
 			p.disks.SetReadOnly(redoubt.ErrFenced)
 		}
 		p.log.Error("replication from the production disks to the secondary site's storage stopped; retrying", "err", err, "hint", redoubt.Hint(err))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
@@ -73,16 +74,9 @@ func (c *Collector) Loop() {
 	if !pace.AfterStart(c.ctx, c.o.Tick) {
 		return
 	}
-	t := time.NewTicker(c.o.Tick)
-	defer t.Stop()
 	seen := map[redoubt.GroupID]look{}
-	for first := true; ; first = false {
-		c.round(seen, first)
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-t.C:
-		}
+	for n := range uptime.NowAndEvery(c.ctx, c.o.Tick) {
+		c.round(seen, n == 1)
 	}
 }
 

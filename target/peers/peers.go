@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Options of Peers. All but Logger are required.
@@ -114,13 +117,10 @@ func (p *Peers) callPart(ctx context.Context, n redoubt.NodeID, method string, b
 }
 
 // Down lists the nodes that do not answer, in no order.
-func (p *Peers) Down() (out []redoubt.NodeID) {
+func (p *Peers) Down() []redoubt.NodeID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for n := range p.down {
-		out = append(out, n)
-	}
-	return out
+	return slices.Collect(maps.Keys(p.down))
 }
 
 // Probe asks every node at each Tick how it is, and ends with the peers: so one
@@ -128,14 +128,7 @@ func (p *Peers) Down() (out []redoubt.NodeID) {
 // is known to all within a second or so.
 func (p *Peers) Probe() {
 	ctx := p.ctx
-	t := time.NewTicker(p.o.Tick)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range uptime.Every(ctx, p.o.Tick) {
 		var wg sync.WaitGroup
 		for _, n := range p.o.Catalog.Nodes() {
 			if n.ID != p.o.Self {

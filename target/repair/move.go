@@ -3,9 +3,9 @@ package repair
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/segment"
 	"github.com/redoubt-dr/redoubt/target/shards"
@@ -27,14 +27,7 @@ const (
 
 func (m *mover) loop() {
 	r := m.r
-	t := time.NewTicker(r.o.Tick)
-	defer t.Stop()
-	for {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range uptime.Every(r.ctx, r.o.Tick) {
 		if r.o.Log.Err() != nil {
 			continue // it takes no shards, and no deletes either
 		}

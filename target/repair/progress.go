@@ -3,6 +3,7 @@ package repair
 import (
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/pace"
 )
 
@@ -42,10 +43,8 @@ func (r *Repairer) Stats() Stats {
 
 // measure looks at the load at every Tick and sets the pace.
 func (r *Repairer) measure() {
-	t := time.NewTicker(r.o.Tick)
-	defer t.Stop()
 	var in, out uint64
-	for {
+	for range uptime.NowAndEvery(r.ctx, r.o.Tick) {
 		now := time.Now()
 		i, o := r.o.Shards.Stats().Ingested, r.repairedBytes.Load()
 		r.in.Tick(now, int64(i-in))
@@ -61,11 +60,6 @@ func (r *Repairer) measure() {
 		present, why := r.pace.Allowed()
 		if r.o.Give != nil {
 			r.o.Give(max(1.0/16, float64(present)/float64(r.o.Most)), why)
-		}
-		select {
-		case <-t.C:
-		case <-r.ctx.Done():
-			return
 		}
 	}
 }

@@ -2,6 +2,8 @@ package thin
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
@@ -42,13 +44,10 @@ func (l *Leases) Take(id redoubt.GroupID, p redoubt.Position) (release func()) {
 }
 
 // Of lists the points of the group that are open, in no order.
-func (l *Leases) Of(id redoubt.GroupID) (out []redoubt.Position) {
+func (l *Leases) Of(id redoubt.GroupID) []redoubt.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for p := range l.open[id] {
-		out = append(out, p)
-	}
-	return out
+	return slices.Collect(maps.Keys(l.open[id]))
 }
 
 // leaseRequest asks which points of the group are open, once the node's

@@ -8,21 +8,15 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // Loop keeps the history of the groups that this node owns as their policies
 // say, until the context of New is over.
 func (th *Thinner) Loop() {
-	t := time.NewTicker(th.o.Tick)
-	defer t.Stop()
 	tried := map[redoubt.GroupID]time.Time{}
-	for {
-		select {
-		case <-th.ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range uptime.Every(th.ctx, th.o.Tick) {
 		for _, g := range th.o.Catalog.Groups() {
 			if g.Owner != th.o.Self || g.Baseline == 0 {
 				continue

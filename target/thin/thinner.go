@@ -1,6 +1,7 @@
 package thin
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -74,9 +75,7 @@ type Thinner struct {
 
 // New returns the Thinner of a node; what it does ends with ctx.
 func New(ctx context.Context, o Options) *Thinner {
-	if o.Batch == 0 {
-		o.Batch = 256
-	}
+	o.Batch = cmp.Or(o.Batch, 256)
 	return &Thinner{o: o, ctx: ctx, stuck: map[redoubt.GroupID]error{}}
 }
 

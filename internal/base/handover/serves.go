@@ -1,6 +1,7 @@
 package handover
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -37,9 +38,7 @@ func tcpAddr(key string) (netip.AddrPort, bool) {
 	if err != nil {
 		return netip.AddrPort{}, false
 	}
-	if host == "" {
-		host = "::"
-	}
+	host = cmp.Or(host, "::")
 	a, err := netip.ParseAddrPort(net.JoinHostPort(host, port))
 	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()), err == nil
 }

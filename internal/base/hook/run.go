@@ -1,6 +1,7 @@
 package hook
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,10 +110,7 @@ func attend(ctx context.Context, pid int, j Job) (late bool) {
 		late = true
 	}
 	if late {
-		grace := j.Grace
-		if grace == 0 {
-			grace = Grace
-		}
+		grace := cmp.Or(j.Grace, Grace)
 		_ = unix.Kill(-pid, unix.SIGTERM)
 		t := time.NewTimer(grace)
 		defer t.Stop()

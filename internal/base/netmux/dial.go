@@ -35,8 +35,7 @@ func (way Way) Dial(ctx context.Context, addr, proto string, cred *pki.Credentia
 	defer cancel()
 	name, host := Split(addr)
 	fail := func(err error) error {
-		var e *redoubt.Error
-		if errors.As(err, &e) {
+		if _, ok := errors.AsType[*redoubt.Error](err); ok {
 			return &redoubt.Error{Op: "connect to", Object: addr, Err: err}
 		}
 		return &redoubt.Error{Op: "connect to", Object: addr, Err: fmt.Errorf("%w: %w", redoubt.ErrUnavailable, err)}

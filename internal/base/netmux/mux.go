@@ -84,8 +84,7 @@ func Serve(l net.Listener, cred *pki.Credentials, log *slog.Logger, lim Limits) 
 	}
 	m := &Mux{l: l, cred: cred, log: log, limits: lim, closing: make(chan struct{}),
 		protos: map[string]*listener{}, places: places{open: map[*trackedConn]struct{}{}, of: map[pki.Identity]int{}}}
-	m.wg.Add(1)
-	go m.accept()
+	m.wg.Go(m.accept)
 	return m
 }
 
@@ -138,7 +137,6 @@ func (m *Mux) Close() error {
 }
 
 func (m *Mux) accept() {
-	defer m.wg.Done()
 	for {
 		c, err := m.l.Accept()
 		if errors.Is(err, net.ErrClosed) {

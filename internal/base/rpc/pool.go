@@ -103,9 +103,8 @@ func (p *Pool) conn(ctx context.Context, k key) (*clientConn, error) {
 	if e == nil {
 		e = &entry{ready: make(chan struct{})}
 		p.conns[k] = e
-		p.wg.Add(1)
 		// Connecting outlives the first caller's deadline, others wait for it too.
-		go p.connect(k, e)
+		p.wg.Go(func() { p.connect(k, e) })
 	}
 	p.mu.Unlock()
 	select {
@@ -117,16 +116,13 @@ func (p *Pool) conn(ctx context.Context, k key) (*clientConn, error) {
 }
 
 func (p *Pool) connect(k key, e *entry) {
-	defer p.wg.Done()
 	c, err := p.dial(p.ctx, k.addr)
 	if err == nil {
 		e.conn = newClientConn(c, k.addr)
-		p.wg.Add(1)
-		go func() {
-			defer p.wg.Done()
+		p.wg.Go(func() {
 			e.conn.run(p.ctx)
 			p.forget(k, e)
-		}()
+		})
 	} else {
 		e.err = err
 		p.forget(k, e)

@@ -68,12 +68,10 @@ func (sc *serverConn) start(req request) error {
 	sc.bytes += len(req.body)
 	sc.cancels[req.id] = cancel
 	sc.mu.Unlock()
-	sc.s.wg.Add(1)
-	go func() {
-		defer sc.s.wg.Done()
+	sc.s.wg.Go(func() {
 		sc.run(ctx, req)
 		cancel()
-	}()
+	})
 	return nil
 }
 

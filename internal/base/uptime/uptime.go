@@ -4,6 +4,7 @@ package uptime
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -28,5 +29,32 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	}
+}
+
+// NowAndEvery yields the numbers from 1: the first at once, even if ctx is over, and then one for
+// each tick of a time.Ticker until ctx is over.
+func NowAndEvery(ctx context.Context, interval time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for n := 1; yield(n); n++ {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick.C:
+			}
+		}
+	}
+}
+
+// Every is like NowAndEvery, but waits for a tick before it yields the first number.
+func Every(ctx context.Context, interval time.Duration) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for n := range NowAndEvery(ctx, interval) {
+			if n > 1 && !yield(n-1) {
+				return
+			}
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Options describe one end of a protocol.
@@ -156,15 +157,8 @@ func (c *Conn) startWriteTimeout() {
 // Heartbeat sends the same frame at every interval, until ctx is done or sending fails. The
 // goroutine that receives finds out why.
 func (c *Conn) Heartbeat(ctx context.Context, interval time.Duration, typ uint8, body []byte) {
-	t := time.NewTicker(interval)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			if c.Send(typ, body) != nil {
-				return
-			}
-		case <-ctx.Done():
+	for range uptime.Every(ctx, interval) {
+		if c.Send(typ, body) != nil {
 			return
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
@@ -26,14 +27,14 @@ const (
 // None of it needs the Registry's lock.
 type siteCopy struct {
 	call    rpc.CallFunc  // nil: there is no site
-	changed chan struct{} // holds a value if specs has changed since it was sent
+	changed bell.Bell     // rung when specs changes
 	turn    chan struct{} // holds a value while specs is sent
 	specs   atomic.Pointer[map[string]groupspec.Spec]
 	waiting atomic.Pointer[[]groupspec.Waiting]
 }
 
 func newSiteCopy() *siteCopy {
-	return &siteCopy{changed: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
+	return &siteCopy{changed: bell.New(), turn: make(chan struct{}, 1)}
 }
 
 // publish notes the records that are to be sent next.
@@ -50,10 +51,7 @@ func (s *siteCopy) publish(records []record) {
 		specs[rec.Name] = spec
 	}
 	s.specs.Store(&specs)
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	s.changed.Ring()
 }
 
 // UseSite gives the Registry a way to the secondary site. Call it before any command.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const (
@@ -98,14 +99,7 @@ func (s *Service) Observe(ctx context.Context) {
 		return
 	}
 	start := time.Now()
-	tick := time.NewTicker(lagSample)
-	defer tick.Stop()
-	for {
+	for range uptime.NowAndEvery(ctx, lagSample) {
 		s.lags.record(time.Since(start), s.status.secondary.groups(""))
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
 }

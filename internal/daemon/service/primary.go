@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -79,9 +80,7 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 	if w := st.Welcome; w != nil {
 		out.Writer, out.Owner, out.BaselineLsn = w.Writer, w.Owner, uint64(w.Baseline)
 	}
-	if out.BaselineLsn == 0 {
-		out.BaselineLsn = uint64(st.Baseline)
-	}
+	out.BaselineLsn = cmp.Or(out.BaselineLsn, uint64(st.Baseline))
 	keptRecords(out.Journal, st)
 	out.Overflow = overflow(st)
 	out.Journal.HoldsBack, out.Journal.FullWaitNs = !st.Track, uint64(st.FullWait)
