@@ -86,12 +86,7 @@ func (s *Share) held() (c claim, limit int64, limited bool) {
 
 // Run renews the share whenever the host is under a limit, until ctx is done.
 func (s *Share) Run(ctx context.Context) {
-	for {
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
-			return
-		}
+	for s.wake.Wait(ctx, nil) {
 		for wants := 1.0; ctx.Err() == nil && s.renew(ctx, wants); {
 			wants = s.measure(ctx)
 		}

@@ -37,9 +37,7 @@ type Driver struct {
 
 // Open returns a Driver that goes on with the runs of the catalog.
 func Open(o Options) *Driver {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}

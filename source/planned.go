@@ -54,9 +54,7 @@ func (p *planned) run(ctx context.Context) {
 	defer p.again.Stop()
 	for ctx.Err() == nil {
 		if _, ok := p.authority.stopped(); !ok && p.report == nil {
-			select {
-			case <-p.news:
-			case <-ctx.Done():
+			if !p.news.Wait(ctx, nil) {
 				return
 			}
 		}

@@ -69,9 +69,7 @@ func (o *Options) defaults() error {
 	if o.ID == "" {
 		o.ID = o.Node.ID()
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 		if o.Uptime == nil {

@@ -290,6 +290,25 @@ func reword(err error) error {
 	return shown
 }
 
+// jobNotes translates the notes and errors that commands write into jobs.
+var jobNotes = []struct {
+	stored *regexp.Regexp
+	shown  string
+}{
+	{regexp.MustCompile(`^the secondary has (\d+) of (\d+) writes$`), "the secondary site has stored $1 of the host's $2 writes"},
+	{regexp.MustCompile(`^the source stopped at (\d+:\d+)$`), "the host stopped writing at position $1"},
+	{regexp.MustCompile(`^job (\d+) took its place$`), "job $1 replaced this job"},
+}
+
+// ShownJobNote returns a job's error, or the note of one of its steps, in the words that operators
+// see. No command may call it.
+func ShownJobNote(text string) string {
+	for _, n := range jobNotes {
+		text = n.stored.ReplaceAllString(text, n.shown)
+	}
+	return text
+}
+
 // rewordText returns the shown form of a stored text, or the text itself if it has none.
 func rewordText(text, object string) string {
 	for i, pattern := range storedPatterns() {

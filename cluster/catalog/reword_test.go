@@ -81,7 +81,7 @@ func TestEachRewordingMatchesAStringOfTheSource(t *testing.T) {
 
 // Reworded text in an outcome would make the catalogs of different versions differ.
 func TestOnlyEntryPointsReword(t *testing.T) {
-	entryPoints := []string{"DecodeOutcome", "Validate", "Permits", "Instead", "Erasable", "Vacant"}
+	entryPoints := []string{"DecodeOutcome", "Validate", "Permits", "Instead", "Erasable", "Vacant", "ShownJobNote"}
 	inspectSource(t, func(n ast.Node) {
 		fn, ok := n.(*ast.FuncDecl)
 		if !ok || slices.Contains(entryPoints, fn.Name.Name) || fn.Name.Name == "Propose" {
@@ -148,6 +148,19 @@ func TestBorrowedTextsStayTheSame(t *testing.T) {
 	} {
 		if got != want {
 			t.Errorf("got %q, but older nodes store %q", got, want)
+		}
+	}
+}
+
+func TestShownJobNote(t *testing.T) {
+	for stored, want := range map[string]string{
+		"the secondary has 7 of 9 writes": "the secondary site has stored 7 of the host's 9 writes",
+		"the source stopped at 1:9":       "the host stopped writing at position 1:9",
+		"job 3 took its place":            "job 3 replaced this job",
+		"it is busy":                      "it is busy",
+	} {
+		if got := ShownJobNote(stored); got != want {
+			t.Errorf("%q is shown as %q, want %q", stored, got, want)
 		}
 	}
 }

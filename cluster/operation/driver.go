@@ -67,9 +67,7 @@ type Driver struct {
 
 // Open returns a Driver that works until ctx is done.
 func Open(ctx context.Context, o Options) *Driver {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"os"
 	"time"
 
@@ -64,12 +65,7 @@ lsn:N, EPOCH:LSN or bookmark:NAME.`,
 	return root
 }
 
-func env(name, otherwise string) string {
-	if v := os.Getenv(name); v != "" {
-		return v
-	}
-	return otherwise
-}
+func env(name, otherwise string) string { return cmp.Or(os.Getenv(name), otherwise) }
 
 // parent returns a command that only holds others.
 func parent(use, short string, children ...*cobra.Command) *cobra.Command {

@@ -49,7 +49,7 @@ type wait struct {
 
 type waitKey struct{}
 
-// poll runs the body of a range loop at each of the ticks, inside one wait (see waitFor).
+// poll runs the body of a range loop at once and then at each interval, inside one wait (see waitFor).
 // The loop ends by itself only if ctx is done.
 func (a *app) poll(ctx context.Context, what, group string, interval time.Duration) iter.Seq2[context.Context, *wait] {
 	return func(yield func(context.Context, *wait) bool) {
@@ -96,10 +96,7 @@ func (w *wait) end() {
 }
 
 func (w *wait) watch(ctx context.Context) {
-	for n := range uptime.NowAndEvery(ctx, cmp.Or(w.app.waitInterval, waitInterval)) {
-		if n == 1 {
-			continue // a short wait stays quiet
-		}
+	for range uptime.Every(ctx, cmp.Or(w.app.waitInterval, waitInterval)) { // a short wait stays quiet
 		activity, obstacles := w.look(ctx)
 		if ctx.Err() == nil {
 			w.show(w.app.err, activity, obstacles)

@@ -13,8 +13,11 @@ import (
 
 // GroupKeys returns the dotted keys of a group's settings, such as journal.max: all
 // that a group has but its name, disks and labels.
-func GroupKeys() []string {
-	return slices.Collect(maps.Keys(new(Group).settings()))
+func GroupKeys() (keys []string) {
+	for key := range new(Group).settings() {
+		keys = append(keys, key)
+	}
+	return keys
 }
 
 // HostOnly reports whether a key names something that the daemon opens or runs with

@@ -206,7 +206,7 @@ func jobError(j catalog.Job) error {
 	case catalog.JobFailed:
 		return &redoubt.Error{Op: "complete the " + j.Kind.String() + " job of group", Object: string(j.Group), Err: redoubt.NewRemoteError(j.Error, redoubt.ErrUnavailable), Hint: j.Hint}
 	case catalog.JobCancelled:
-		return &redoubt.Error{Op: "complete the " + j.Kind.String() + " job of group", Object: string(j.Group), Err: redoubt.NewRemoteError(j.Error, redoubt.ErrState), Hint: j.Hint}
+		return &redoubt.Error{Op: "complete the " + j.Kind.String() + " job of group", Object: string(j.Group), Err: redoubt.NewRemoteError(catalog.ShownJobNote(j.Error), redoubt.ErrState), Hint: j.Hint}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -53,9 +54,7 @@ type Peers struct {
 // New returns the peers of a node; nobody is called yet, and no calls are taken.
 // When ctx is over calls of others are refused.
 func New(ctx context.Context, o Options) *Peers {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Failed == nil {
 		o.Failed = func() error { return nil }
 	}

@@ -174,7 +174,7 @@ func (s *Sockets) CloseRest(log *slog.Logger, later ...string) {
 // known reports whether a socket that serves the same address is open. The
 // service manager passes what it made in every life, and keeps it besides.
 func (s *Sockets) known(f Listener) bool {
-	return slices.ContainsFunc(s.open, func(k Listener) bool { return f.serves(k.Key) })
+	return slices.ContainsFunc(s.open, func(k kept) bool { return f.serves(k.Key) })
 }
 
 // Keep lets the socket files stay when their listeners are closed from now on.

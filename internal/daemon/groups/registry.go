@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -68,9 +69,7 @@ func load(c *config.Config, at source.Config) (r *Registry, stale string) {
 // Open opens the groups of the source c under a policy, and completes what a crash has cut
 // short. at is what Host returns, with all else that source.Open needs but the groups.
 func Open(c *config.Config, at source.Config, p Policy) (*Registry, error) {
-	if at.Logger == nil {
-		at.Logger = slog.New(slog.DiscardHandler)
-	}
+	at.Logger = cmp.Or(at.Logger, slog.New(slog.DiscardHandler))
 	r, stale := load(c, at)
 	r.policy = p
 	var unfinished error

@@ -206,12 +206,12 @@ func asked(ctx context.Context) context.Context {
 func jobInfo(j catalog.Job) *adminv1.Job {
 	out := &adminv1.Job{
 		Id: j.ID, Group: string(j.Group), Kind: j.Kind.String(), State: j.State.String(), By: j.By, Node: string(j.Node),
-		Began: admin.FromNanos(j.Began), Ended: admin.FromNanos(j.Ended), Step: j.Step.String(), Error: j.Error, Hint: j.Hint,
+		Began: admin.FromNanos(j.Began), Ended: admin.FromNanos(j.Ended), Step: j.Step.String(), Error: catalog.ShownJobNote(j.Error), Hint: j.Hint,
 		Done: j.Done, Total: j.Total, Epoch: uint64(j.Epoch), LimitMs: uint64(time.Duration(j.Limit).Milliseconds()),
 		HeadLsn: uint64(j.Head), PausedMs: uint64(time.Duration(j.Held).Milliseconds()),
 	}
 	for _, d := range j.Steps {
-		out.Steps = append(out.Steps, &adminv1.JobStep{Step: d.Step.String(), At: admin.FromNanos(d.At), Note: d.Note})
+		out.Steps = append(out.Steps, &adminv1.JobStep{Step: d.Step.String(), At: admin.FromNanos(d.At), Note: catalog.ShownJobNote(d.Note)})
 	}
 	for _, st := range j.Kind.Steps() {
 		out.Plan = append(out.Plan, st.String())
@@ -232,10 +232,10 @@ func operation(o *catalog.OperationRecord) *adminv1.Operation {
 	out := &adminv1.Operation{
 		Id: o.ID(), Group: string(o.Group), Plan: o.Plan, Number: o.Number, Kind: o.Kind, State: o.State, UnderWay: o.UnderWay(),
 		By: o.By, Node: string(o.Holder), Term: o.Term, Began: admin.FromNanos(o.Began), Ended: admin.FromNanos(o.Ended), Deadline: admin.FromNanos(o.Deadline),
-		Done: o.Done, Total: o.Total, Error: o.Error, Hint: o.Hint,
+		Done: o.Done, Total: o.Total, Error: catalog.ShownJobNote(o.Error), Hint: o.Hint,
 	}
 	for _, s := range o.Steps {
-		out.Steps = append(out.Steps, &adminv1.OperationStep{Step: s.Name, State: stepState(s.State, o.State), At: admin.FromNanos(s.At), Note: s.Note})
+		out.Steps = append(out.Steps, &adminv1.OperationStep{Step: s.Name, State: stepState(s.State, o.State), At: admin.FromNanos(s.At), Note: catalog.ShownJobNote(s.Note)})
 	}
 	return out
 }
