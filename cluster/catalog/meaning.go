@@ -5,7 +5,7 @@ var stateMeanings = map[State]string{
 	StateInitialSync:           "the first copy is running; there are no recovery points yet",
 	StateProtected:             "writes are replicated and become recovery points",
 	StatePaused:                "an operator paused replication or reverse replication; a host keeps new writes in its journal",
-	StateResyncRequired:        "the host's journal was lost, so replication waits for a resynchronisation; older recovery points can be used",
+	StateResyncRequired:        "the host's journal was lost, or either site was restored from a backup, so replication waits for a resynchronisation; older recovery points can be used",
 	StateResyncing:             "the blocks that differ between the sites (or all blocks) are being copied; older recovery points can be used",
 	StateFailingOver:           "a failover or failback job is running",
 	StateFailoverCommitPending: "the production disks are writable at the secondary site; you can still choose another recovery point",

@@ -44,7 +44,7 @@ func statesDoc() string {
 
 A group is always in one state, which determines the operations that it allows.
 ` + "`redoubt group show`" + ` lists them. Any other operation fails with the error code ` + "`state`" + ` and
-changes nothing.
+changes nothing. Host commands such as disk add and group delete are not listed here.
 
 <!-- Generated from cluster/catalog/transitions.go by: go generate ./cluster/catalog -->
 
@@ -70,6 +70,9 @@ changes nothing.
 `)
 	for _, s := range States() {
 		for _, tr := range Transitions(s) {
+			if s == StateReverseReplicating && tr.Op == OpUnplannedFailover {
+				continue // no command requests this transition
+			}
 			fmt.Fprintf(&b, "| %s | %s | %s |\n", s, tr.Op, destination(s, tr))
 		}
 	}
@@ -77,12 +80,14 @@ changes nothing.
 - A paused group allows an operation only if its state before the pause allowed it too. Resume
   returns to that state.
 - TestFailover, PlannedFailover and UnplannedFailover need a recovery point in every state.
-- UnplannedFailover in ReverseReplicating would return production to the host without the secondary
-  site. The catalog accepts it, but no command requests it.
+- A group is FailingOver while the job of a planned failover or failback runs. It becomes
+  ResyncRequired when replication cannot continue from the last stored write.
+- After the Commit of a planned failover, ReverseReplicate follows automatically.
 - If the node with the production disks fails, UnplannedFailover is also allowed in FailedOver and
   ReverseReplicating. Another node opens a stored recovery point, and the group becomes FailedOver.
-- InitialSync and Resyncing change to Protected when the copy is complete, even during a pause.
-- A cancelled failover returns the group to its previous state. A group that was paused resumes.
+- InitialSync and Resyncing change to Protected when the copy is complete. A group that is paused
+  at that moment stays paused, and resumes as Protected.
+- A cancelled failover returns the group to its previous state, except that it ends a pause.
 `)
 	return b.String()
 }

@@ -31,7 +31,7 @@ func checkRunCommand(a *app) *cobra.Command {
 group's VM is booted on an isolated network instead of running a script.
 
 The exit code is 7 if the script found the disks bad or timed out, or if they could not be read, and 1 if the
-script could not examine them. The disks' hash in the receipt differs from the root hash of "redoubt verify".`,
+script could not examine them. The receipt's hash is computed differently from that of "redoubt verify".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if _, err := admin.ParsePoint(r.Point); err != nil {
 				return err

@@ -15,7 +15,7 @@ func failbackCommand(a *app) *cobra.Command {
 	var noMachine, unproven, dryRun bool
 	c := groupCall(a, "failback GROUP", "move production back to the protected host without losing writes",
 		`Run it on a secondary node while reverse replication is running. It first verifies by checksums, while clients
-keep writing, that the host's disks match the production disks and the stored history. Then it stops writes at
+keep writing, that the host's disks match the production disks and the newest recovery point. Then it stops writes at
 the secondary site, replicates the rest, and makes the host's disks writable. After a planned failover it
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
 

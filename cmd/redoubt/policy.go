@@ -161,7 +161,7 @@ func policyDeleteCommand(a *app) *cobra.Command {
 	q := &adminv1.DeletePolicyRequest{}
 	c := &cobra.Command{
 		Use: "delete NAME", Short: "delete a policy, keeping its version history", Args: args("NAME"),
-		Long: `Its groups then follow the other policies that match them, or the defaults.`,
+		Long: `The groups that it matched then follow the other policies that match them, or the defaults.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			q.Name = args[0]
 			return askAndShow(c.Context(), a, (*admin.Client).DeletePolicy, q, func(w io.Writer, r *adminv1.DeletePolicyResponse) {

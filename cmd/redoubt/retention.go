@@ -101,8 +101,9 @@ func holdCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
 		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date; no one can delete it earlier", Args: args("GROUP", "NAME", "[POINT]"),
-		Long: `Keeps POINT (default: as for pin) until the date in --until, at most 12 years ahead. A hold cannot be removed
-early; repeat the command with a later date to extend it. Requires the keeper or operator role.`,
+		Long: `Keeps POINT (default: the point already kept as NAME, or else the latest) until the date in --until, at most
+12 years ahead. A hold cannot be removed early; repeat the command with a later date to extend it.
+Requires the keeper or operator role.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			at, end, err := pinArguments(optional(args, 2), until)
 			if err != nil {

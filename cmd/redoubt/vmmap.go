@@ -30,7 +30,7 @@ socket.
   emulator      the path of QEMU
   type          kvm, or qemu for emulation
   runner        the only runner to use
-  ready         the sign of a successful boot: agent, port:[ADDRESS:]PORT, serial:TEXT,
+  ready         how to detect a finished boot: agent, port:[ADDRESS:]PORT, serial:TEXT,
                 mount:PATH, write or running
   ready.limit   how long the boot may take (default 5m)
   test.subnet   the runner's address in a test failover's network, such as 10.0.0.1/24, or none`,

@@ -62,7 +62,7 @@ type Group struct {
 	Lease         Duration          `yaml:"lease"`          // How long the disks accept writes without contact with the secondary site, 15s to 24h.
 	SafeAt        string            `yaml:"safe_at"`        // Where a write must be stored before it leaves a journal that is not full: `secondary` or `relay`.
 	RelayCopies   int               `yaml:"relay_copies"`   // Number of relays that receive each write, 1 or 2. `safe_at: relay` waits for all of them.
-	RelayWait     Duration          `yaml:"relay_wait"`     // Wait for an unreachable relay that holds the only copy of writes, 1s to 8760h. Then they become a gap.
+	RelayWait     Duration          `yaml:"relay_wait"`     // How long to wait for an unreachable relay with the only copy of writes before leaving a gap, 1s to 8760h.
 	Labels        map[string]string `yaml:"labels"`         // Up to 32 labels, such as `{tier: gold}`. Site policies select groups by their labels.
 	// Said are those of GroupKeys that the file names, with their values: no site policy changes them.
 	Said map[string]string `yaml:"-"`
@@ -70,10 +70,10 @@ type Group struct {
 
 // Hooks says what brings a group's applications to rest for a bookmark.
 type Hooks struct {
-	Mounts  []string `yaml:"mounts"`  // Mount points to freeze for bookmarks and planned failovers. Not /, nor one that holds the daemon's files.
+	Mounts  []string `yaml:"mounts"`  // Mount points to freeze for bookmarks and planned failovers. They must not be / or hold the daemon's files.
 	Scripts string   `yaml:"scripts"` // Directory of the scripts that quiesce applications.
 	Time    Duration `yaml:"time"`    // Time limit for each script and each mount point, 1s to 10m.
-	Hold    Duration `yaml:"hold"`    // Time after the start of a freeze at which everything is thawed, even if a hook hangs; `time` to 1h.
+	Hold    Duration `yaml:"hold"`    // Longest freeze, from `hooks.time` to 1h. Everything is then thawed, even if a hook hangs.
 }
 
 // Journal says where a group's journal lies and what happens when it is full.
@@ -98,7 +98,7 @@ type Redundancy struct {
 type NBD struct {
 	Listen     string   `yaml:"listen"`      // HOST:PORT at which the disks are also served over TCP. Each group needs its own port.
 	Clients    []string `yaml:"clients"`     // Names of the certificates that may use the disks over TCP. They must have the role `client`.
-	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. Further reads are served in pieces.
+	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. Above it, reads are split into small parts.
 }
 
 // Verify says how often and how fast a group's disks are compared with the
@@ -120,11 +120,11 @@ type Target struct {
 	Bootstrap    []Node   `yaml:"bootstrap"`
 	Join         []string `yaml:"join"`          // HOST:PORT of existing nodes, of which one must be reachable. Use it instead of `bootstrap`.
 	Domain       string   `yaml:"domain"`        // Failure domain of this node, such as the name of its rack.
-	OwnerTimeout Duration `yaml:"owner_timeout"` // Time after which another node takes over from an unreachable owner, 500ms to 5m.
-	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Ten sixteenths hold disk blocks, four the index, two shard metadata.
+	OwnerTimeout Duration `yaml:"owner_timeout"` // Time after which another node takes over the groups of an unreachable node, 500ms to 5m.
+	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Disk blocks get 5/8, the index 1/4, and shard metadata 1/8.
 	Retention    string   `yaml:"retention"`     // Retention policy of groups that have none of their own. Set the same value on all nodes.
-	Hydrate      string   `yaml:"hydrate"`       // Which exports are copied to this node in the background: `none`, `failover` or `all`.
-	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each such copy, 1MiB to 1TiB.
+	Hydrate      string   `yaml:"hydrate"`       // Which open recovery points are copied to this node in the background: `none`, `failover` or `all`.
+	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each copy that `hydrate` makes, 1MiB to 1TiB.
 	Quota        Size     `yaml:"quota"`         // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
 	Scrub        Scrub    `yaml:"scrub"`
 	Repair       Repair   `yaml:"repair"`
@@ -144,7 +144,7 @@ type Scheduled struct {
 	Group  string   `yaml:"group"`  // Group that this node checks on a schedule.
 	Script string   `yaml:"script"` // Name of a check script, or `boot` to boot the group's VM.
 	At     string   `yaml:"at"`     // Recovery point to check: `latest`, or `latest-app` for the newest application-consistent one.
-	Every  Duration `yaml:"every"`  // The check runs at each multiple of this interval, 1m to 8760h.
+	Every  Duration `yaml:"every"`  // Interval between checks, aligned to the clock, 1m to 8760h.
 	Hash   bool     `yaml:"hash"`   // Read the whole disks and record their hash in the receipt.
 }
 
@@ -157,7 +157,7 @@ type Scrub struct {
 // Repair says how fast a master target rebuilds shards.
 type Repair struct {
 	Rate Size     `yaml:"rate"` // Bytes per second that this node may rebuild, and may read for other nodes' repairs, 1MiB to 16GiB.
-	Lag  Duration `yaml:"lag"`  // Repair slows down when new writes wait longer than this for their commit on any node, 10ms to 1m.
+	Lag  Duration `yaml:"lag"`  // Repair slows down when any node takes longer than this to store new writes, 10ms to 1m.
 }
 
 // Node is a master target in the bootstrap list.

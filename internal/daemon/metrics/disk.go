@@ -12,7 +12,7 @@ func diskShelf() shelf[*adminv1.Disk] {
 	s := shelf[disk]{prefix: "redoubt_disk_", labels: []string{"group", "role", "disk"}}
 	s.gauge("size_bytes", "Size of the disk.", func(d disk) (float64, bool) { return known(d.Size) })
 	s.gauge("clients", "NBD connections that use the disk.", func(d disk) (float64, bool) { return known(d.Clients) })
-	s.gauge("pieces", "Written byte ranges held in memory, not yet in the disk's image.", func(d disk) (float64, bool) { return known(d.Figures.Pieces) })
+	s.gauge("pieces", "Number of written ranges that are in memory but not yet in the disk's image.", func(d disk) (float64, bool) { return known(d.Figures.Pieces) })
 	s.counter("reads_total", "Read requests served.", func(d disk) uint64 { return d.Figures.Reads })
 	s.counter("read_bytes_total", "Bytes read by clients.", func(d disk) uint64 { return d.Figures.ReadBytes })
 	s.counter("slow_reads_total", "Reads that waited for the image's storage or were larger than 256 KiB.", func(d disk) uint64 { return d.Figures.SlowReads })

@@ -19,7 +19,7 @@ func groupShelf() shelf[*adminv1.Group] {
 	s.gauge("health", "Health of the group: 0 normal, 1 warning, 2 critical.", func(g group) (float64, bool) {
 		return levels()[g.GetHealth().GetLevel()], g.Health != nil
 	})
-	s.gauge("read_only", "1 if the group's disks are read-only on this machine.", func(g group) (float64, bool) { return truth(g.GetReadOnly()) })
+	s.gauge("read_only", "1 if the group's disks are read-only on this host or node.", func(g group) (float64, bool) { return truth(g.GetReadOnly()) })
 	s.gauge("journal_used_bytes", "Journal space in use.", func(g group) (float64, bool) { return float64(g.GetJournal().GetUsedBytes()), g.Journal != nil })
 	s.gauge("journal_max_bytes", "Size limit of the journal.", func(g group) (float64, bool) { return float64(g.GetJournal().GetMaxBytes()), g.Journal != nil })
 	s.gauge("degraded_segments", "Stored segments that are not fully redundant.",
@@ -40,7 +40,7 @@ func groupShelf() shelf[*adminv1.Group] {
 	s.gauge("verify_finished_timestamp_seconds", "Unix time of the last verification.", func(g group) (float64, bool) { return unixTime(g.Verify.GetLast().GetFinished()) })
 	s.gauge("verify_full_timestamp_seconds", "Unix time of the last verification that read all data.", func(g group) (float64, bool) { return unixTime(g.GetVerify().GetFullFinished()) })
 	s.gauge("verify_overdue", "1 if no full verification finished within two verify.every intervals.", func(g group) (float64, bool) { return truth(g.GetVerify().GetOverdue()) })
-	s.gauge("verify_suspected", "1 if another program may have changed an image, until it is verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
+	s.gauge("verify_suspected", "1 if another program may have changed an image since it was verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
 	s.gauge("verify_differing_blocks", "4 KiB blocks that differed in the last verification.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetDifferingBlocks()) })
 	s.gauge("verify_unsettled_blocks", "4 KiB blocks that the last verification skipped because they kept changing.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetUnsettledBlocks()) })
 	s.gauge("overflow_bytes", "Changed data that the host has yet to send after its journal overflowed.",
@@ -74,7 +74,7 @@ func bookmarkShelf() shelf[*adminv1.BookmarkFigures] {
 	s.counter("crash_total", "Crash-consistent bookmarks created.", func(b figures) uint64 { return b.CrashConsistent })
 	s.counter("failed_total", "Failed attempts to create a bookmark.", func(b figures) uint64 { return b.Failed })
 	s.seconds("frozen_seconds_total", "Total time for which bookmarks froze applications.", func(b figures) float64 { return b.Frozen.AsDuration().Seconds() })
-	s.gauge("last_frozen_seconds", "Time for which the last bookmark with hooks froze applications.", func(b figures) (float64, bool) {
+	s.gauge("last_frozen_seconds", "Duration of the most recent application freeze for a bookmark.", func(b figures) (float64, bool) {
 		return b.LastFrozen.AsDuration().Seconds(), b.LastFrozen.AsDuration() > 0
 	})
 	s.gauge("last_app_timestamp_seconds", "Unix time of the last application-consistent bookmark.", func(b figures) (float64, bool) {

@@ -32,7 +32,7 @@ func healingShelf() shelf[*adminv1.Healing] {
 	s.gauge("repair_bytes_per_second", "Current rate at which shards are rebuilt.", func(h healing) (float64, bool) { return known(h.Repair.BytesPerSecond) })
 	s.gauge("repair_allowed_bytes_per_second", "Current rate limit for repair; lower while replication is busy.", func(h healing) (float64, bool) { return known(h.Repair.AllowedBytesPerSecond) })
 	s.gauge("repair_eta_seconds", "Estimated time until repair finishes.", func(h healing) (float64, bool) { return h.Repair.GetEtaSeconds(), h.Repair.EtaSeconds != nil })
-	s.gauge("ingest_lag_seconds", "Age of the oldest received write that is not yet committed, on any node.", func(h healing) (float64, bool) { return known(h.Repair.IngestLagSeconds) })
+	s.gauge("ingest_lag_seconds", "Age of the oldest write that any node has received but not yet stored.", func(h healing) (float64, bool) { return known(h.Repair.IngestLagSeconds) })
 	s.counter("repaired_shards_total", "Shards rebuilt.", func(h healing) uint64 { return h.Repair.RepairedShards })
 	s.counter("repaired_bytes_total", "Bytes of shards rebuilt.", func(h healing) uint64 { return h.Repair.RepairedBytes })
 	s.gauge("scrub_running", "1 while a scrub is running.", func(h healing) (float64, bool) { return truth(h.Scrub.Running) })
@@ -44,8 +44,8 @@ func healingShelf() shelf[*adminv1.Healing] {
 	}
 	found("rotten_shards", "Corrupt shards found by the current or last scrub.", (*adminv1.ScrubFindings).GetRotten)
 	found("missing_shards", "Missing shards found by the current or last scrub.", (*adminv1.ScrubFindings).GetMissing)
-	found("orphan_shards", "Unreferenced shards that the current or last scrub kept.", (*adminv1.ScrubFindings).GetOrphans)
-	found("deleted_shards", "Unreferenced shards that the current or last scrub deleted.", (*adminv1.ScrubFindings).GetDeleted)
+	found("orphan_shards", "Shards of no known segment that the current or last scrub kept.", (*adminv1.ScrubFindings).GetOrphans)
+	found("deleted_shards", "Shards of no known segment that the current or last scrub deleted.", (*adminv1.ScrubFindings).GetDeleted)
 	found("damaged_files", "Damaged shard log files repaired by the current or last scrub.", (*adminv1.ScrubFindings).GetFiles)
 	found("damaged_runs", "Corrupt index files found by the current or last scrub.", (*adminv1.ScrubFindings).GetRuns)
 	return s

@@ -30,7 +30,7 @@ func newRelayShelves() *relayShelves {
 	s.gauge("connected", "1 while the relay is connected to the secondary site.", func(r relay) (float64, bool) { return truth(r.GetLink().GetConnected()) })
 	s.gauge("lag_seconds", "Age of the oldest write that the relay has not delivered.", func(r relay) (float64, bool) { return float64(r.GetLink().GetLagSeconds()), true })
 	s.gauge("limit_bytes_per_second", "Current bandwidth limit of the relay.", func(r relay) (float64, bool) { return float64(r.LimitBytesPerSecond), r.LimitBytesPerSecond > 0 })
-	s.counter("offered_bytes_total", "Bytes forwarded, at the size in which hosts sent them.", relay.GetOfferedBytes)
+	s.counter("offered_bytes_total", "Bytes forwarded, counted before the relay compresses and deduplicates them.", relay.GetOfferedBytes)
 	s.counter("shared_bytes_total", "Bytes saved by deduplicating blocks.", relay.GetSharedBytes)
 	s.counter("sent_bytes_total", "Bytes sent to the secondary site.", relay.GetSentBytes)
 
