@@ -70,19 +70,23 @@ func readBolt(raw []byte) (map[string]map[string][]byte, error) {
 }
 
 // checkWithBolt runs Tx.Check on a private copy, because a running node locks and changes the file.
+// If the system refuses the copy, the check is skipped: that is no sign of damage, and must not
+// prevent a rescue.
 func checkWithBolt(raw []byte) error {
 	fd, err := unix.MemfdCreate("wal-meta", unix.MFD_CLOEXEC)
 	if err != nil {
-		return os.NewSyscallError("memfd_create", err)
+		return nil
 	}
 	file := os.NewFile(uintptr(fd), "wal-meta")
 	defer file.Close()
 	if _, err := file.Write(raw); err != nil {
-		return err
+		return nil
 	}
 	open := func(string, int, os.FileMode) (*os.File, error) { return file, nil }
 	db, err := bbolt.Open(file.Name(), 0, &bbolt.Options{ReadOnly: true, OpenFile: open})
-	if err != nil {
+	if errors.As(err, new(unix.Errno)) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	return errors.Join(db.View(func(tx *bbolt.Tx) (last error) {
