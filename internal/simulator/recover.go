@@ -139,7 +139,7 @@ var (
 	undrainHint = regexp.MustCompile(`node drain \w+ --cancel`)
 	shrunkHint  = regexp.MustCompile(`failed: open disk (\w+): .*it was protected with (\d+) bytes`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
-	hostHint    = regexp.MustCompile(`resync g --host \w+`) // right only where the source is the refused one
+	hostHint    = regexp.MustCompile(`if s1 \(.*(resync g --host \w+)`) // the source is the refused one, not its clone
 	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk (?:grow|remove) g \w+|retention confirm g)`)
 )
 
@@ -252,7 +252,7 @@ func (s *site) followHint(node *host) bool {
 				s.touch(m[1])
 				return true
 			}
-			if m := hostHint.FindString(r.GetHint()); m != "" && r.GetCode() == "refused" && node != nil && s.operate(node.name, strings.Fields(m)) {
+			if m := hostHint.FindStringSubmatch(r.GetHint()); m != nil && node != nil && s.operate(node.name, strings.Fields(m[1])) {
 				return true
 			}
 			if m := commandHint.FindStringSubmatch(r.GetHint()); m != nil {
