@@ -263,7 +263,7 @@ func (b *planBed) badPlan(n *site.Node) {
 		b.Fatalf("validate: %v", err)
 	}
 	err = b.site.Call(b.ctx, n, nil, "plan", "put", file)
-	for _, want := range []string{`stages[1].groups[0].name: there is no group \"x\"`, "stages[1].post[0].script: at t2:", `stages[1].pre[0].node: there is no node \"s9\"`} {
+	for _, want := range []string{`stages[1].groups[0].name: there is no group \"x\"`, "stages[1].post[0].script: on t2:", `stages[1].pre[0].node: there is no node \"s9\"`} {
 		if !errors.As(err, &ce) || !strings.Contains(ce.Stderr, want) {
 			b.Fatalf("put: %v, want %q", err, want)
 		}

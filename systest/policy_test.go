@@ -31,7 +31,7 @@ func TestPolicyReachesAllGroups(t *testing.T) {
 	b.has(b.say(b.node, "policy", "put", next), "version 2")
 	b.applied(n-few, n)
 	b.journals(on, n-few, 12<<20)
-	b.has(b.say(b.node, "policy", "status"), "off0 off journal.max all@2 pending: it is 8MiB")
+	b.has(b.say(b.node, "policy", "status"), "off0 off journal.max all@2 pending: currently 8MiB")
 	b.shows(b.node, "every=90d,bookmarks=60d (by site policy)", "retention", "show", "off0")
 
 	b.must(off.Start())

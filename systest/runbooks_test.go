@@ -293,7 +293,7 @@ func TestStartingOver(t *testing.T) {
 	rejoin := func() {
 		r.reinstallHost()
 		r.fill["TOKEN"] = strings.TrimSpace(r.run(typed{"t1", "redoubt token create --name host1"}))
-		r.shows(r.run(typed{"host1", "redoubt join TOKEN"}), "Group shop is waiting")
+		r.shows(r.run(typed{"host1", "redoubt join TOKEN"}), "Group shop needs these disks")
 	}
 	adopt := typed{"host1", "redoubt group adopt shop /srv/images/data.img"}
 	rejoin()

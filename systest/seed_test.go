@@ -23,7 +23,7 @@ func waitingBed(t *testing.T, o site.Options, firstCopy string, disks ...redoubt
 	b.groupSays("link: {first_copy: " + firstCopy + "}")
 	b.start()
 	for _, n := range b.site.Nodes() {
-		b.healthSays(n, "first-copy-waits", firstCopy+": there is no recovery point")
+		b.healthSays(n, "first-copy-waits", firstCopy+", so there is no recovery point")
 	}
 	b.serve(b.sourceGroup())
 	return b

@@ -201,7 +201,7 @@ func (u *enrolledUpgrade) checkPolicy(version int, journalBytes uint64) {
 	u.Helper()
 	p := u.policies
 	p.shows(p.node, fmt.Sprintf("journal.max gold@%d %dMiB applied", version, journalBytes>>20), "policy", "explain", groupName)
-	p.applied(1, 1)
+	p.shows(p.node, ": 1 of 1 ", "policy", "status") // the words before the count differ between versions
 	p.journals(u.site.Source, 1, journalBytes)
 	p.has(p.say(p.node, "retention", "show", groupName), "every=90d", "by site policy")
 	p.has(p.say(p.node, "policy", "show", "gold", "--version", "1"), strings.Join(strings.Fields(upgradePolicy), " "))
