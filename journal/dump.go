@@ -120,7 +120,7 @@ func (d *dumper) journal(in *inspector) error {
 			return err
 		}
 	}
-	return d.line(l, "journal %s epoch %d base %s; as last saved: tail %d applied %d durable %d cursors %v", f.ID, f.Epoch, f.Base, f.Tail, f.Applied, f.Watermark, l.Cursors)
+	return d.line(l, "journal %s epoch %d base %s; LSNs as last saved: oldest kept %d, applied to the image %d, synced to disk %d, readers %v", f.ID, f.Epoch, f.Base, f.Tail, f.Applied, f.Watermark, l.Cursors)
 }
 
 func (d *dumper) segment(in *inspector, s *seen) error {
@@ -130,7 +130,7 @@ func (d *dumper) segment(in *inspector, s *seen) error {
 	}
 	note := "open"
 	if s.footer != nil {
-		note = fmt.Sprintf("full, LSN %d to %d, end %d", s.footer.first, s.footer.last, s.footer.end)
+		note = fmt.Sprintf("full, LSN %d to %d, records end at byte %d", s.footer.first, s.footer.last, s.footer.end)
 	}
 	if err := d.line(dumpLine{Type: "segment", File: name, Seq: s.seq, Note: note}, "segment %s seq %d: %s", name, s.seq, note); err != nil {
 		return err

@@ -253,7 +253,7 @@ func (j *Journal) CloseGap(serial uint64) (bool, error) {
 	if f := j.gap.fact; f == nil || f.Serial != serial {
 		return false, nil
 	}
-	if err := j.updateFacts("record the end of the gap in journal", func(f *facts) error { f.Gap = nil; return nil }); err != nil {
+	if err := j.updateFacts("record the end of the replication gap in journal", func(f *facts) error { f.Gap = nil; return nil }); err != nil {
 		return false, err
 	}
 	j.forgetGap()

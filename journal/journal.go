@@ -124,7 +124,7 @@ func (j *Journal) Applied() redoubt.LSN {
 // synced there. A smaller l than before changes nothing. Apply only durable
 // records: after a power cut an image must not be ahead of its journal.
 func (j *Journal) SetApplied(l redoubt.LSN) error {
-	if err := j.confirm("record the applied writes in journal", l); err != nil {
+	if err := j.confirm("record which writes have reached the image, in journal", l); err != nil {
 		return err
 	}
 	j.mu.Lock()

@@ -13,7 +13,7 @@ func (j *Journal) MarkDirty(d redoubt.DiskID, ranges []redoubt.Extent) error {
 	k.work.Lock()
 	defer k.work.Unlock()
 	if k.fact == nil {
-		return &redoubt.Error{Op: op, Object: j.dir, Err: redoubt.ErrState, Hint: "the journal tracks changed blocks only after an overflow, and it has not overflowed"}
+		return &redoubt.Error{Op: op, Object: j.dir, Err: redoubt.ErrState, Hint: "the journal tracks changed blocks only after it has filled up and dropped unreplicated writes, which is not the case now"}
 	}
 	add := blockMap{}
 	for _, e := range ranges {

@@ -67,7 +67,7 @@ func (s *Share) Rate() int64 {
 func (s *Share) String() string {
 	c, limit, _ := s.held()
 	if c.Holds == 0 {
-		return "the site's shared bandwidth limit, of which this host has not been assigned a share yet"
+		return "the site's shared bandwidth limit (this host has not been assigned its share yet)"
 	}
 	return fmt.Sprintf("the bandwidth limit of link %s (%s), of which this host's share is %.0f %%", c.Link, throttle.Format(limit), 100*c.Holds)
 }

@@ -79,7 +79,7 @@ func (m *Member) Prepare(nodes []string) (err error) {
 	}
 	cfg, err := config.Parse(m.configuration())
 	if err != nil {
-		return &redoubt.Error{Op: "create", Object: m.ConfigPath, Err: err, Hint: "correct the flags for the configuration keys in this error; --help shows which flag sets each key"}
+		return &redoubt.Error{Op: "create", Object: m.ConfigPath, Err: err, Hint: "the error names configuration keys: correct the flags that set them (--help shows which flag sets each key)"}
 	}
 	m.dataDirInUse = cfg.DataDir
 	return nil

@@ -23,7 +23,7 @@ const (
 )
 
 // ErrNoDefinition says that a point is not of a whole machine. It wraps redoubt.ErrNotFound.
-var ErrNoDefinition = fmt.Errorf("the recovery point has no definition of the VM, whose disks were being moved into or out of protection at that time: %w", redoubt.ErrNotFound)
+var ErrNoDefinition = fmt.Errorf("the recovery point has no definition of the VM, because redoubt vm protect or redoubt vm release was moving the VM's disks at that time: %w", redoubt.ErrNotFound)
 
 // Device is a definition disk whose writes take effect whole and in order, as those of a
 // journal do. All of them are aligned to 4 KiB.

@@ -168,7 +168,7 @@ func (in *inbound) sendReports() error {
 				return err
 			}
 			if in.g.ringTooLarge(in.ring) {
-				return errors.New("the node's disk is filling up, so the relay must reconnect with a smaller deduplication cache")
+				return errors.New("the node's disk is filling up, so the node is closing the relay's connection in order to shrink its deduplication cache")
 			}
 			in.reviewLimits()
 		}

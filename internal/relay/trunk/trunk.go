@@ -129,7 +129,7 @@ func (t *Trunk) runSession(ctx context.Context, c connection) error {
 // A refusal is the owner's error. ctx bounds the opening only.
 func (t *Trunk) Open(ctx context.Context, r Route) (*Lane, error) {
 	if len(r.Warrant) > ship.MaxWarrant || len(r.Host) > maxName {
-		return nil, &redoubt.Error{Op: "deliver the writes of group", Object: string(r.Group), Err: fmt.Errorf("the signed stream header or the host name is too long: %w", redoubt.ErrInvalid)}
+		return nil, &redoubt.Error{Op: "deliver the writes of group", Object: string(r.Group), Err: fmt.Errorf("the host's name, or the signed header of its replication stream, is too long: %w", redoubt.ErrInvalid)}
 	}
 	var l *Lane
 	err := t.changed.await(ctx, &t.mu, func() bool {

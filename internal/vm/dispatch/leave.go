@@ -28,7 +28,7 @@ func (d *Dispatcher) mayLeave(ctx context.Context, op string, p *Placement, shut
 		return false, refuse(op, p.Group, redoubt.ErrState, "on runner "+p.Runner+": "+a.Hint, "%s", a.Problem)
 	}
 	if s := seen.Suspended; shutDown && s.Problem != "" {
-		return false, refuse(op, p.Group, redoubt.ErrState, s.Hint+"; or discard the VM's memory with redoubt failback --no-machine "+string(p.Group),
+		return false, refuse(op, p.Group, redoubt.ErrState, s.Hint+"; or fail back without a shutdown, which loses the contents of the VM's memory: redoubt failback --no-machine "+string(p.Group),
 			"VM %s on runner %s cannot be shut down: %s", p.Domain, p.Runner, s.Problem)
 	}
 	return seen.OffAfter == p.Start || err != nil && p.State == runner.Off, nil

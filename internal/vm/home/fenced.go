@@ -86,7 +86,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
 	def, err := k.read()
 	if errors.Is(err, vm.ErrNoDefinition) {
-		k.log.Warn("not starting the VM: the failover used a recovery point from a time when the VM's disks were being moved into or out of protection", "machine", d.Name)
+		k.log.Warn("not starting the VM: the failover used a recovery point from a time when redoubt vm protect or redoubt vm release was moving the VM's disks", "machine", d.Name)
 		return false, nil
 	}
 	if err != nil {

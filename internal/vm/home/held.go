@@ -29,7 +29,7 @@ func (k *Reconciler) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool)
 	}
 	hint := fmt.Sprintf("correct the VM's definition first: with the VM off, pass the output of `redoubt vm definition %s` to virsh define, which changes no image. ", k.id)
 	if unchanged {
-		hint += "Keep the disks that the VM has now, because they may hold newer writes. To continue from an overlay, start the VM with virsh start and merge the overlay"
+		hint += "Do not delete the disks that the VM has now, because they may hold newer writes. To keep the writes in a snapshot overlay, start the VM with virsh start and merge the overlay"
 	} else {
 		hint += vm.StaleOverlay
 	}

@@ -52,7 +52,7 @@ func loadMedia(def *vm.Definition, last func() (*vm.Definition, error)) {
 			if kept := lastCopy(*m, last); len(kept) > 0 && len(kept) <= def.MediaRoom() {
 				data, err = kept, nil
 				def.Observed.Differences = append(def.Observed.Differences,
-					fmt.Sprintf("devices/disk/source (%s): %s no longer exists on the protected host, so its last copy is used", m.Target, m.Path))
+					fmt.Sprintf("devices/disk/source (%s): %s no longer exists on the protected host, so the copy that Redoubt saved earlier is used", m.Target, m.Path))
 			}
 		}
 		if err != nil {
@@ -88,7 +88,7 @@ func readMedium(path string, limit int) ([]byte, error) {
 	case size > vm.MaxMediumSize:
 		return nil, fmt.Errorf("the medium is larger than %d MiB", vm.MaxMediumSize>>20)
 	case size > int64(limit):
-		return nil, fmt.Errorf("the medium is too large to copy: the VM's other media and boot files leave only %d KiB of the space for them", limit>>10)
+		return nil, fmt.Errorf("the medium is too large to copy: it is stored with the VM's other media and boot files, which leave only %d KiB free", limit>>10)
 	default:
 		data := make([]byte, size)
 		_, err := f.ReadAt(data, 0)

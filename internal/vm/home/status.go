@@ -18,7 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/source"
 )
 
-var errMoving = errors.New("the VM's disks are being moved into or out of protection, so a failover would not start the VM")
+var errMoving = errors.New("redoubt vm protect or redoubt vm release has not finished moving the VM's disks, so a failover would not start the VM")
 
 // Status returns the machine as the last round saw it; nil if the group is none.
 func (k *Reconciler) Status() *adminv1.Machine {

@@ -19,7 +19,7 @@ func (m *mover) exclude(d *libvirt.Domain) error {
 		current := m.Current(d)
 		for _, target := range m.Targets {
 			if !slices.Contains(current, target) {
-				m.report.Say("%s is no longer the disk that was excluded earlier, so it will be protected", target)
+				m.report.Say("the disk that was excluded as %s has been detached or replaced; any disk that now has this name will be protected", target)
 			}
 		}
 		m.Exclusions = libvirt.Exclude(d, current)

@@ -88,7 +88,7 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	}
 	for _, k := range d.Devices.Disks {
 		if p := own.Protection; p != nil && libvirt.IsOverlay(k, p.Socket) && g.overlaysAreStale(ctx, p) {
-			return fmt.Sprintf("disk %s is an overlay from before the failback, and the secondary site has written to the disk below it since then. "+
+			return fmt.Sprintf("disk %s is an overlay from before the failback, and the secondary site has written to its backing disk since then. "+
 				"Run redoubt vm definition %s to print the VM's definition with its current disks", k.Target.Dev, p.Group), nil
 		}
 	}

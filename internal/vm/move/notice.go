@@ -61,7 +61,7 @@ func (m *mover) vetVersions(ctx context.Context, d *libvirt.Domain, p *plan) err
 		return refusal("upgrade this host; docs/guides/hypervisors.md lists the supported versions", "%v", err)
 	}
 	if len(p.Disks) > 0 && d.State == libvirt.Running && !v.CopiesUnderLoad() {
-		m.report.Warn(fmt.Sprintf("QEMU %s copies nothing while the guest is writing; if the copy stalls, %s", v.QEMU, m.stallHint()))
+		m.report.Warn(fmt.Sprintf("with QEMU %s, a disk copy makes no progress while the guest is writing; if the copy stalls, %s", v.QEMU, m.stallHint()))
 	}
 	return nil
 }

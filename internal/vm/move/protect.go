@@ -72,7 +72,7 @@ func (m *mover) ownGroup(ctx context.Context, d *libvirt.Domain) (*adminv1.Group
 		return nil, err
 	}
 	if cmp.Or(m.options.Group, name) != name {
-		return nil, refusal("omit --group, or release the VM first", "VM %s is already in group %s", m.name, name)
+		return nil, refusal("omit --group, or first end the VM's protection with redoubt vm release", "VM %s is already in group %s", m.name, name)
 	}
 	g, err := m.production(ctx, name)
 	if other := g.GetMachine(); cmp.Or(other.GetName(), m.name) != m.name && other.State != states.VMMissing { // missing: it was renamed

@@ -111,7 +111,7 @@ func readRecord(path string) (r record, _ error) {
 	}
 	if err != nil {
 		return r, &redoubt.Error{Op: "read", Object: path, Err: err,
-			Hint: "this text file lists the VM's old images and any unfinished disk move. Move it elsewhere: the VM can run and be released without it"}
+			Hint: "this text file lists the VM's old images and any unfinished disk move. Move the file elsewhere: it is not needed to run the VM or for redoubt vm release"}
 	}
 	return r, nil
 }

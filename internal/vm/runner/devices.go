@@ -100,7 +100,7 @@ func (b *builder) disk(dev, home *etree.Element) (keep bool) {
 // medium connects a drive that is not a protected disk: to the file that the mapping names, else
 // to the copy that came with the definition.
 func (b *builder) medium(dev, home *etree.Element) (keep bool) {
-	m := vm.Medium{Path: attr(home, "source", "file"), Problem: "an older version of Redoubt, which did not copy media, saved the VM's definition"}
+	m := vm.Medium{Path: attr(home, "source", "file"), Problem: "the VM's definition was saved by an older version of Redoubt, which did not copy removable media"}
 	i := b.def.MediumIndex(attr(dev, "target", "dev"))
 	if i >= 0 {
 		m = b.def.Media[i]

@@ -37,7 +37,7 @@ func valid(key, value string) (ok bool, want string) {
 	case family == "path":
 		return path.IsAbs(of) && path.IsAbs(value), "both paths must be absolute, as in path./srv/iso=/mnt/iso"
 	case family == "cpu", family == "machine":
-		return of != "", family + ".NAME=OTHER replaces one name, and '" + family + ".*=OTHER' replaces all names"
+		return of != "", family + ".NAME=OTHER makes the runner use OTHER instead of NAME, and '" + family + ".*=OTHER' makes it always use OTHER"
 	case key == "emulator":
 		return path.IsAbs(value), "give the absolute path of QEMU on the runners"
 	case key == "type":
