@@ -98,6 +98,6 @@ func (n *Node) divergesAt(req *raft.AppendEntriesRequest) uint64 {
 
 func divergenceError(self redoubt.NodeID, leader string, index uint64) error {
 	return fail("follow the leader", leader, fmt.Errorf("the leader's catalog differs from this node's at Raft entry %d: %w", index, redoubt.ErrCorrupt),
-		fmt.Sprintf("some nodes were restored from a backup and continued without the others. If a quorum of nodes is still running, run: redoubt node replace %[2]s NEW. "+
+		fmt.Sprintf("some nodes were restored from a backup and then changed the catalog without the other nodes. If a quorum of nodes is still running, run: redoubt node replace %[2]s NEW. "+
 			"Otherwise stop redoubtd on %[1]s, start the other nodes, and replace %[1]s", leader, self))
 }

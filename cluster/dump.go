@@ -155,7 +155,7 @@ func Verify(dir string) (Report, error) {
 	}
 	err = eachEntry(dir, func(l *raft.Log) error {
 		if r.Entries > 0 && l.Index != r.LastIndex+1 {
-			return fail("verify raft log", dir, fmt.Errorf("log entry %d follows entry %d: %w", l.Index, r.LastIndex, redoubt.ErrCorrupt), "")
+			return fail("verify raft log", dir, fmt.Errorf("the log is not consecutive: entry %d follows entry %d: %w", l.Index, r.LastIndex, redoubt.ErrCorrupt), "")
 		}
 		if e := describe(l); e.Error != "" {
 			return fail("verify raft log", dir, fmt.Errorf("log entry %d cannot be decoded: %s: %w", l.Index, e.Error, redoubt.ErrCorrupt), "")

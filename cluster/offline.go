@@ -47,7 +47,7 @@ func ReadCatalog(dir string) (*Copy, error) {
 			case l.Index <= at:
 				return nil
 			case l.Index != at+1:
-				return fail("read raft log", dir, damaged("Raft log entry %d follows entry %d", l.Index, at), "")
+				return fail("read raft log", dir, damaged("the Raft log is not consecutive: entry %d follows entry %d", l.Index, at), "")
 			}
 			at = l.Index
 			if l.Type != raft.LogCommand {

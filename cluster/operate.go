@@ -46,7 +46,7 @@ func (n *Node) Remove(ctx context.Context, id redoubt.NodeID, force bool) error 
 			return fail(op, string(id), fmt.Errorf("the node is still running: %w", redoubt.ErrState), "run `redoubt node drain "+string(id)+"` first; --force is only for nodes that have failed")
 		}
 		if lost := n.catalog.LostWithout(id, n.Alive); lost > 0 {
-			return fail(op, string(id), fmt.Errorf("%d segments could not be rebuilt without this node: %w", lost, redoubt.ErrState),
+			return fail(op, string(id), fmt.Errorf("removing this node would leave %d segments with too few shards to be rebuilt: %w", lost, redoubt.ErrState),
 				"start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards")
 		}
 	}

@@ -93,7 +93,7 @@ func checkHeader(name string, raw []byte) error {
 		return fmt.Errorf("the file is not a Raft log file: %w", redoubt.ErrCorrupt)
 	}
 	if raw[7] != 0 {
-		return fmt.Errorf("the log file has format %d: %w", raw[7], redoubt.ErrVersion)
+		return fmt.Errorf("the log file has format version %d: %w", raw[7], redoubt.ErrVersion)
 	}
 	want := fmt.Sprintf("%020d-%016x.wal", binary.LittleEndian.Uint64(raw[8:]), binary.LittleEndian.Uint64(raw[16:]))
 	if name != want {

@@ -87,7 +87,7 @@ func decodeMeta(raw []byte) (walMeta, error) {
 	}
 	state, stable := buckets[metadb.MetaBucket], buckets[metadb.StableBucket]
 	if len(buckets) != 2 || state == nil || stable == nil {
-		return m, damaged("the database does not have the buckets of a Raft log")
+		return m, damaged("the database does not have the tables (buckets) expected for Raft metadata")
 	}
 	for k, v := range state {
 		if k != metadb.MetaKey {

@@ -31,7 +31,7 @@ func (s *state) loadMember(d *decoder) {
 	n.Domain, n.State = d.str(maxName, "domain"), NodeState(d.u8())
 	n.Successor, n.Leave, n.Changed, n.Away = d.nodeID(), d.bool(), d.u64(), d.u64()
 	if n.State > NodeRemoved {
-		d.bad("unknown state of a node")
+		d.bad("a node record has an unknown state")
 	}
 	if d.err == nil {
 		s.nodes[id] = n

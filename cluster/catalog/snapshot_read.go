@@ -163,7 +163,7 @@ func (s *state) load(typ uint8, d *decoder) {
 	case recGaps:
 		id, list := d.groupID(), d.gaps()
 		if _, twice := s.gaps[id]; twice || s.groups[id] == nil || len(list) == 0 {
-			d.bad("a gap record is invalid or belongs to an unknown group")
+			d.bad("a record of periods without recovery points is invalid or belongs to an unknown group")
 		}
 		s.gaps[id] = list
 	case recMember:
@@ -226,7 +226,7 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 		last = h.at(n - 1).last
 	}
 	if joined && h.len()%chunkLen != 0 {
-		d.bad("a record of merged segments does not start at a chunk boundary")
+		d.bad("a record of merged segments does not start at a multiple of 1024 segments")
 		return
 	}
 	var sum subtotals
@@ -255,7 +255,7 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 	switch {
 	case !joined || d.err != nil:
 	case ordinals != chunkLen:
-		d.bad("a record of merged segments does not fill a chunk")
+		d.bad("a record of merged segments does not cover exactly 1024 original segments")
 	default:
 		h.chunks = append(h.chunks, c)
 	}
@@ -270,7 +270,7 @@ func (s *state) loadClient(d *decoder) {
 		c.answers[n] = d.bytes(maxRecord, "answer")
 	}
 	if _, twice := s.clients[id]; twice || len(s.clients) >= maxClients {
-		d.bad("a client record is invalid")
+		d.bad("a record of the results of earlier catalog commands is invalid")
 	}
 	s.clients[id] = c
 }

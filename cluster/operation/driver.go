@@ -36,7 +36,7 @@ var (
 	ErrMoved     = errors.New("another node has taken over the run")
 	ErrAlone     = fmt.Errorf("this node cannot reach a quorum of nodes: %w", redoubt.ErrUnavailable)
 
-	errReserved = errors.New("the job's steps are now executed by a user's request instead of in the background")
+	errReserved = errors.New("background execution of the job was stopped because a user's command has taken it over")
 )
 
 // Options are what a Driver needs. All but Logger, Now and Look are required.

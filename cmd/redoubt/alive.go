@@ -39,7 +39,7 @@ func (a *app) meantUnplanned(ctx context.Context, instead string, groups ...stri
 	if len(there) == 0 {
 		return nil
 	}
-	what := "still connected to the secondary site: " + strings.Join(there, ", ") + ". An unplanned failover makes the host's disks read-only and may lose the latest writes"
+	what := "hosts still connected to the secondary site: " + strings.Join(there, ", ") + ". An unplanned failover makes the host's disks read-only and may lose the latest writes"
 	if !a.interactive() {
 		a.warn([]string{what + "; to fail over without loss, run " + instead})
 		return nil

@@ -71,7 +71,7 @@ does not support TLS, so nbds:// is refused.`,
 	c.Flags().IntVar(&o.BlockSize, "block-size", 0, "sector size of the device, 512 to 4096 (default: the disk's sector size)")
 	c.Flags().IntVar(&o.Connections, "connections", 1, "number of NBD connections")
 	c.Flags().BoolVar(&persistent, "persistent", false, "install a systemd unit that keeps the disk attached as /dev/redoubt/GROUP/DISK across reboots and daemon crashes")
-	c.Flags().BoolVar(&keep, "keep", false, "stay in the foreground, reconnect when needed, and detach on SIGTERM; used by the unit of --persistent")
+	c.Flags().BoolVar(&keep, "keep", false, "stay in the foreground, reconnect when needed, and detach on SIGTERM; used by the systemd unit that --persistent installs")
 	c.MarkFlagsMutuallyExclusive("persistent", "keep", "reconnect")
 	return c
 }

@@ -18,7 +18,7 @@ func branchCommand(a *app) *cobra.Command {
 func branchListCommand(a *app) *cobra.Command {
 	return groupCall(a, "list GROUP", "list the branches of a group",
 		`A branch holds saved writes that are not part of the group's current history. Run this at either site. A
-branch kept by a host or node holds writes that it had but a failover lost: open it with "redoubt failover
+branch kept by a host or node holds the writes that were lost in a failover: open it with "redoubt failover
 test GROUP --branch ID", or save a disk with "redoubt export --to FILE GROUP/DISK --branch ID". If KEPT BY
 is "history", the branch consists of recovery points that a failover skipped: open it with --at ID.`,
 		(*admin.Client).ListBranches,

@@ -30,8 +30,8 @@ func checkRunCommand(a *app) *cobra.Command {
 (RTO), runs one of the node's check scripts, hashes the disks, and stores a signed receipt. With --boot, the
 group's VM is booted on an isolated network instead of running a script.
 
-The exit code is 7 if the script found the disks bad or timed out, or if they could not be read, and 1 if the
-script could not examine them. The receipt's hash is computed differently from that of "redoubt verify".`,
+The exit code is 7 if the script rejected the disks or timed out, or if the disks were unreadable. It is 1 if
+the script could not examine the disks. The receipt's hash is computed differently from that of "redoubt verify".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if _, err := admin.ParsePoint(r.Point); err != nil {
 				return err
@@ -50,7 +50,7 @@ script could not examine them. The receipt's hash is computed differently from t
 			}
 			if out.Check.GetNotRun() {
 				return &redoubt.Error{Op: "check group", Object: args[0], Err: fmt.Errorf("%s: %w", out.Problem, redoubt.ErrScript),
-					Hint: "see the script's output for what is missing on node " + out.Check.GetNode() + "; the recovery point itself was not tested"}
+					Hint: "the script's output shows why it could not examine the disks on node " + out.Check.GetNode() + "; the recovery point itself was not tested"}
 			}
 			return &redoubt.Error{Op: "check group", Object: args[0], Err: fmt.Errorf("%s: %w", out.Problem, redoubt.ErrCorrupt),
 				Hint: "run redoubt failover test to inspect the recovery point, or check an earlier point with --at"}

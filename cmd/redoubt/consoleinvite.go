@@ -16,8 +16,8 @@ func consoleInvite(a *app) *cobra.Command {
 	var role, ttl string
 	c := &cobra.Command{
 		Use: "invite NAME", Short: "create a single-use sign-in link for a node's console", Args: args("NAME"),
-		Long: `The link is a secret. The node must have console.listen set. Operators can invite viewers and
-themselves; to invite anyone else, run the command on that node.`,
+		Long: `The link is a secret. The node must have console.listen set. With an operator's certificate,
+you can invite viewers and yourself. To invite anyone else, run the command on the node itself.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 {

@@ -18,7 +18,8 @@ writes. Earlier recovery points still contain the disk; later ones do not. If th
 file lists the disk, remove it there afterwards. If you add the disk again, it counts as a new
 disk.
 
-You cannot remove a group's last disk, or remove a disk during a copy or a failover.`,
+You cannot remove a group's last disk, or remove a disk during a failover or while
+disks are being copied to the other site.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).RemoveDisk, &adminv1.RemoveDiskRequest{Group: args[0], Disk: args[1]}, func(w io.Writer, o *adminv1.RemoveDiskResponse) {
 				todo := "; now remove it from the configuration file"

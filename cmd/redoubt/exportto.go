@@ -111,5 +111,5 @@ func (w *wait) reportBytes(at, data, size uint64) {
 }
 
 func copyProgress(at, data, size uint64, took time.Duration) string {
-	return fmt.Sprintf("copied %s of %s (%s of it data, the rest holes), %s/s", iec(at), iec(size), iec(data), iec(uint64(float64(data)/took.Seconds())))
+	return fmt.Sprintf("copied %s of %s (%s of data, not counting holes), %s/s", iec(at), iec(size), iec(data), iec(uint64(float64(data)/took.Seconds())))
 }

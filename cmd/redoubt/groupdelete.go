@@ -29,6 +29,6 @@ The command does not work for groups in the configuration file.`,
 			})
 		}),
 	}
-	c.Flags().BoolVar(&r.Force, "force", false, "delete even if clients are connected, writes are unreplicated, or the secondary site does not respond")
+	c.Flags().BoolVar(&r.Force, "force", false, "delete even if clients are connected, some writes are not replicated yet, or the secondary site does not respond")
 	return c
 }

@@ -20,7 +20,7 @@ func hostCommand(a *app) *cobra.Command {
 		hostList(a), hostInstallCommand(a), hostApprove(a), hostRename(a), hostLabelCommand(a),
 		hostVerb(a, "deny", "reject a host that is waiting for approval", "denied", (*admin.Client).DenyHost),
 		hostVerb(a, "revoke", "revoke the certificates of a host or person, and close their connections; recovery points stay", "revoked", (*admin.Client).RevokeHost),
-		hostVerb(a, "remove", "revoke a host that has no groups, and free its name", "removed", (*admin.Client).RemoveHost),
+		hostVerb(a, "remove", "revoke the certificates of a host that has no groups, and allow its name to be reused", "removed", (*admin.Client).RemoveHost),
 	)
 }
 

@@ -14,7 +14,7 @@ import (
 func hostLabelCommand(a *app) *cobra.Command {
 	q := &adminv1.LabelHostRequest{}
 	c := &cobra.Command{
-		Use: "label HOST [KEY=VALUE | KEY-]...", Short: "show, set or remove a host's labels, by which policies and bandwidth limits select it", Args: argsOrMore("HOST"),
+		Use: "label HOST [KEY=VALUE | KEY-]...", Short: "show, set or remove a host's labels; policies and bandwidth limits select hosts by label", Args: argsOrMore("HOST"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if err := parseHostLabels(c, args, q); err != nil {
 				return err

@@ -150,7 +150,7 @@ func unpinLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	kept, err := ask(c.Context(), a, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: args[0]})
 	for _, p := range kept.GetPins() {
 		if p.Name == args[1] && p.Kind != "hold" {
-			return []string{fmt.Sprintf("Without this pin, set by %s, the retention policy may delete recovery point %s, written at %s.", p.By, position(p.Position), dated(p.Time))}, nil
+			return []string{fmt.Sprintf("This pin was set by %s. Once it is removed, the retention policy may delete recovery point %s, written at %s.", p.By, position(p.Position), dated(p.Time))}, nil
 		}
 	}
 	return nil, err
@@ -164,7 +164,7 @@ func policyPutLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 		return nil, nil
 	}
 	if info, err := os.Stat(args[0]); args[0] == "-" || err == nil && !info.Mode().IsRegular() {
-		return nil, errors.New("a policy from standard input or a pipe cannot be previewed")
+		return nil, errors.New("the policy's effect cannot be previewed when it is read from standard input or a pipe")
 	}
 	text, err := readPolicy(args[0])
 	if err != nil {
@@ -219,7 +219,7 @@ func spoolLoss(a *app, c *cobra.Command, args []string) (lines []string, _ error
 	for _, relay := range st.GetRelays() {
 		for _, s := range relay.Spools {
 			if s.Host+"/"+s.Group == args[0] && s.HeldLsn > s.CommittedLsn {
-				lines = append(lines, fmt.Sprintf("This deletes what may be the only copy of %d writes of %s (%s); the oldest was made %s ago.",
+				lines = append(lines, fmt.Sprintf("This deletes what may be the only copy of %d writes of %s (%s); the oldest write was made %s ago.",
 					s.HeldLsn-s.CommittedLsn, args[0], iec(s.Bytes), spanOf(s.GetDelivery().GetLagSeconds())))
 			}
 		}

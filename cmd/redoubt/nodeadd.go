@@ -16,8 +16,8 @@ func nodeAddCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "add NAME", Short: "allow a new node with a manually issued certificate to join", Args: args("NAME"),
 		Long: `Allows a node of this name to join a site whose certificates are issued manually. Give the node a certificate
-and a configuration with target.join, and start it before or after this command. The node receives shards and
-groups once it has caught up with the catalog.
+and a configuration with target.join, and start it before or after this command. Once the node has an
+up-to-date copy of the catalog, it starts to store shards and to receive the writes of groups.
 
 On a site created with "redoubt site init", run "redoubt token create --role target" on an existing node and
 "redoubt join TOKEN" on the new one instead.`,
