@@ -20,7 +20,7 @@ func (w *work) do(ctx context.Context, s Step) (catalog.Command, error) {
 	}
 	st := r.Step(s.Key)
 	if st == nil || st.Type != s.Type {
-		return nil, &redoubt.Error{Op: "execute run", Object: w.id, Err: fmt.Errorf("step %s is not in the run: %w", s.Key, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
+		return nil, &redoubt.Error{Op: "execute run", Object: w.id, Err: fmt.Errorf("step %s is missing from the stored record of this plan run, or has another type there: %w", s.Key, redoubt.ErrVersion), Hint: "run the same version on all nodes"}
 	}
 	switch s.Type {
 	case catalog.TaskConfirm:

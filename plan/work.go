@@ -52,7 +52,7 @@ func (w *work) Next(ctx context.Context) ([]operation.Step, error) {
 			if r.State != catalog.RunRunning {
 				return nil, err
 			}
-			w.log.Warn("the plan of a run cannot be read", "err", err, "hint", redoubt.Hint(err))
+			w.log.Warn("cannot read the recovery plan that is being run", "err", err, "hint", redoubt.Hint(err))
 			return w.ends(catalog.EventStop), nil
 		}
 		steps, event := due(r, p.Steps(r.Kind, r.Direction), w.gaveUp)
@@ -164,7 +164,7 @@ func (w *work) result(s Step, ds []Disk, out Output, failure error) catalog.Adva
 	if len(st.Output) > catalog.MaxStepOutput {
 		st.Output = nil
 		if failure == nil {
-			failure = &redoubt.Error{Op: "record the disks of step", Object: s.Key, Err: fmt.Errorf("the list of disks is too long (%d bytes): %w", st.Bytes, redoubt.ErrInvalid), Hint: "split the group, so that each part has fewer disks"}
+			failure = &redoubt.Error{Op: "save the list of disks opened by plan step", Object: s.Key, Err: fmt.Errorf("the list of disks is too long (%d bytes): %w", st.Bytes, redoubt.ErrInvalid), Hint: "split the group, so that each part has fewer disks"}
 		}
 	}
 	if failure != nil {

@@ -143,7 +143,7 @@ func (r *reader) settings() {
 		}
 	}
 	if (r.Redundancy.Data == nil) != (r.Redundancy.Parity == nil) {
-		r.Add("redundancy", "needs both data and parity", "write, for example, {data: 2, parity: 1}")
+		r.Add("redundancy", "needs both data and parity shard counts", "write, for example, {data: 2, parity: 1}")
 	}
 	if clients, said := values["nbd.clients"]; said && clients == "" {
 		r.Add("nbd.clients", "is empty, which would turn TLS off", "list the certificate name of at least one NBD client, or remove the key")
@@ -168,7 +168,7 @@ func (r *reader) checks() {
 		return
 	}
 	if len(r.Checks) > maxChecks {
-		r.Add(KeyChecks, fmt.Sprintf("the policy has %d checks", len(r.Checks)), fmt.Sprintf("use at most %d checks", maxChecks))
+		r.Add(KeyChecks, fmt.Sprintf("the policy has too many recovery checks (%d)", len(r.Checks)), fmt.Sprintf("use at most %d checks", maxChecks))
 	}
 	var all []string
 	for i, t := range r.Checks {

@@ -85,7 +85,7 @@ func mayAsk(peer pki.Identity, h *Hello) error {
 		return nil
 	}
 	return &redoubt.Error{Op: "start replicating group", Object: string(h.Group), Hint: "the name in a host's certificate must match the name in its configuration",
-		Err: fmt.Errorf("%s may not replicate on behalf of host %q (reverse=%v): %w", peer, h.Source, h.Reverse, redoubt.ErrDenied)}
+		Err: fmt.Errorf("%s may not replicate on behalf of host %q (reverse replication: %v): %w", peer, h.Source, h.Reverse, redoubt.ErrDenied)}
 }
 
 // mayWrite checks the sink's answer: only the group's writer gets a stream.
@@ -102,10 +102,10 @@ func checkDelta(d *Delta, sum uint32, h *Hello, sizes map[redoubt.DiskID]uint64)
 		return &redoubt.Error{Op: "check the batch of writes", Object: fmt.Sprintf("%s %d:%d-%d", d.Group, d.Epoch, d.First, d.Last), Err: err}
 	}
 	if d.Group != h.Group {
-		return fail(fmt.Errorf("the writes do not belong to group %s, whose connection they arrived on: %w", h.Group, redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the writes arrived on the connection for group %s, but belong to another group: %w", h.Group, redoubt.ErrInvalid))
 	}
 	if d.Epoch != h.Epoch {
-		return fail(fmt.Errorf("the writes do not belong to epoch %d, whose connection they arrived on: %w", h.Epoch, redoubt.ErrFenced))
+		return fail(fmt.Errorf("the writes arrived on a connection for epoch %d, but belong to another epoch: %w", h.Epoch, redoubt.ErrFenced))
 	}
 	for i := range d.Entries {
 		e := &d.Entries[i]

@@ -39,7 +39,7 @@ func (in *inbound) takeWarrant() error {
 		return err
 	}
 	if id, _ := pki.CertificateIdentity(signer); id != (pki.Identity{Role: pki.RoleSource, Name: w.Source}) {
-		return deny(fmt.Sprintf("the stream header was signed by %s instead of source/%s", id, w.Source))
+		return deny(fmt.Sprintf("the header of the relayed writes was signed by %s instead of their host, source/%s", id, w.Source))
 	}
 	in.hello, in.delivered, in.began = w.hello(), &delivered{warrant: w, signer: signer}, true
 	return nil

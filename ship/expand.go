@@ -100,7 +100,7 @@ func (s *Sender) checkCopy(w *redoubt.Write, reverse bool) error {
 	}
 	if s.o.Current == nil || w.Extent.Empty() || w.Extent.Len > limit {
 		return &redoubt.Error{Op: "replicate the copied disk range", Object: w.LSN.String() + " " + w.Extent.String(), Err: redoubt.ErrInvalid,
-			Hint: "a copied disk range may be at most 1 MiB long, or 256 KiB in reverse replication"}
+			Hint: "a disk range that is read from the image for replication may be at most 1 MiB long, or 256 KiB in reverse replication"}
 	}
 	return nil
 }

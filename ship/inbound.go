@@ -111,7 +111,7 @@ func (in *inbound) run() error {
 
 func (in *inbound) admit(w *Welcome) error {
 	if in.hello.Probe || w.Fenced || w.Redirect != "" {
-		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("internal error: the store accepted writes on a connection that must not carry any: %w", redoubt.ErrState)}
+		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("internal error: the receiver agreed to accept writes on a connection that is only a status query, or was fenced or redirected: %w", redoubt.ErrState)}
 	}
 	if in.delivered != nil {
 		return mayWrite(pki.Identity{Role: pki.RoleSource, Name: in.hello.Source}, &in.hello, w)

@@ -86,7 +86,7 @@ func ParseWarrant(b []byte) (*Warrant, error) {
 		return fail(err)
 	}
 	if w.Run == 0 || w.Start == 0 || len(w.Key) != ed25519.PublicKeySize {
-		return fail(fmt.Errorf("the signed stream header has no stream number, first LSN or key: %w", redoubt.ErrInvalid))
+		return fail(fmt.Errorf("the signed header of the relayed writes lacks its stream number, first LSN or public key: %w", redoubt.ErrInvalid))
 	}
 	w.signed, w.encoded = s, b
 	h := w.hello()

@@ -49,7 +49,7 @@ func (c *core) vetImages(disks []DiskConfig) error {
 		for _, d := range disks {
 			if m, ok, _ := markImage(d.Path); ok && id.markedAs(m) != "" {
 				return &redoubt.Error{Op: "protect", Object: d.Path, Err: obstacle("the journal of group %s still exists, and may hold writes for this image", other),
-					Hint: fmt.Sprintf("if no group has used the image since then, create group %s again with its disks and then delete it, which applies the writes; to discard the writes, remove %s", other, c.host.groupDir(other))}
+					Hint: fmt.Sprintf("to apply the writes, create group %s again with its disks and then delete it, but only if no other group has used the image in the meantime; to discard the writes, remove %s", other, c.host.groupDir(other))}
 			}
 		}
 	}

@@ -30,7 +30,7 @@ const (
 func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position) error {
 	base, err := br.askBase(ctx, at)
 	if err != nil {
-		br.log.Warn("cannot get the fingerprint of the recovery point that a branch starts from", "branch", id, "point", at.String(), "err", err)
+		br.log.Warn("the secondary site did not identify the recovery point that a branch starts from; that point cannot be verified when the branch is opened", "branch", id, "point", at.String(), "err", err)
 	}
 	if err := os.MkdirAll(br.dir(""), 0o700); err != nil {
 		return err

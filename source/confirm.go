@@ -39,7 +39,7 @@ func (h *Host) Belongs(ctx context.Context, name string) error {
 	}
 	groups := h.Groups()
 	if len(groups) == 0 {
-		return &redoubt.Error{Op: "authorise node", Object: name, Err: fmt.Errorf("this host has no open group, so it cannot ask the secondary site about the node: %w", redoubt.ErrUnavailable), Hint: "run redoubt status on this host to see why"}
+		return &redoubt.Error{Op: "authorise node", Object: name, Err: fmt.Errorf("no group is running on this host, so it cannot ask the secondary site whether the connecting node is a member: %w", redoubt.ErrUnavailable), Hint: "run redoubt status on this host to see why"}
 	}
 	err := error(redoubt.ErrNotFound)
 	for i := 0; i < len(groups) && errors.Is(err, redoubt.ErrNotFound); i++ { // of a group that it does not know the secondary says nothing

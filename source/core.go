@@ -127,7 +127,7 @@ func loadState[T any](c *core, key string) (v T, ok bool, err error) {
 		return v, false, err
 	}
 	if err := json.Unmarshal(b, &v); err != nil {
-		return v, false, &redoubt.Error{Op: "read the journal's state entry", Object: key, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+		return v, false, &redoubt.Error{Op: "read the journal's metadata entry", Object: key, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	return v, true, nil
 }

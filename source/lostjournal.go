@@ -92,7 +92,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 	case was.ID != "" && was.ID != there:
 		return refuse("the directory holds a different journal than the group's", redoubt.ErrState, other)
 	case number < newest && !(making && number == 0):
-		return refuse(fmt.Sprintf("the journal is older than the disks: it records %d starts of the group, but the group was started %d times", number, newest), redoubt.ErrState, other)
+		return refuse(fmt.Sprintf("the journal is older than the disks: according to the journal, redoubtd has started the group %d times, but the actual count is %d", number, newest), redoubt.ErrState, other)
 	}
 	if !known {
 		was = journalMark{ID: there, Start: number}
@@ -152,7 +152,7 @@ func (o *opening) useUp(words ...string) error {
 		if err != nil {
 			return err
 		}
-		o.log.Warn("removed the operator's confirmation file, which is valid for one start only", "file", word)
+		o.log.Warn("removed the file that an operator created to override a startup check; it is valid for one start only", "file", word)
 	}
 	return nil
 }

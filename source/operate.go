@@ -109,6 +109,6 @@ func (g *Group) lastCopy() string {
 	if !g.authority.Role().Whole(head.LSN) {
 		return ""
 	}
-	return fmt.Sprintf("if the secondary site is permanently lost, you can continue from this host's disks, which are at position %s: stop redoubtd, run rm -r %s && mkdir -p %s && touch %s, and start redoubtd. This host then accepts writes, unless it reaches a secondary site that has the production disks; ",
+	return fmt.Sprintf("if the secondary site is permanently lost, you can continue from this host's disks, which are at position %s: stop redoubtd, run rm -r %s && mkdir -p %s && touch %s, and start redoubtd. This host then accepts writes, unless it reaches a secondary site to which the group has failed over; ",
 		head, dir, dir, filepath.Join(dir, withoutFile))
 }

@@ -68,7 +68,7 @@ func (c *overflow) keepRoom(ctx context.Context) {
 	for c.kick.Wait(ctx, t.C) {
 		if err := c.relieve(); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
 			complained = time.Now()
-			c.log.Error("the journal is full and its unreplicated records cannot be dropped: writes wait and then fail", "err", err, "hint", redoubt.Hint(err))
+			c.log.Error("the journal is full and its unreplicated records cannot be dropped: new writes to the disks wait for space, and fail if none is freed", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }

@@ -130,7 +130,7 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 		return p.refuse(o.ID, "an operator forced the host to accept writes again", "")
 	case held && time.Duration(p.heldFor(s)) > time.Duration(s.Limit) && s.Limit > 0:
 		return p.refuse(o.ID, "writes on the host were stopped for longer than "+time.Duration(s.Limit).String(),
-			"the host accepts writes again; check which step the job had reached, and try again with a longer --stop-limit")
+			"the host accepts writes again; check which step the failover had reached, and try again with a longer --stop-limit")
 	case !held && p.authority.identity().added() != "":
 		return p.refuse(o.ID, "disk "+p.authority.identity().added()+" is still being added, so the secondary site does not have all of it", "wait until `redoubt status` shows that the disk has been copied, or remove the disk")
 	case unverified != "":

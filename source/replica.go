@@ -68,7 +68,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	}
 	role := m.authority.Role()
 	if role.Mode == ModeWriter || hello.Epoch < role.Epoch { // Hello looked before the secondary was asked, which takes time
-		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the protected host's role has just changed (mode %s, epoch %d); try again", role.Mode, role.Epoch)}
+		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the protected host has just become the group's writer or entered a newer epoch (mode %s, epoch %d); try again", role.Mode, role.Epoch)}
 	}
 	defer func() { m.roster.noteBlocked(err) }()
 	if err := m.matchForReverse(hello.Disks); err != nil {

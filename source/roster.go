@@ -57,7 +57,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	case stopped || job:
 		return fail(fmt.Errorf("a failover of the group is in progress: %w", redoubt.ErrState), "wait for the failover to finish, or cancel it")
 	case ro.secondary() == nil:
-		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "protect the group first, or its recovery points would keep the disk for ever: redoubt group protect "+string(ro.cfg.Name))
+		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "the secondary site would never learn that the disk was removed; first run: redoubt group protect "+string(ro.cfg.Name))
 	case !joining && (gap || !copied):
 		return fail(fmt.Errorf("the disks are being copied to the secondary site: %w", redoubt.ErrState), "wait until the group's state is Protected")
 	case !joining && len(ro.authority.identity().members()) == 1:

@@ -125,7 +125,7 @@ func (c *core) leaveTrace(d DiskConfig, t trace) {
 		err = c.host.writeDeviceTrace(t)
 	}
 	if err != nil && !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
-		c.complain("cannot mark the disk's image as protected; without the mark, redoubtd may not notice at its next start that data_dir is not mounted", "disk", d.Name, "err", err)
+		c.complain("cannot mark the disk's image as protected; if data_dir is not mounted at the next start, redoubtd may not notice", "disk", d.Name, "err", err)
 	}
 }
 
@@ -171,7 +171,7 @@ func readStore(dir string) (string, error) {
 	}
 	var s store
 	if err := json.Unmarshal(b, &s); err != nil || s.ID == "" {
-		return "", &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err), Hint: "check that data_dir is mounted, because the next start cannot check that; then remove the file, which redoubtd creates again"}
+		return "", &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err), Hint: "make sure that data_dir is mounted, because redoubtd cannot verify that without this file; then remove the file, which redoubtd creates again"}
 	}
 	return s.ID, nil
 }

@@ -88,7 +88,7 @@ func (r Role) takeover(l redoubt.Lineage, tail, head redoubt.LSN) error {
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("the secondary site's epoch %d is not later than this host's epoch %d", l.Current(), r.Epoch)}
 	case r.Unrelated:
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrState,
-			Hint: "this host's journal is new or belongs to another history, so the content of the disks is unknown. If the disks hold the right data, run redoubt resync; otherwise fail over again, commit, and run redoubt reverse"}
+			Hint: "this host's journal is new or does not match the secondary site's history of writes, so the content of the disks is unknown. If the disks hold the right data, run redoubt resync; otherwise fail over again, commit, and run redoubt reverse"}
 	case !ok:
 		return &redoubt.Error{Op: "take over as the writer", Err: redoubt.ErrFenced,
 			Hint: fmt.Sprintf("this host's epoch %d is not part of the history of the new epoch %d; run reverse replication first", r.Epoch, l.Current())}

@@ -222,7 +222,7 @@ func (z *Frozen) thaw(why string) Report {
 				<-late
 				_ = z.f.ended(z, errors.Join(err, z.behind()))
 			}()
-			err = errors.Join(err, &redoubt.Error{Op: "thaw after bookmark", Object: z.name, Err: fmt.Errorf("a freeze step is still running: %w", redoubt.ErrUnavailable), Hint: "whatever that step freezes is thawed as soon as the step ends"})
+			err = errors.Join(err, &redoubt.Error{Op: "thaw after bookmark", Object: z.name, Err: fmt.Errorf("freezing a file system or application has not finished yet: %w", redoubt.ErrUnavailable), Hint: "the file system or application is thawed as soon as its freeze finishes"})
 		}
 		z.mu.Lock()
 		z.final = Report{Steps: z.steps, Frozen: time.Since(z.began), Err: err}
