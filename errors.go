@@ -33,7 +33,7 @@ var (
 	// ErrGap: an LSN does not follow the last one.
 	ErrGap = errors.New("not contiguous")
 	// ErrFailed: an earlier write or sync failed; nothing succeeds until it is reopened.
-	ErrFailed = errors.New("failed earlier; reopen to verify and go on")
+	ErrFailed = errors.New("unusable after an earlier failure, until reopened and checked")
 	// ErrUnavailable: too few nodes, no leader, or no contact; trying again may help.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrDenied: the peer's certificate does not allow it.

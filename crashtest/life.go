@@ -32,7 +32,7 @@ var errNoticed = errors.New("noticed")
 
 // errUnproven ends a world whose disk lied when the journal had no room left for
 // writes that vouch for what is gone.
-var errUnproven = errors.New("this round proves nothing, because no write followed the sync that the simulated disk ignored")
+var errUnproven = errors.New("this round proves nothing, because the simulated disk ignored a sync, and no later write was made that could reveal it")
 
 // livesPerWorld bounds how long one world goes on.
 const livesPerWorld = 6

@@ -112,7 +112,7 @@ func (x *runner) sound(ctx context.Context) error {
 	}
 	simErr := x.within(ctx, part, func(ctx context.Context) error { return x.simulate(ctx, Sound) })
 	t := x.r.Tally
-	x.say("simulated: %d rounds, %d power cuts, %d kills, %d failures during recovery, %d disk failures", t.Rounds, t.Cuts, t.Kills, t.Recoveries, t.Faults)
+	x.say("simulated: %d rounds, %d power cuts, %d process kills, %d failures during recovery, %d disk failures", t.Rounds, t.Cuts, t.Kills, t.Recoveries, t.Faults)
 	x.say("simulated: %d syncs that the disk ignored and %d corrupted bytes; the journal detected %d of these faults when it was opened, and the others did no harm", t.Lies, t.Damaged, t.Noticed)
 	x.say("simulated: %d crashes while the journal held writes that were not yet in the image", t.Backlogs)
 	var killErr error

@@ -71,7 +71,7 @@ func (t *tour) receipt(ctx context.Context) error {
 	fork, head := position(r.Receipt.Fork), position(r.Receipt.OldHead)
 	// The change that was on its way at the kill is in the journal or not: its head tells.
 	if drift, err := t.model.Anchor(1, head.LSN); err != nil || drift != 0 {
-		return fmt.Errorf("the loss receipt puts the host's last write at position %s, which differs by %+d LSNs from the last write that the host acknowledged (%v)", head, drift, err)
+		return fmt.Errorf("the loss receipt says that the host's last write was at position %s, which differs by %+d LSNs from the last write that the host acknowledged (%v)", head, drift, err)
 	}
 	lost := t.model.Changes(1, fork.LSN, head.LSN)
 	if err := sameWrites(lost, r.Receipt.Writes); err != nil {
@@ -117,7 +117,7 @@ func (t *tour) reverse(ctx context.Context) error {
 	differs := oracle.UniqueBytes(slices.Concat(t.model.Changes(1, fork.LSN, all), t.model.Changes(t.epoch, 0, all)))
 	v := g.GetReverse()
 	t.headline("data changed at either site", "%s of %s", size(differs), size(fsSize+rawSize))
-	t.headline("sent back to the host", "%s (%.3f x the changed data), %s on the network, in %.1f s", size(v.GetBytesCopied()),
+	t.headline("sent back to the host", "%s (%.3f times the changed data), %s on the network, in %.1f s", size(v.GetBytesCopied()),
 		float64(v.GetBytesCopied())/float64(max(differs, 1)), size(v.GetWireBytes()), time.Since(began).Seconds())
 	t.fact("lost writes undone on the host", "%d; the group's state is %s", r.OrphanRecords, g.State)
 	if r.Full {
@@ -136,7 +136,7 @@ func (t *tour) failback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.fact("journal records that Redoubt added for copying", "%d", drift)
+	t.fact("journal records written by Redoubt itself to copy blocks", "%d", drift)
 	r := &adminv1.FailbackResponse{}
 	began := time.Now()
 	if err := t.site.Call(ctx, t.prod, r, "failback", group); err != nil {

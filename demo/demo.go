@@ -107,7 +107,7 @@ func (t *tour) steps() []stage {
 		{"kill -9 the node that receives the writes", t.killTarget},
 		{"kill -9 the host's daemon under load", t.killSource},
 		{"unplanned failover to the latest recovery point", t.failoverLatest},
-		{"change the recovery point to a chosen second", t.changeToSecond},
+		{"change the recovery point to a given time", t.changeToSecond},
 		{"change the recovery point to a write in the middle of the history", t.changeToLSN},
 		{"restart the killed node, let it catch up, and kill another node", t.targetReturns},
 		{"test failover to an early recovery point, alongside production", t.testFailover},

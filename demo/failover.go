@@ -38,7 +38,7 @@ func (t *tour) failoverLatest(ctx context.Context) (err error) {
 		rpo = t.killedAt.Sub(time.Unix(0, lost[0].Sent))
 	}
 	t.headline("RTO, unplanned failover", "%d ms in redoubtd, %d ms for the whole command", r.TookMs, took.Milliseconds())
-	t.headline("RPO, unplanned failover", "%d ms: %d acknowledged writes lost, %s", max(rpo, 0).Milliseconds(), len(lost), size(bytesOf(lost)))
+	t.headline("RPO, unplanned failover", "%d ms: %d acknowledged writes lost, totalling %s", max(rpo, 0).Milliseconds(), len(lost), size(bytesOf(lost)))
 	t.fact("promoted", "recovery point %s on %s, in epoch %d; the last write that the host had reported was LSN %d", p, t.prod.Name, r.Promotion.GetEpoch(), r.Promotion.GetKnownHeadLsn())
 	if err := t.judge(ctx, r.Export.GetDisks(), p); err != nil {
 		return err
@@ -64,9 +64,9 @@ func (t *tour) changeToSecond(ctx context.Context) error {
 		return err
 	}
 	if err := t.model.CheckTime(p, t.marks.second.UnixNano()); err != nil {
-		return fmt.Errorf("the recovery point does not match the chosen second: %w", err)
+		return fmt.Errorf("the recovery point does not match the requested time: %w", err)
 	}
-	t.headline("time to open a chosen second", "%d ms", r.TookMs)
+	t.headline("opening a recovery point by its time", "%d ms", r.TookMs)
 	return scribble(ctx, r.Export.GetDisks())
 }
 
@@ -148,7 +148,7 @@ func (t *tour) commit(ctx context.Context) error {
 		return errors.New("changing the recovery point succeeded after the commit, but must fail")
 	}
 	e := redoubt.Epoch(r.Promotion.GetEpoch())
-	t.fact("committed", "%s; %s is the writer of epoch %d; the recovery point can no longer be changed", p, t.prod.Name, e)
+	t.fact("committed", "recovery point %s; node %s accepts the writes in epoch %d; the recovery point can no longer be changed", p, t.prod.Name, e)
 	if err := t.model.Fork(e, p); err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (t *tour) makeDisks(ctx context.Context) (err error) {
 		return err
 	}
 	t.fact("files", "ext4, %s, filled with the files of %s", size(fsSize), t.tree)
-	t.fact("raw", "%s, of which one third is holes", size(rawSize))
+	t.fact("raw", "%s, sparse, with one third unallocated", size(rawSize))
 	if t.model, err = oracle.New(t.path("model"), md); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func (t *tour) relaySteps() []stage {
 		{"restart the relay: the host uses it again", t.relayReturns},
 		{"stop the secondary site: the relay holds the writes", t.holdAtRelay},
 		{"kill -9 the host's daemon: the relay delivers the writes, and a failover loses none", t.failoverFromRelay},
-		{"open recovery points from the outages of the relay and of the secondary site", t.openRelayedPoints},
+		{"open recovery points that were written while the relay or the secondary site was down", t.openRelayedPoints},
 	}
 }
 
@@ -146,7 +146,7 @@ func (t *tour) untilRelay(ctx context.Context, what string, ok func(*adminv1.Rel
 
 // draw waits until the way has these legs, up or down, and shows the source's status.
 func (t *tour) draw(ctx context.Context, up ...bool) error {
-	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("each hop of the replication path to be connected (true) or not (false): ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("the hops of the replication path to reach these states (true means connected): ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !slices.EqualFunc(g.GetWay().GetLegs(), up, func(l *adminv1.Leg, up bool) bool { return l.Connected == up && (!up || l.GetBytesPerSecond() > 0) }) {
 			return fmt.Errorf("the replication path is %v", g.GetWay())
 		}

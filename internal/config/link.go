@@ -42,8 +42,8 @@ func ParseFirstCopy(s string) (at time.Time, seed bool, err error) {
 			return at.UTC(), false, nil
 		}
 	}
-	return at, false, &redoubt.Error{Op: "parse the start of the first copy", Object: strconv.Quote(s), Err: redoubt.ErrInvalid,
-		Hint: "use now, seed, or a time with its date and zone, such as 2027-01-09T22:00+01:00"}
+	return at, false, &redoubt.Error{Op: "parse the first copy's start time", Object: strconv.Quote(s), Err: redoubt.ErrInvalid,
+		Hint: "use now, seed (to carry the data to the secondary site in a file), or a time with its date and zone, such as 2027-01-09T22:00+01:00"}
 }
 
 const (

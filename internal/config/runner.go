@@ -9,7 +9,7 @@ type Runner struct {
 
 func (k *checker) runner(c *Config) {
 	if c.Source != nil || c.Target != nil {
-		k.Add("runner", "cannot be combined with source or target", "a secondary node with libvirt can start VMs without a runner section; on a protected host, run a second redoubtd for the runner section")
+		k.Add("runner", "cannot be combined with source or target", "the runner section lets a hypervisor start VMs for tests and failovers; a secondary node with libvirt does not need it, and on a protected host it needs a second redoubtd")
 	}
 	if len(c.Runner.Targets) == 0 {
 		k.Add("runner.targets", "is missing", "list the secondary nodes as HOST:PORT")

@@ -16,7 +16,7 @@ func (c *Config) Warnings() (out []string) {
 		return out
 	}
 	if c.Target != nil {
-		out = append(out, "the configuration has both a source and a target section, but a certificate has only one role, and the secondary site accepts disks only from the role source: run a second redoubtd for the source section, with its own configuration, name, certificate, data_dir and run_dir")
+		out = append(out, "the configuration has both a source and a target section, but a certificate has only one role, and the secondary site accepts disks only from a daemon whose certificate has the role source: run a second redoubtd for the source section, with its own configuration, name, certificate, data_dir and run_dir")
 	}
 	for i, g := range c.Source.Groups {
 		for k, d := range g.Disks {

@@ -253,7 +253,7 @@ func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 		case t != nil:
 			return t.node.Belongs(context.Background(), p.Name)
 		case src == nil:
-			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this daemon is a runner or a relay; send the request to a node of the secondary site"}
+			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this daemon only starts VMs (runner) or forwards writes (relay); send the request to a node of the secondary site"}
 		}
 		return src.host.Belongs(context.Background(), p.Name)
 	}

@@ -48,7 +48,7 @@ func (p *hostPolicies) apply(set policy.Set) {
 		return // atStart
 	}
 	if err := p.node.groups.SetPolicy(groups.By(set)); err != nil {
-		p.node.log.Warn("site policies were not applied to all groups", "err", err, "hint", redoubt.Hint(err))
+		p.node.log.Warn("site policies (group settings defined at the secondary site) were not applied to all groups", "err", err, "hint", redoubt.Hint(err))
 	}
 }
 

@@ -122,17 +122,17 @@ func decode(b []byte) (*State, error) {
 		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Hint: hint, Err: err}
 	}
 	if len(b) < headLen || string(b[:6]) != magic {
-		return fail(fmt.Errorf("the data passed by the previous process is not a Redoubt restart state: %w", redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the data passed by the previous process is not in the format that redoubtd saves for a restart: %w", redoubt.ErrCorrupt), "")
 	}
 	v, n, sum := binary.LittleEndian.Uint16(b[6:]), binary.LittleEndian.Uint32(b[8:]), binary.LittleEndian.Uint32(b[12:])
 	body := b[headLen:]
 	switch {
 	case v > version:
-		return fail(fmt.Errorf("the restart state has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; to avoid that, start the newer redoubtd")
+		return fail(fmt.Errorf("the state saved for the restart has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; to avoid that, start the newer redoubtd")
 	case v != version || uint64(n) != uint64(len(body)) || len(b) > maxState:
-		return fail(fmt.Errorf("the restart state has a wrong version or length (version %d, %d of %d bytes): %w", v, len(body), n, redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the state saved for the restart has a wrong version or length (version %d, %d of %d bytes): %w", v, len(body), n, redoubt.ErrCorrupt), "")
 	case crc32.Checksum(body, castagnoli) != sum:
-		return fail(fmt.Errorf("the restart state has a wrong checksum: %w", redoubt.ErrCorrupt), "")
+		return fail(fmt.Errorf("the state saved for the restart has a wrong checksum: %w", redoubt.ErrCorrupt), "")
 	}
 	s, err := decodeBody(&reader{b: body})
 	if err != nil {

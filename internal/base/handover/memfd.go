@@ -47,7 +47,7 @@ func readMemfd(fd int) (*State, error) {
 		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Err: err}
 	}
 	if !st.Mode().IsRegular() || st.Size() > maxState {
-		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Err: fmt.Errorf("the restart state is too large or not a regular file (%d bytes, mode %v): %w", st.Size(), st.Mode(), redoubt.ErrCorrupt)}
+		return nil, &redoubt.Error{Op: "take over the client connections after a restart", Err: fmt.Errorf("the state saved for the restart is too large or not a regular file (%d bytes, mode %v): %w", st.Size(), st.Mode(), redoubt.ErrCorrupt)}
 	}
 	b := make([]byte, st.Size())
 	if _, err := io.ReadFull(io.NewSectionReader(f, 0, st.Size()), b); err != nil {

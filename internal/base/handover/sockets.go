@@ -163,7 +163,7 @@ func (s *Sockets) CloseRest(log *slog.Logger, later ...string) {
 			continue
 		}
 		if s.found[i].FD >= 0 && !s.known(s.found[i]) {
-			log.Warn("closing an inherited socket, because the configuration does not listen on its address", "address", s.found[i].Key)
+			log.Warn("closing an inherited socket, because its address is not in the configuration", "address", s.found[i].Key)
 		}
 		s.endRefusal(s.found[i])
 		closeFD(&s.found[i].FD)

@@ -111,7 +111,7 @@ func both(first, second error) error {
 	if errors.Is(second, redoubt.ErrDenied) {
 		first, second = second, first
 	}
-	return fmt.Errorf("%w; another route failed too: %s", first, second.Error())
+	return fmt.Errorf("%w; another attempt to connect also failed: %s", first, second.Error())
 }
 
 // Adopt treats c as if it had come to the port.

@@ -41,7 +41,7 @@ func (c *Credentials) store(cert *x509.Certificate) (changed bool, err error) {
 		return false, err
 	}
 	if KeyOf(m.cert.Leaf) != KeyOf(c.Certificate().Leaf) {
-		return false, &redoubt.Error{Op: "update the certificates in", Object: c.dir, Err: fmt.Errorf("the key in the directory has been replaced in the meantime: %w", redoubt.ErrState)}
+		return false, &redoubt.Error{Op: "update the certificates in", Object: c.dir, Err: fmt.Errorf("the private key in the directory has been replaced since it was loaded: %w", redoubt.ErrState)}
 	}
 	t, stored := c.Trust(), readTrust(c.dir, m)
 	if stored.Serial > t.Serial {

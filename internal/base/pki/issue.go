@@ -136,7 +136,7 @@ func checkValidity(v time.Duration) error {
 	if v > 0 {
 		return nil
 	}
-	return &redoubt.Error{Op: "use the validity period", Object: v.String(), Err: fmt.Errorf("the validity period must be positive: %w", redoubt.ErrInvalid)}
+	return &redoubt.Error{Op: "issue a certificate valid for", Object: v.String(), Err: fmt.Errorf("the validity period must be positive: %w", redoubt.ErrInvalid)}
 }
 
 func newKey() (*ecdsa.PrivateKey, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }

@@ -50,7 +50,7 @@ func (r *Registry) adoptable(ctx context.Context, name string, how Adoption) (*g
 		return nil, &redoubt.Error{Op: "adopt group", Object: name, Err: fmt.Errorf("cannot contact the secondary site: %w", err), Hint: "check the connection, and try again"}
 	case w == nil:
 		return nil, &redoubt.Error{Op: "adopt group", Object: name, Err: fmt.Errorf("the secondary site protects no such group for host %s: %w", r.cfg.Name, redoubt.ErrNotFound),
-			Hint: "run `redoubt status` to list the groups that this host can adopt"}
+			Hint: "run `redoubt status` to list the groups that this host can take over from the host that it replaces"}
 	}
 	return w, nil
 }
@@ -101,7 +101,7 @@ func (r *Registry) restore(rec record, w *groupspec.Waiting, how Adoption) (_ re
 	}
 	for _, d := range rec.Disks {
 		if i := slices.IndexFunc(w.Disks, func(k groupspec.Disk) bool { return k.Path == d.Path && k.Name != d.Name }); i >= 0 {
-			notes = append(notes, fmt.Sprintf("%s is now disk %s, but on the previous host it was disk %s", d.Path, d.Name, w.Disks[i].Name))
+			notes = append(notes, fmt.Sprintf("the path %s now belongs to disk %s, but on the previous host it was disk %s", d.Path, d.Name, w.Disks[i].Name))
 		}
 	}
 	if !w.Reported {
@@ -119,7 +119,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 	failOverFirst := fmt.Sprintf("at the secondary site, first run redoubt failover unplanned %[1]s and redoubt failover commit %[1]s", w.Name)
 	if needsData && !how.OnlyEmpty {
 		return &redoubt.Error{Op: "adopt group", Object: w.Name, Hint: failOverFirst,
-			Err: fmt.Errorf("the group has no committed failover, so instead of being overwritten from the secondary site, these disks would become the group's current data: %w", redoubt.ErrState)}
+			Err: fmt.Errorf("the group has no committed failover, so the content of these disks would become the group's current data, instead of being overwritten with the secondary site's data: %w", redoubt.ErrState)}
 	}
 	for _, d := range disks {
 		why, err := whyNotEmpty(d.Path)

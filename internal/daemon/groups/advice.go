@@ -51,5 +51,5 @@ func blameUnit(err error) error {
 	default:
 		return err
 	}
-	return &redoubt.Error{Op: "access the path from redoubtd.service", Err: err, Hint: hint}
+	return &redoubt.Error{Op: "access the path from inside the sandbox of redoubtd.service", Err: err, Hint: hint}
 }

@@ -123,7 +123,7 @@ func (r *Registry) Trouble() error {
 	}
 	if found, _ := filepath.Glob(filepath.Join(r.cfg.DataDir, "groups", "*", "group.json")); len(found) > 0 {
 		return missed("the list of groups is missing, although a group's data exists in "+filepath.Dir(found[0]),
-			"restore the list and reload redoubtd; or create the group again with the same name and disks, which reuses its journal; or remove the group's directory")
+			"restore the list of groups and reload redoubtd; or create the group again with the same name and disks, which reuses its journal; or remove the group's directory")
 	}
 	return nil
 }

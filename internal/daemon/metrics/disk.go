@@ -40,7 +40,7 @@ func imageShelf() shelf[*adminv1.GroupFigures] {
 	s.gauge("unapplied_writes", "Journalled writes that are not yet in the images.", func(f figures) (float64, bool) { return known(f.UnappliedWrites) })
 	s.gauge("unapplied_bytes", "Size of the journalled writes that are not yet in the images.", func(f figures) (float64, bool) { return known(f.UnappliedBytes) })
 	s.gauge("unapplied_seconds", "Age of the oldest write that is not yet in the images.", func(f figures) (float64, bool) { return known(f.UnappliedSeconds) })
-	s.gauge("unsynced_writes", "Writes not yet synced to the images, which are replayed after a power cut.", func(f figures) (float64, bool) { return known(f.UnsyncedWrites) })
+	s.gauge("unsynced_writes", "Writes not yet synced to the images. After a power cut, they are replayed from the journal.", func(f figures) (float64, bool) { return known(f.UnsyncedWrites) })
 	s.gauge("unsynced_bytes", "Size of the writes not yet synced to the images.", func(f figures) (float64, bool) { return known(f.UnsyncedBytes) })
 	s.gauge("unsynced_seconds", "Age of the oldest write not yet synced to the images.", func(f figures) (float64, bool) { return known(f.UnsyncedSeconds) })
 	s.gauge("memory_bytes", "Memory used by writes not yet in the images.", func(f figures) (float64, bool) { return known(f.MemoryBytes) })
@@ -64,7 +64,7 @@ func journalShelf() shelf[*adminv1.Journal] {
 	s.counter("sync_calls_total", "Requests to make the journal durable.", func(j journal) uint64 { return j.Figures.SyncCalls })
 	s.times("fdatasync_seconds", "Duration of each fdatasync of the journal.", func(j journal) *adminv1.Histogram { return j.Figures.FdatasyncNs })
 	s.sizes("commit_records", "Records made durable by each journal sync.", func(j journal) *adminv1.Histogram { return j.Figures.CommitRecords })
-	s.sizes("commit_callers", "Sync requests served by each journal sync.", func(j journal) *adminv1.Histogram { return j.Figures.CommitCallers })
+	s.sizes("commit_callers", "Number of sync requests combined into each journal sync.", func(j journal) *adminv1.Histogram { return j.Figures.CommitCallers })
 	return s
 }
 
@@ -82,7 +82,7 @@ func streamShelf() shelf[stream] {
 	s.counter("raw_bytes_total", "Bytes replicated, before compression.", func(x stream) uint64 { return x.rawBytes })
 	s.counter("wire_bytes_total", "Bytes replicated, after compression.", func(x stream) uint64 { return x.bytes })
 	s.counter("connects_total", "Replication connections opened.", func(x stream) uint64 { return x.figures.Connects })
-	codec := prometheus.NewDesc(s.prefix+"codec_info", "Always 1; the label codec names the compression in use.", append(s.labels, "codec"), nil)
+	codec := prometheus.NewDesc(s.prefix+"codec_info", "Always 1. The codec label gives the compression algorithm in use.", append(s.labels, "codec"), nil)
 	s.figures = append(s.figures, figure[stream]{codec, func(x stream, labels []string, ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(codec, prometheus.GaugeValue, 1, append(labels[:len(labels):len(labels)], x.figures.Codec)...)
 	}})

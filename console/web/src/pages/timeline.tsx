@@ -109,7 +109,9 @@ export function Timeline({ group, query }: GroupProps) {
         <Answer of={past}>
           {(value) => (
             <>
-              {value.noLeader && <Notice tone="warn">The site has no leader: the newest points may be missing.</Notice>}
+              {value.noLeader && (
+                <Notice tone="warn">The nodes have no elected leader, so recent points may not be shown.</Notice>
+              )}
               <Summary past={value} />
               <Chart
                 past={value}

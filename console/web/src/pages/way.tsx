@@ -50,7 +50,7 @@ export function Way({ group: { way } }: { group: Group }) {
             <Station kind={used.length > 1 ? "Relays" : "Relay"} name={used.join(", ")} />
           </>
         )}
-        <Arrow kind={first === last ? "Link, without a relay" : "Link"} leg={last} />
+        <Arrow kind={first === last ? "Direct link, without a relay" : "Link"} leg={last} />
         <Station kind="Node" name={last.to} />
       </ol>
       {entrusted && (

@@ -33,7 +33,7 @@ function Lost({ receipt }: { receipt: LossReceipt }) {
       ) : (
         <Notice tone="warn">
           <strong>{records ? `At least ${plural(records, "write")} lost.` : "No loss is known so far."}</strong> The
-          exact number is known once the protected host is back.
+          exact number of lost writes will be known once the protected host is back.
         </Notice>
       )}
       <Facts
@@ -44,7 +44,7 @@ function Lost({ receipt }: { receipt: LossReceipt }) {
           "Last lost write": receipt.lastTime && <Time at={receipt.lastTime} exact />,
           "Writes unknown since": receipt.unknownSince && <Time at={receipt.unknownSince} exact />,
           Disks: disks.map((disk) => `${disk.name}: ${bytes(disk.bytes)}`).join(", "),
-          "Saved on the host as branch": receipt.branch,
+          "Lost writes saved on the host as branch": receipt.branch,
         }}
       />
       {writes.length > 0 && (

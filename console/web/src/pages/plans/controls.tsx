@@ -35,13 +35,13 @@ export function Controls({ run }: { run: PlanRun }) {
         >
           <p>
             {run.kind === "test"
-              ? "The test ends, and is cleaned up."
+              ? "The test ends: the cleanup scripts run, and the test disks are discarded."
               : "The run stops at its current step. Groups that have already moved are not moved back."}
           </p>
           {run.kind !== "test" && run.direction === "failover" && (
             <label>
-              <input type="checkbox" name="undo" /> Also move uncommitted groups back to their hosts, without the writes
-              made since the failover
+              <input type="checkbox" name="undo" /> Also move groups back to their hosts if their failover is not yet
+              committed, discarding the writes made since the failover
             </label>
           )}
         </Action>
@@ -64,7 +64,7 @@ export function Question({ run, step }: { run: PlanRun; step: PlanStep }) {
       <div class="row">
         <Action label="Confirm" kind="primary" run={() => answer(false)} />
         <Action label="Refuse" run={() => answer(true)}>
-          <p>The step is recorded as refused by you. The plan determines whether the run continues.</p>
+          <p>Your refusal is recorded. Whether the run continues depends on the plan.</p>
         </Action>
       </div>
     </section>
@@ -98,7 +98,7 @@ export function Uncommitted({ run }: { run: PlanRun }) {
       <Notice tone="warn">
         <div class="heading">
           <div class="row">
-            <strong>Still to commit or cancel:</strong>
+            <strong>Failovers still to commit or cancel:</strong>
             {names.map((name) => (
               <a key={name} href={href(["groups", name, "failover"])}>
                 {name}

@@ -25,7 +25,7 @@ export function Plans() {
           )
         }
       >
-        A recovery plan fails over several groups in order, with scripts and confirmations
+        A recovery plan fails over several groups in order, and can run scripts or wait for your confirmation
       </Heading>
       <Card title="Stored at this site">
         <Answer of={answer}>

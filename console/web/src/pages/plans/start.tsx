@@ -173,7 +173,7 @@ function Prediction({ of }: { of: PredictPlanResponse }) {
       </div>
       <Facts
         of={{
-          "Expected duration, without confirmations": duration(seconds(of.expected)),
+          "Expected duration, excluding waits for confirmation": duration(seconds(of.expected)),
           "Worst case": duration(seconds(of.worst)),
         }}
       />

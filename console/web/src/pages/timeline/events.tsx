@@ -87,8 +87,8 @@ export function Events({
 }
 
 const meanings: Record<string, string> = {
-  branch: "Saved writes that are not in the current history, because a failover used an earlier point",
-  overlay: "A disk had an external snapshot. Recovery points from this period may be inconsistent.",
+  branch: "Writes that were saved separately, because a failover returned the disks to an earlier point",
+  overlay: "A VM disk had an external snapshot. Recovery points from this period may be inconsistent.",
 };
 
 function Details({ event: { kind, name, by, until, more } }: { event: TimelineEvent }) {

@@ -126,7 +126,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
           {state}
           <p>
             The recovery point is kept until the end of the day you choose.{" "}
-            <strong>No one can remove or shorten a hold.</strong>
+            <strong>No one can remove this hold or make it end earlier.</strong>
           </p>
           {name}
           <label class="field">
