@@ -73,7 +73,7 @@ func (t Table[T]) Decode(d catalog.Document) (*T, error) {
 	}
 	if n := formatOf(d.Body); n > format {
 		return nil, &redoubt.Error{Op: "read catalog document", Object: d.Kind + "/" + d.Name,
-			Err: fmt.Errorf("the document has format %d: %w", n, redoubt.ErrVersion), Hint: "upgrade this node to the version that the other nodes run"}
+			Err: fmt.Errorf("the document is stored in format version %d: %w", n, redoubt.ErrVersion), Hint: "upgrade this node to the version that the other nodes run"}
 	}
 	e := envelope[T]{Format: format}
 	var into any = &e.Value

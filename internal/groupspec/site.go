@@ -61,7 +61,7 @@ func (s *Site) Serve(hosts *rpc.Server) {
 func forHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(context.Context, pki.Identity, Q) (A, error) {
 	return func(ctx context.Context, peer pki.Identity, question Q) (none A, _ error) {
 		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget { // a master target may be a host too
-			return none, &redoubt.Error{Op: "serve group settings to", Object: peer.String(), Err: fmt.Errorf("the caller is not a protected host: %w", redoubt.ErrDenied)}
+			return none, &redoubt.Error{Op: "answer a request about group settings from", Object: peer.String(), Err: fmt.Errorf("the caller is not a protected host: %w", redoubt.ErrDenied)}
 		}
 		return h(ctx, peer.Name, question)
 	}

@@ -173,7 +173,7 @@ func (in *intake) begin(warrant []byte) error {
 
 func (a *account) begin(w *ship.Warrant) error {
 	if of := (key{w.Source, w.Account}); of != a.key {
-		return &redoubt.Error{Op: "start a stream of writes for", Object: a.folder(), Err: fmt.Errorf("the signed stream header belongs to a different spool, %s: %w", of.folder(), redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "start a stream of writes for", Object: a.folder(), Err: fmt.Errorf("according to its signed header, this stream belongs to a different spool, %s: %w", of.folder(), redoubt.ErrDenied)}
 	}
 	a.trimming.Lock()
 	defer a.trimming.Unlock()

@@ -23,10 +23,10 @@ func (r *Relay) identify() (err error) {
 		return err
 	}
 	if known != "" {
-		r.lose("the spools that were in " + r.o.Dir)
+		r.lose("the queued writes that were stored in " + r.o.Dir)
 	}
 	if err := spool.WriteInstance(r.o.FS, r.o.IdentityDir, r.instance); err != nil {
-		r.o.Logger.Info("cannot save the spool directory's ID; only the hosts will detect it if the relay loses its spools", "err", err)
+		r.o.Logger.Info("cannot save the spool directory's ID; if the spooled writes are lost, the relay will not notice until a host connects", "err", err)
 	}
 	return nil
 }
@@ -35,7 +35,7 @@ func (r *Relay) identify() (err error) {
 func (r *Relay) recognise(host, instance string) {
 	var told bool
 	if r.locked(func() { told = r.lostLately() }); !told && instance != "" && instance != r.instance {
-		r.lose("the spools that " + host + " used before")
+		r.lose("the queued writes that " + host + " sent to this relay earlier")
 	}
 }
 

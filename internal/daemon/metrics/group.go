@@ -13,8 +13,8 @@ func groupShelf() shelf[*adminv1.Group] {
 	s := shelf[group]{prefix: "redoubt_group_", labels: []string{"group", "role", "state"}}
 	s.gauge("lag_seconds", "Replication lag: age of the oldest unreplicated write (RPO).",
 		func(g group) (float64, bool) { return g.GetLagSeconds(), g.LagSeconds != nil })
-	s.gauge("head_lsn", "LSN of the newest known write.", func(g group) (float64, bool) { return known(g.GetHead().GetLsn()) })
-	s.gauge("committed_lsn", "LSN of the newest replicated write.", func(g group) (float64, bool) { return known(g.GetCommitted().GetLsn()) })
+	s.gauge("head_lsn", "Sequence number (LSN) of the newest known write.", func(g group) (float64, bool) { return known(g.GetHead().GetLsn()) })
+	s.gauge("committed_lsn", "Sequence number (LSN) of the newest replicated write.", func(g group) (float64, bool) { return known(g.GetCommitted().GetLsn()) })
 	s.gauge("epoch", "Current epoch; each failover or failback starts a new one.", func(g group) (float64, bool) { return known(g.GetEpoch()) })
 	s.gauge("health", "Health of the group: 0 normal, 1 warning, 2 critical.", func(g group) (float64, bool) {
 		return levels()[g.GetHealth().GetLevel()], g.Health != nil
@@ -24,12 +24,12 @@ func groupShelf() shelf[*adminv1.Group] {
 	s.gauge("journal_max_bytes", "Size limit of the journal.", func(g group) (float64, bool) { return float64(g.GetJournal().GetMaxBytes()), g.Journal != nil })
 	s.gauge("degraded_segments", "Stored segments that are not fully redundant.",
 		func(g group) (float64, bool) { return float64(g.Redundancy.GetDegradedSegments()), g.Redundancy != nil })
-	s.gauge("retention_stopped", "1 if pruning of old recovery points has stopped; reported by the group's owner.", func(g group) (float64, bool) {
+	s.gauge("retention_stopped", "1 if pruning of old recovery points has stopped; reported by the node that receives the group's writes.", func(g group) (float64, bool) {
 		stopped, _ := truth(g.Retention.GetStopped() != "")
 		return stopped, g.Retention != nil
 	})
 	s.gauge("retention_segments_left", "Segments that the current pruning pass has yet to examine.", func(g group) (float64, bool) { return float64(g.Retention.GetSegmentsLeft()), g.Retention != nil })
-	s.gauge("retention_pins", "Recovery points kept by pins and holds.", func(g group) (float64, bool) { return float64(g.Retention.GetPins()), g.Retention != nil })
+	s.gauge("retention_pins", "Recovery points exempt from pruning because a user placed a pin or a hold on them.", func(g group) (float64, bool) { return float64(g.Retention.GetPins()), g.Retention != nil })
 	s.gauge("retention_dropped_segments", "Segments that pruning has deleted.", func(g group) (float64, bool) { return float64(g.Retention.GetDroppedSegments()), g.Retention != nil })
 	s.gauge("retention_freed_bytes", "Space that pruning has freed on all nodes.", func(g group) (float64, bool) { return float64(g.Retention.GetFreedBytes()), g.Retention != nil })
 	s.gauge("bare_segments", "Stored segments that become unreadable if one more shard is lost.",
@@ -39,7 +39,7 @@ func groupShelf() shelf[*adminv1.Group] {
 	s.gauge("verify_running", "1 while a verification is comparing the two sites.", func(g group) (float64, bool) { return truth(g.GetVerify().GetRunning()) })
 	s.gauge("verify_finished_timestamp_seconds", "Unix time of the last verification.", func(g group) (float64, bool) { return unixTime(g.Verify.GetLast().GetFinished()) })
 	s.gauge("verify_full_timestamp_seconds", "Unix time of the last verification that read all data.", func(g group) (float64, bool) { return unixTime(g.GetVerify().GetFullFinished()) })
-	s.gauge("verify_overdue", "1 if no full verification finished within two verify.every intervals.", func(g group) (float64, bool) { return truth(g.GetVerify().GetOverdue()) })
+	s.gauge("verify_overdue", "1 if no full verification finished within twice the interval set by verify.every.", func(g group) (float64, bool) { return truth(g.GetVerify().GetOverdue()) })
 	s.gauge("verify_suspected", "1 if another program may have changed an image since it was verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
 	s.gauge("verify_differing_blocks", "4 KiB blocks that differed in the last verification.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetDifferingBlocks()) })
 	s.gauge("verify_unsettled_blocks", "4 KiB blocks that the last verification skipped because they kept changing.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetUnsettledBlocks()) })

@@ -44,8 +44,8 @@ func healingShelf() shelf[*adminv1.Healing] {
 	}
 	found("rotten_shards", "Corrupt shards found by the current or last scrub.", (*adminv1.ScrubFindings).GetRotten)
 	found("missing_shards", "Missing shards found by the current or last scrub.", (*adminv1.ScrubFindings).GetMissing)
-	found("orphan_shards", "Shards of no known segment that the current or last scrub kept.", (*adminv1.ScrubFindings).GetOrphans)
-	found("deleted_shards", "Shards of no known segment that the current or last scrub deleted.", (*adminv1.ScrubFindings).GetDeleted)
+	found("orphan_shards", "Orphaned shards (part of no known segment) found and kept by the current or last scrub.", (*adminv1.ScrubFindings).GetOrphans)
+	found("deleted_shards", "Orphaned shards (part of no known segment) deleted by the current or last scrub.", (*adminv1.ScrubFindings).GetDeleted)
 	found("damaged_files", "Damaged shard log files repaired by the current or last scrub.", (*adminv1.ScrubFindings).GetFiles)
 	found("damaged_runs", "Corrupt index files found by the current or last scrub.", (*adminv1.ScrubFindings).GetRuns)
 	return s

@@ -35,7 +35,7 @@ func newRelayShelves() *relayShelves {
 	s.counter("sent_bytes_total", "Bytes sent to the secondary site.", relay.GetSentBytes)
 
 	spools := shelf[uint64]{prefix: "redoubt_spool_", labels: []string{"host", "group"}}
-	spools.gauge("undelivered_bytes", "Data of a group that this relay has not delivered.", known)
+	spools.gauge("undelivered_bytes", "Size of the group's writes that this relay has not yet delivered to the secondary site.", known)
 	return &relayShelves{states: states, figures: s, spools: spools, ways: wayShelf(), legs: legShelf()}
 }
 
@@ -50,8 +50,8 @@ func wayShelf() shelf[*adminv1.Way] {
 		}
 		return n, true
 	})
-	s.gauge("entrusted_writes", "Writes whose recovery points are held only by relays.", func(w way) (float64, bool) { return known(w.Entrusted.GetWrites()) })
-	s.gauge("entrusted_bytes", "Approximate size of the writes held only by relays.", func(w way) (float64, bool) { return known(w.Entrusted.GetBytes()) })
+	s.gauge("entrusted_writes", "Unreplicated writes that are stored on relays and no longer in the host's journal.", func(w way) (float64, bool) { return known(w.Entrusted.GetWrites()) })
+	s.gauge("entrusted_bytes", "Approximate size of the unreplicated writes that are stored on relays and no longer in the host's journal.", func(w way) (float64, bool) { return known(w.Entrusted.GetBytes()) })
 	return s
 }
 

@@ -105,7 +105,7 @@ func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) 
 				return c.ReadBranch(ctx, id, branch, fn)
 			}}, nil
 	}
-	return export.Tail{}, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + branch, Err: redoubt.ErrNotFound, Hint: "run `redoubt branch list` to see the branches; open a branch that is part of the stored history with --at instead of --branch"}
+	return export.Tail{}, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + branch, Err: redoubt.ErrNotFound, Hint: "run `redoubt branch list` to see the branches; if the branch's writes are stored as recovery points, open it with --at instead of --branch"}
 }
 
 // DropBranch deletes a branch that the source or a master target keeps.

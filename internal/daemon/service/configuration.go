@@ -105,7 +105,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		}
 		if r.GetAskSite() {
 			if err := s.node.Groups.Sync(ctx); err != nil {
-				out.Warnings = append(out.Warnings, "cannot ask the secondary site which groups this host can adopt: "+err.Error())
+				out.Warnings = append(out.Warnings, "cannot ask the secondary site which of this host's groups are not configured here and need redoubt group adopt: "+err.Error())
 			}
 		}
 		if r.GetGroup() == "" {

@@ -57,7 +57,7 @@ func (s *failovers) writerAnswers(id redoubt.GroupID) error {
 	if at == "" {
 		return nil
 	}
-	return &redoubt.Error{Op: "reach the production disks of group", Object: string(id), Err: fmt.Errorf("node %s does not respond: %w", at, redoubt.ErrUnavailable), Hint: "that node serves the production disks: start redoubtd on it, then try again"}
+	return &redoubt.Error{Op: "reach the failed-over disks of group", Object: string(id), Err: fmt.Errorf("node %s does not respond: %w", at, redoubt.ErrUnavailable), Hint: "that node serves the failed-over disks: start redoubtd on it, then try again"}
 }
 
 // inUse warns of the disks of exports of a kind that are in use and frozen by nothing.
@@ -93,7 +93,7 @@ func inUseWarning(d *adminv1.Disk, node, instead string) string {
 	unknown := d.GetUnknownClients()
 	switch {
 	case unknown == 1:
-		users = append(users, "a client over TCP or from a container")
+		users = append(users, "a client that connects over TCP or from a container")
 	case unknown > 1:
 		users = append(users, fmt.Sprintf("%d connections over TCP or from a container", unknown))
 	case len(users) == 0:
@@ -105,7 +105,7 @@ func inUseWarning(d *adminv1.Disk, node, instead string) string {
 	}
 	text += ": a failover or failback disconnects these clients, and data that they have not yet written to the disk is lost; " + instead
 	if unknown > 0 {
-		text += "; clients over TCP or from a container reconnect automatically after the failback unless you stop them"
+		text += "; clients that use TCP or run in a container reconnect automatically after the failback unless you stop them"
 	}
 	return text
 }

@@ -81,7 +81,7 @@ func (s *failovers) troubleAtHome(id redoubt.GroupID) []string {
 	c := s.target.Node.Catalog()
 	g, _ := c.Group(id)
 	if m := home.Reported(c, &adminv1.Group{Id: string(id), Uuid: g.UUID, Source: g.Source, Writer: g.Writer}); m.GetCritical() {
-		return []string{"the recovery point may lack data, because " + m.Host + " last reported: " + m.Problem}
+		return []string{"the recovery point may lack data, because " + m.Host + " last reported this problem with the VM: " + m.Problem}
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	}
 	hint := fmt.Sprintf("run `redoubt failover test %s --at %s` to open the recovery point as disks that you can mount", id, pos)
 	if errors.Is(err, redoubt.ErrNotFound) {
-		hint = fmt.Sprintf("a path must begin with a volume, which `redoubt files ls %s` lists; to find a deleted file, choose an earlier recovery point", id)
+		hint = fmt.Sprintf("a path must begin with a volume name (`redoubt files ls %s` lists the volumes); to find a deleted file, choose an earlier recovery point", id)
 	}
 	// A warning may be the reason why the file is missing or damaged.
 	hint = strings.Join(append(p.warnings, cmp.Or(redoubt.Hint(err), hint)), "; ")

@@ -169,8 +169,8 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	case refused != nil:
 		return reason("refused", "the secondary site rejects this host's writes: "+refused.Error(), redoubt.Hint(refused))
 	case forgotten != 0 && failedOver:
-		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot replicate from the production disks, which are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
-			"stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal in the group's directory, and start redoubtd; blocks that differ from the production disks are kept as a branch")
+		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot receive reverse replication, because the failed-over disks at the secondary site are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
+			"stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal in the group's directory, and start redoubtd; this host's blocks that differ from the failed-over disks are kept as a branch")
 	case forgotten != 0:
 		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, so neither site accepts writes: was the secondary site restored from a backup?", forgotten),
 			"at the secondary site, run `redoubt failover unplanned "+string(id)+"`, commit the failover, and start reverse replication; writes that only this host has are kept as a branch")

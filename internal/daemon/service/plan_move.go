@@ -194,7 +194,7 @@ func (p planSite) production(ctx context.Context, m plan.Move, err error) ([]pla
 		}
 		at, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter(""))
 		if !ok {
-			return nil, &redoubt.Error{Op: "find the failed-over disks of", Object: string(m.Group), Err: fmt.Errorf("the group is no longer failed over, and its writer is %s: %w", g.Writer, redoubt.ErrState), Hint: "another command has moved the group back to its host"}
+			return nil, &redoubt.Error{Op: "find the failed-over disks of", Object: string(m.Group), Err: fmt.Errorf("the group is no longer failed over, and its disks are now served by %s: %w", g.Writer, redoubt.ErrState), Hint: "another command has moved the group back to its host"}
 		}
 		var list []*adminv1.Export
 		if list, err = p.exportsAt(ctx, redoubt.NodeID(at), m.Group); err != nil {

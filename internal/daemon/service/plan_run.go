@@ -53,7 +53,7 @@ func (s *plans) planPoint(rp catalog.RecoveryPlan, kind catalog.RunKind, point s
 	switch {
 	case kind == catalog.RunPlanned:
 		if point != "" && point != "latest" {
-			return "", &redoubt.Error{Op: "start plan", Object: rp.Name, Err: fmt.Errorf("a planned run always uses the latest write as its recovery point: %w", redoubt.ErrInvalid), Hint: "omit --point"}
+			return "", &redoubt.Error{Op: "start plan", Object: rp.Name, Err: fmt.Errorf("a planned failover or failback always uses the latest write as its recovery point: %w", redoubt.ErrInvalid), Hint: "omit --point"}
 		}
 		return "latest", nil
 	case kind == catalog.RunTest && point == "":
@@ -182,7 +182,7 @@ func (s *plans) ConfirmPlanStep(ctx context.Context, r *adminv1.ConfirmPlanStepR
 func mayConfirm(ctx context.Context, run *catalog.Run, step string) error {
 	p, err := plan.Stored(run.Text)
 	if err != nil {
-		return &redoubt.Error{Op: "read the plan of run", Object: run.ID(), Err: err}
+		return &redoubt.Error{Op: "read the recovery plan used by run", Object: run.ID(), Err: err}
 	}
 	for _, s := range p.Steps(run.Kind, run.Direction) {
 		if s.Key != step || s.Action == nil || len(s.Action.Operators) == 0 {

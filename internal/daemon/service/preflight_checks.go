@@ -75,7 +75,7 @@ func (p *preflight) checkRoom(context.Context) {
 	case err != nil:
 		p.warn("room", err.Error(), hint)
 	case free < needed:
-		p.warn("room", fmt.Sprintf("%s has %s free and needs %s: the failover is refused unless the node can release enough reserved space", p.node.Name, admin.FormatSize(free), admin.FormatSize(needed)), hint)
+		p.warn("room", fmt.Sprintf("%s has %s free and needs %s: the failover is refused unless the node can make up the difference from space that it has reserved for shards", p.node.Name, admin.FormatSize(free), admin.FormatSize(needed)), hint)
 	default:
 		p.pass("room", "%s has %s free", p.node.Name, admin.FormatSize(free))
 	}
@@ -86,7 +86,7 @@ func (p *preflight) checkCopies(context.Context) {
 		p.fail("copies", err)
 		return
 	}
-	p.pass("copies", "no difference between the sites is known")
+	p.pass("copies", "the disks are not known to differ between the two sites")
 }
 
 // checkSource checks that the source replicates, without which the job would wait for it, and that
@@ -214,7 +214,7 @@ func (p *preflight) checkProduction(ctx context.Context) {
 		p.fail("production", err)
 		return
 	}
-	p.pass("production", "the production disks are open on %s", p.node.Name)
+	p.pass("production", "the failed-over disks are open on %s", p.node.Name)
 }
 
 // checkMachineAtRunner checks that no write and no guest memory would stay behind.
@@ -268,7 +268,7 @@ func (p *preflight) checkOldPrimary(ctx context.Context) {
 	}
 	switch here, _ := p.target.Exports.Production(p.id); {
 	case p.request.GetUnproven():
-		p.warn("copies", "the host's disks may not have been verified against the production disks", "run redoubt verify "+string(p.id))
+		p.warn("copies", "the host's disks may not have been compared with the failed-over disks at the secondary site", "run redoubt verify "+string(p.id))
 	case here.Reverse != nil && here.Reverse.Proof.Err != nil:
 		err := here.Reverse.Proof.Err
 		p.warn("copies", "the failback must verify that both sites have the same data, and the last attempt failed: "+err.Error(), redoubt.Hint(err))

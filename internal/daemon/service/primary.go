@@ -133,12 +133,12 @@ func readOnlyReason(st source.Status) string {
 		return stoppedReason(st.Stopped)
 	}
 	if st.LeaseOver {
-		return "the lease has expired, because there is no contact with the secondary site; writes resume at the next contact"
+		return "this host has had no contact with the secondary site for longer than its lease setting allows; writes resume at the next contact"
 	}
 	if st.Role.Mode == source.ModeReplica {
 		return "the disks receive reverse replication from the secondary site; fail back to make them writable"
 	}
-	return "fenced: epoch " + st.Role.FencedBy.Current().String() + " has another writer"
+	return "fenced: epoch " + st.Role.FencedBy.Current().String() + " has begun, in which only another host or node may write"
 }
 
 // noteStopped says at a source that its writers are stopped, and what to do
@@ -151,7 +151,7 @@ func noteStopped(out *adminv1.Group, x *source.Stopped) {
 }
 
 func stoppedReason(x *source.Stopped) string {
-	why := fmt.Sprintf("writes are stopped for the planned failover (job %d), which has paused them for %s so far", x.Job, time.Since(x.Since).Round(time.Second))
+	why := fmt.Sprintf("writes are stopped for the planned failover (job %d); the pause has lasted %s so far", x.Job, time.Since(x.Since).Round(time.Second))
 	if x.Err != nil {
 		why += "; the secondary site cannot be reached to learn the outcome, so the disks stay read-only until it responds"
 	}

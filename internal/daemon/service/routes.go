@@ -90,7 +90,7 @@ var routes = map[string]route{
 	"PinPoint":      {masterTarget, "pin a recovery point of", nil},
 	"UnpinPoint":    {masterTarget, "unpin a recovery point of", nil},
 	"HoldPoint":     {masterTarget, "hold a recovery point of", nil},
-	"ConfirmClock":  {masterTarget, "confirm the retention clock of", nil},
+	"ConfirmClock":  {masterTarget, "confirm that the clocks are correct for pruning group", nil},
 
 	"TestFailover":           {masterTarget, "start a test failover of", toNode(client.TestFailover)},
 	"CleanupTest":            {masterTarget, "clean up a test failover of", to(client.CleanupTest, toTest)},
@@ -135,12 +135,12 @@ var routes = map[string]route{
 	"GrowDisk":                       {sourceHost, "grow a disk of", nil},
 	"RemoveDisk":                     {sourceHost, "remove a disk from", nil},
 
-	"SetLink":    {masterTarget, "set the link limit", nil},
-	"DeleteLink": {masterTarget, "delete the link limit", nil},
+	"SetLink":    {masterTarget, "set the bandwidth limit", nil},
+	"DeleteLink": {masterTarget, "delete the bandwidth limit", nil},
 	"ListLinks":  {masterTarget, "list link limits", nil},
 	"DropSpool":  {relayHost, "drop the spool of group", nil},
 	"ExportSeed": {sourceHost, "export a seed of group", nil},
-	"ImportSeed": {masterTarget, "import a seed of group", to(client.ImportSeed, toOwner)},
+	"ImportSeed": {masterTarget, "import the seed file (offline first copy) of group", to(client.ImportSeed, toOwner)},
 
 	"CreateGroup": {sourceHost, "create group", nil},
 	"ChangeGroup": {sourceHost, "change group", nil},
@@ -189,7 +189,7 @@ var routes = map[string]route{
 	"PredictPlan":      {masterTarget, "preview plan", nil},
 	"StartPlan":        {masterTarget, "start plan", nil},
 	"GetPlanRun":       {masterTarget, "show run", nil},
-	"ConfirmPlanStep":  {masterTarget, "confirm a step of run", nil},
+	"ConfirmPlanStep":  {masterTarget, "confirm a step of the recovery plan run", nil},
 	"CancelPlanRun":    {masterTarget, "cancel run", nil},
 	"ResumePlanRun":    {masterTarget, "resume run", nil},
 	"CleanupPlanRun":   {masterTarget, "clean up run", nil},

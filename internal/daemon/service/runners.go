@@ -153,7 +153,7 @@ func (s *secondary) unfit(id redoubt.GroupID) []*adminv1.HealthReason {
 	level := admin.HealthCritical
 	if why == dispatch.NoDefinition {
 		level = admin.HealthWarning
-		why = "the newest recovery point has no definition of the VM, because its disks were being moved into or out of protection at that time; choose another recovery point, or fail over only the disks with --no-machine"
+		why = "the newest recovery point has no definition of the VM, because protection of the VM's disks was being set up or removed at that time; choose another recovery point, or fail over only the disks with --no-machine"
 	}
 	return []*adminv1.HealthReason{{Level: level, Code: "machine-unfit", Text: "a failover would not start the VM: " + why, Hint: "fix the problem, then run redoubt vm check " + string(id)}}
 }

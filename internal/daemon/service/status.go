@@ -78,7 +78,7 @@ func (s *status) reverseAtWriter(ctx context.Context, group, only string) map[st
 	defer cancel()
 	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: only})
 	if err != nil {
-		s.node.Logger.Debug("cannot get the progress of reverse replication from the node that serves the production disks", "group", group, "err", err)
+		s.node.Logger.Debug("cannot get the progress of reverse replication from the node that serves the failed-over disks", "group", group, "err", err)
 	}
 	out := map[string]*adminv1.Reverse{}
 	for _, g := range r.GetGroups() {

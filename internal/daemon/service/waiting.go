@@ -17,7 +17,7 @@ func (s *health) waitingHere() (out []*adminv1.HealthReason) {
 		return nil
 	}
 	for _, w := range s.node.Groups.Waiting() {
-		out = append(out, waitingReason(w, "this host", "to adopt the group, run this with the disks' current paths: "))
+		out = append(out, waitingReason(w, "this host", "to configure the group on this host, run this with the disks' current paths: "))
 	}
 	return out
 }
@@ -45,7 +45,7 @@ func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason
 		hint += "; if the disks are lost, first fail over at the secondary site"
 	}
 	return &adminv1.HealthReason{Level: admin.HealthWarning, Code: "group-waiting", Hint: hint,
-		Text: fmt.Sprintf("group %s is waiting to be adopted by %s, where its disks are not configured: %s", w.Name, host, w.DiskList(admin.FormatSize))}
+		Text: fmt.Sprintf("the secondary site protects group %s, but its host %s has no configuration for its disks: %s", w.Name, host, w.DiskList(admin.FormatSize))}
 }
 
 func waitingGroups(all []groupspec.Waiting) (out []*adminv1.WaitingGroup) {

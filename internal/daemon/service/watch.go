@@ -72,7 +72,7 @@ func (w *watch) WatchSite(ctx context.Context, _ *adminv1.WatchSiteRequest, out 
 		case <-ctx.Done():
 			return nil
 		case <-w.life.Done():
-			return &redoubt.Error{Op: "watch the site from node", Object: w.status.node.Name, Err: fmt.Errorf("redoubtd is shutting down: %w", redoubt.ErrUnavailable), Hint: "try again, or use another node"}
+			return &redoubt.Error{Op: "get live status updates from node", Object: w.status.node.Name, Err: fmt.Errorf("redoubtd is shutting down: %w", redoubt.ErrUnavailable), Hint: "try again, or use another node"}
 		case <-time.After(time.Until(now.expires)):
 		}
 	}
