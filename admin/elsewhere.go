@@ -41,7 +41,7 @@ func (e Elsewhere) refuse(procedure string, request any) error {
 	}
 	return &redoubt.Error{Op: spaced(path.Base(procedure)), Object: object,
 		Err:  fmt.Errorf("%s: %w", cmp.Or(e.Why, "this server does not support the request"), redoubt.ErrState),
-		Hint: cmp.Or(e.Hint, "use --server https://HOST:PORT to send the request to a server with the other role")}
+		Hint: cmp.Or(e.Hint, "use --server https://HOST:PORT to send the request to a node if this server is a host, or to a host if it is a node")}
 }
 
 // spaced returns the name of a method as words: AddBookmark is "add bookmark".

@@ -222,7 +222,7 @@ func (h *health) history() {
 // gap: what a full journal has led to, or soon will.
 func (h *health) gap() {
 	if o := h.g.GetOverflow(); o != nil {
-		h.add(false, "overflow", "", "the journal overflowed after LSN %d%s and dropped the writes up to LSN %d: %s of changed blocks remain to be sent; older recovery points remain usable",
+		h.add(false, "overflow", "", "the journal overflowed after write number %d%s and dropped the writes up to number %d: %s of changed blocks remain to be sent; older recovery points remain usable",
 			o.AfterLsn, dated(o.GetSince()), o.UpToLsn, FormatSize(o.DirtyBytes))
 	}
 	if p := h.g.GetGap(); p.GetCause() == timeline.GapResync.String() && h.g.GetBaselineLsn() == 0 { // as with a seed
@@ -262,9 +262,9 @@ func (h *health) check() {
 	switch id := h.g.GetId(); {
 	case c == nil || c.GetPassed():
 	case c.GetNotRun():
-		h.add(false, "check-not-run", "run `redoubt check receipt "+id+"` to see why the check could not run", "the last recovery check, %s on node %s, could not examine the disks", c.GetScript(), c.GetNode())
+		h.add(false, "check-not-run", "run `redoubt check receipt "+id+"` to see why the check could not run", "the last recovery check (named %s, on node %s) could not examine the disks", c.GetScript(), c.GetNode())
 	default:
-		h.add(true, "check-failed", "run `redoubt check receipt "+id+"` for details, then check an earlier recovery point", "the last recovery check, %s, failed at recovery point %d:%d", c.GetScript(), c.GetEpoch(), c.GetLsn())
+		h.add(true, "check-failed", "run `redoubt check receipt "+id+"` for details, then check an earlier recovery point", "the last recovery check (named %s) failed at recovery point %d:%d", c.GetScript(), c.GetEpoch(), c.GetLsn())
 	}
 }
 
@@ -274,9 +274,9 @@ func (h *health) firstCopy() {
 	switch {
 	case d.GetSeeding():
 		h.add(false, "seeding", "if the import was interrupted, run `redoubt seed import` again at the secondary site, or run `redoubt resync "+id+"` to copy the rest over the network",
-			"a seed is being imported: there is no recovery point yet")
+			"a seed (a file with a copy of the disks) is being imported: there is no recovery point yet")
 	case d.GetFirstCopy() != "":
-		h.add(false, "first-copy-waits", "the setting link.first_copy delays the first copy; to create a seed, run `redoubt seed export "+id+" FILE` on the protected host",
+		h.add(false, "first-copy-waits", "the setting link.first_copy delays the first copy; to carry the disks to the secondary site in a seed file, run `redoubt seed export "+id+" FILE` on the protected host",
 			"the first copy is waiting %s, so there is no recovery point yet", d.GetFirstCopy())
 	default:
 		h.add(false, "copying", "", "the first copy is in progress: there is no recovery point yet")

@@ -29,10 +29,10 @@ func RelayHealth(r *adminv1.Relay) *adminv1.Health {
 	}
 	h.relay(r)
 	if r.GetLost() != "" {
-		h.add(false, "relay-lost", "check that the relay's data_dir is correct and mounted; the hosts resend their writes automatically", "relay %s has lost its spool data: %s", r.Name, r.Lost)
+		h.add(false, "relay-lost", "check that the relay's data_dir is correct and mounted; the hosts resend their writes automatically", "relay %s has lost the writes that it had stored for forwarding: %s", r.Name, r.Lost)
 	}
 	if r.GetFull() {
-		h.add(true, "relay-full", relayRoomHint, "relay %s has no free space for at least one group: %s of %s are used", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
+		h.add(true, "relay-full", relayRoomHint, "relay %s has no free space for the writes of one or more groups: %s of %s are used", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
 	}
 	for _, s := range r.GetSpools() {
 		if s.Stranded {
@@ -59,7 +59,7 @@ func (h *health) relay(r *adminv1.Relay) {
 	case behind && r.LastsSeconds != nil && lasts < relayLastsWarning:
 		h.add(lasts < lastsWarning, "relay-room", relayRoomHint, "relay %s will be full in about %s", r.Name, lasts)
 	case float64(r.GetUsedBytes()) > relayFillWarning*float64(r.GetRoomBytes()):
-		h.add(false, "relay-room", relayRoomHint, "relay %s has used %s of its %s of spool space", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
+		h.add(false, "relay-room", relayRoomHint, "relay %s has used %s of its %s of space for storing writes", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
 	}
 }
 
@@ -78,7 +78,7 @@ func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
 			h.add(false, "relay-away", relayAwayHint, "relay %s cannot be used: %s", u.Name, u.Error)
 		}
 		if u.Lost {
-			h.add(false, "relay-lost", "the host resends the writes that are still in its journal; writes that were held only by the relay leave a gap in the recovery points", "relay %s has lost its spool data", u.Name)
+			h.add(false, "relay-lost", "the host resends the writes that are still in its journal; writes that were held only by the relay leave a gap in the recovery points", "relay %s has lost the writes that it had stored for forwarding", u.Name)
 		}
 		if !u.InUse {
 			continue
@@ -107,7 +107,7 @@ func LeftAtRelays(g *adminv1.Group) (out []string) {
 		holds := fmt.Sprintf("%d writes to %s (%s)", b.Writes, g.Id, FormatSize(b.Bytes))
 		switch last := cmp.Or(dated(b.Heard), " (none yet)"); {
 		case b.Silent && b.Writes > 0:
-			out = append(out, fmt.Sprintf("relay %s does not respond, and at its last report%s held %s that the secondary site has not stored", b.Relay, last, holds))
+			out = append(out, fmt.Sprintf("relay %s does not respond, and at its last report%s it held %s that the secondary site has not stored", b.Relay, last, holds))
 		case b.Silent:
 			out = append(out, fmt.Sprintf("relay %s does not respond, and may have received writes to %s since its last report%s", b.Relay, g.Id, last))
 		case b.Writes > 0:

@@ -37,7 +37,7 @@ func Forward(ctx context.Context, node, target string, dial func(string) (*Clien
 	if slices.Contains(via, node) || len(via) >= maxVia {
 		return nil, &redoubt.Error{Op: "forward the request to", Object: target,
 			Err:  fmt.Errorf("forwarding loop: the request has already passed through %s: %w", strings.Join(via, ", "), redoubt.ErrState),
-			Hint: "an address leads to a different node than the catalog records: compare `redoubt node list` with the advertise settings of the nodes and hosts, and check name resolution"}
+			Hint: "a node's registered address leads to a different node: compare `redoubt node list` with the advertise settings of the nodes and hosts, and check name resolution"}
 	}
 	c, err := dial(target)
 	if err == nil {

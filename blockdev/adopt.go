@@ -66,7 +66,7 @@ func (s *Server) adopt(nc net.Conn, e Export, h handover.Conn) error {
 	case s.closed || s.retiring:
 		return redoubt.ErrClosed
 	case s.between != nil || s.exports[e.Name].Era != e.Era:
-		return eraOver(e.Name, "export generation "+e.Era+" has ended, so the content of the disk may have changed", "the NBD client must reconnect")
+		return eraOver(e.Name, "the content of the disk may have changed since the client connected, for example through a failover or failback (export generation "+e.Era+" has ended)", "the NBD client must reconnect")
 	case s.admitted >= s.o.MaxConns:
 		return fmt.Errorf("the limit of %d NBD connections is reached: %w", s.admitted, redoubt.ErrState)
 	}

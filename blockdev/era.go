@@ -46,7 +46,7 @@ func (s *Server) Begin(era func(export string) string, change func()) {
 		if _, ok := next[c.export.Name]; ok {
 			gone = append(gone, c)
 			if c.joined && c.who.PID == 0 {
-				c.complain("disconnecting an NBD client, because the disk is changing to a different writer, as in a failover or failback", "export", c.export.Name, "era", c.export.Era,
+				c.complain("disconnecting an NBD client, because write access to the disk is being handed over, as in a failover or failback", "export", c.export.Name, "era", c.export.Era,
 					"hint", "stop the client: if it reconnects automatically, redoubtd cannot distinguish it from a new client")
 			}
 			c.sendAway()
@@ -99,7 +99,7 @@ func (s *Server) take(c *conn, name, era string) error {
 			case !ok:
 				return &redoubt.Error{Op: "find export", Object: name, Err: errNoExport}
 			case era != "" && era != e.Era:
-				return eraOver(name, fmt.Sprintf("export generation %s has ended; the current one is %s", era, e.Era), "unmount any file system on the disk, and connect to "+name+" again")
+				return eraOver(name, fmt.Sprintf("the client asked for an outdated version of the disk, such as the one before a failover or failback (export generation %s has ended; the current one is %s)", era, e.Era), "unmount any file system on the disk, and connect to "+name+" again")
 			}
 			c.export = e
 			return nil

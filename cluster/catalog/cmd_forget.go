@@ -80,7 +80,7 @@ func (w *snapshotWriter) forgotten(s *state) {
 func (s *state) loadForgotten(d *decoder) {
 	uuid, had := d.str(maxName, "uuid"), d.epoch()
 	if had == 0 || s.forgotten[uuid] != 0 || s.byUUID[uuid] != "" {
-		d.bad("the record of a forgotten group is invalid")
+		d.bad("the record of a group removed with redoubt group forget is invalid")
 	}
 	s.forgotten[uuid] = had
 }

@@ -161,7 +161,7 @@ func (w *snapshotWriter) documents(s *state) {
 func (s *state) loadRevision(d *decoder) {
 	before := s.documents.revision
 	if s.documents.revision = d.uvar(); before != 0 || s.documents.revision == 0 {
-		d.bad("the revision number of the documents is invalid")
+		d.bad("the revision number of the stored settings (such as tokens, hosts and policies) is invalid")
 	}
 }
 
@@ -169,7 +169,7 @@ func (s *state) loadDocument(d *decoder) {
 	doc := d.document()
 	key := documentKey{doc.Kind, doc.Name}
 	if _, twice := s.documents.by[key]; twice || len(doc.Body) == 0 || doc.Version == 0 || doc.Version > s.documents.revision {
-		d.bad("a document record is invalid")
+		d.bad("the record of a stored setting (such as a token, host or policy) is invalid")
 	}
 	s.documents.by[key] = doc
 }

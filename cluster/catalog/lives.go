@@ -94,7 +94,7 @@ func (w *snapshotWriter) lives(s *state) {
 func (s *state) loadLives(d *decoder) {
 	id := d.groupID()
 	if _, twice := s.lives[id]; twice || s.groups[id] == nil {
-		d.bad("a record of host incarnations is repeated or belongs to an unknown group")
+		d.bad("a record of which running copy of a host may write is repeated or belongs to an unknown group")
 	}
 	s.lives[id] = d.lives()
 }

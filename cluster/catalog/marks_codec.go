@@ -118,7 +118,7 @@ func (s *state) loadNamed(d *decoder) {
 		}
 		s.sets[set.ID] = &set
 	default:
-		d.bad("a record of type 88 has an unknown subtype")
+		d.bad("a record of bookmarks or recovery checks (type 88) has an unknown subtype")
 	}
 }
 
