@@ -263,7 +263,7 @@ func (c *change) checkLease() {
 		return
 	}
 	c.next.Lease, c.kept.Lease, c.kept.OldLease = c.now.Lease, c.now.Lease, true
-	c.putOff("lease", c.now.Lease, obstacle("the secondary site is not responding, so the new lease would expire and make the disks read-only"))
+	c.putOff("lease", c.now.Lease, obstacle("the secondary site is not responding, so the new lease (the time limit for writing without contact with that site) would expire and make the disks read-only"))
 }
 
 // inContact reports whether the secondary answers at present.

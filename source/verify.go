@@ -272,7 +272,7 @@ func (v *verifier) cannotCompare() error {
 	case v.host.DialCompare == nil:
 		hint = "this host has no connection to the secondary site for verification"
 	case r.Mode == ModeFenced:
-		hint = "this host is not the group's writer; start reverse replication first"
+		hint = "this host is not the group's writer (its disks are fenced); start reverse replication first"
 	case !r.Whole(v.journal.Head().LSN):
 		hint = "the copy from the secondary site is not complete"
 	case r.Mode == ModeWriter && !copied:

@@ -123,9 +123,9 @@ func (v verdict) tell(w *ship.Welcome, g *catalog.Group, h *ship.Hello) {
 		w.Fenced, w.Reason = true, fmt.Sprintf("the group was protected again in epoch %d", w.Anew)
 	case conflicting:
 		f, _ := g.Lineage.Find(g.Epoch)
-		w.Fenced, w.Reason = true, fmt.Sprintf("epoch %d continues from position %d:%d, but the host's journal ends at position %d:%d", g.Epoch, f.Parent, f.At, h.Epoch, h.Head)
+		w.Fenced, w.Reason = true, fmt.Sprintf("epoch %d began after the write at position %d:%d (EPOCH:LSN), but the host's journal ends at position %d:%d", g.Epoch, f.Parent, f.At, h.Epoch, h.Head)
 	case takesOver:
-		w.Reason = fmt.Sprintf("the host must take over as the writer of epoch %d", g.Epoch)
+		w.Reason = fmt.Sprintf("the host must switch to epoch %d, in which it is the only computer that may write", g.Epoch)
 	case waits:
 		w.Reason = "the group is " + w.Hold.State
 	}

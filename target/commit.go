@@ -61,7 +61,7 @@ func (in *ingest) commit(batches []catalog.SegmentBatch, items [][]*item) {
 		switch {
 		case err != nil:
 		case i >= len(results):
-			err = &redoubt.Error{Op: "commit the segments of group", Object: string(st.group), Err: redoubt.ErrUnavailable, Hint: "the cluster leader's reply had no result for this group; the sender will reconnect"}
+			err = &redoubt.Error{Op: "commit the segments of group", Object: string(st.group), Err: redoubt.ErrUnavailable, Hint: "the leader node did not confirm that it recorded this group's segments; replication reconnects automatically"}
 		default:
 			err = results[i].Err
 		}

@@ -68,7 +68,7 @@ func (c *handshake) continues() (r runs, err error) {
 	case unannounced:
 		err = c.later("the relay's writes come from a journal that the host has not yet reported to the secondary site")
 	case h.Run < r.Lowest:
-		err = c.fail(fmt.Errorf("the host's newer stream %d has replaced stream %d, which the relay holds: %w", r.Lowest, h.Run, redoubt.ErrExists), "")
+		err = c.fail(fmt.Errorf("the host has started replication stream %d, so the relay's writes from the older stream %d are obsolete: %w", r.Lowest, h.Run, redoubt.ErrExists), "")
 	case g.Held() || isSeeding(c.catalog, g):
 		err = c.later("the group is " + g.State.String())
 	case h.Tail > g.Committed.LSN+1:
@@ -91,16 +91,16 @@ func (c *handshake) deliveryLimit(ctx context.Context, r *runs, st *stream) (unt
 	}
 	hostConnected := st != nil && !st.unattended
 	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart || l.Lost != "" || hostConnected {
-		return 0, c.later("the relay's writes come from a different start of the host's redoubtd than the one that the secondary site accepts")
+		return 0, c.later("the host's redoubtd has restarted, and the secondary site accepts writes only from a different start of redoubtd than the one that sent these writes to the relay")
 	}
 	if !c.hosts.graceExpired(h) {
-		return 0, c.later("the relay's writes come from a start of the host's redoubtd that the secondary site has not seen yet")
+		return 0, c.later("the relay's writes were made after the host's redoubtd restarted, and the secondary site has not heard from the host since that restart")
 	}
 	if err := c.hosts.endDeliveries(ctx, &c.g); err != nil {
 		return 0, err
 	}
 	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart {
-		return 0, c.later("the relay's writes come from a different start of the host's redoubtd than the one that the secondary site accepts")
+		return 0, c.later("the host's redoubtd has restarted, and the secondary site accepts writes only from a different start of redoubtd than the one that sent these writes to the relay")
 	}
 	if _, err := c.recordRun(ctx, &c.g, h.Run, h.Life); err != nil {
 		return 0, err

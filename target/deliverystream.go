@@ -76,7 +76,7 @@ func (ds *deliveryStream) fit(d *ship.Delta) (*ship.Delta, error) {
 		}
 		return nil, err
 	case slices.ContainsFunc(d.Entries, func(e ship.Entry) bool { return e.Kind == redoubt.KindJoin && st.names[e.Disk] == "" }):
-		return nil, fmt.Errorf("the writes add a disk that the host has not announced to the secondary site yet: %w", redoubt.ErrUnavailable)
+		return nil, fmt.Errorf("the relay's writes include a new disk that the host has not reported to the secondary site yet: %w", redoubt.ErrUnavailable)
 	case d.First < next && next <= d.Last:
 		defer d.Release()
 		return d.From(next)

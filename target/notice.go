@@ -14,7 +14,7 @@ func (st *stream) groupChanged(g *catalog.Group) {
 	case g.Epoch != st.series.Epoch || g.Writer != st.writer || g.UUID != st.series.UUID:
 		st.fail(st.storeError(fmt.Errorf("the group is now in epoch %d, and its writer is %s: %w", g.Epoch, g.Writer, redoubt.ErrFenced), ""))
 	case g.Held():
-		st.fail(st.storeError(fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), "the host does not replicate its writes until the group is resumed or protected again"))
+		st.fail(st.storeError(fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), "the host does not replicate its writes until you run redoubt group resume (if the group is paused) or redoubt group protect (if it is unprotected)"))
 	case g.Owner != st.in.self || g.OwnerTerm != st.term:
 		st.fail(st.storeError(fmt.Errorf("node %s owns the group now: %w", g.Owner, redoubt.ErrUnavailable), ""))
 	default:

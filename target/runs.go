@@ -38,7 +38,7 @@ func runsOf(c *catalog.Catalog, g *catalog.Group) (r runs, ok bool) {
 func (s *sink) recordRun(ctx context.Context, g *catalog.Group, run ship.Run, life *ship.Life) (lowest ship.Run, err error) {
 	decide := func(c *catalog.Catalog) ([]catalog.Document, error) {
 		if now, _ := c.Group(g.ID); now.Epoch != g.Epoch || now.OwnerTerm != g.OwnerTerm {
-			return nil, &redoubt.Error{Op: "record the host's new stream through relays for group", Object: string(g.ID), Err: errGroupChanged}
+			return nil, &redoubt.Error{Op: "record that the host has started a new replication stream for group", Object: string(g.ID), Err: errGroupChanged}
 		}
 		r, _ := runsOf(c, g)
 		lowest = max(r.Lowest, run)
@@ -90,6 +90,6 @@ func (c *handshake) overtaken() (w ship.Welcome, is bool) {
 	}
 	r, _ := runsOf(c.catalog, &c.g)
 	w = c.welcome(&c.g)
-	w.Sealed, w.Run, w.Reason = true, r.Lowest, fmt.Sprintf("the host's stream %d is not newer than stream %d, which the secondary site already has", h.Run, r.Lowest)
+	w.Sealed, w.Run, w.Reason = true, r.Lowest, fmt.Sprintf("the host's replication stream %d is not newer than stream %d, which the secondary site already has", h.Run, r.Lowest)
 	return w, h.Run <= r.Lowest
 }

@@ -192,7 +192,7 @@ func (w *shardWriter) storePruned(ctx context.Context, sr index.Series, old *cat
 	}
 	it.seg.Stored = w.putShards(ctx, sr, it, all)
 	if got, want := bits.OnesCount64(it.seg.Stored), max(bits.OnesCount64(old.Stored), int(old.K)); got < want {
-		return catalog.Segment{}, &redoubt.Error{Op: "store pruned segment", Object: shards.SegmentName(sr, old.Ordinal), Err: fmt.Errorf("only %d shards of the pruned segment were stored, and %d are needed: %w", got, want, redoubt.ErrUnavailable),
+		return catalog.Segment{}, &redoubt.Error{Op: "store pruned segment", Object: shards.SegmentName(sr, old.Ordinal), Err: fmt.Errorf("only %d shards were stored when the segment was rewritten without its expired writes, and %d are needed: %w", got, want, redoubt.ErrUnavailable),
 			Hint: "pruning continues when enough nodes are up"}
 	}
 	return it.seg, nil

@@ -221,7 +221,7 @@ func (t *Timeline) Inconsistency(p redoubt.Position, w Times) error {
 		hint = "the nearest consistent points are " + near[0] + " and " + near[1]
 	}
 	const why = "the recovery point may hold a state that the guest never had, because an external snapshot was in use or being merged"
-	return &redoubt.Error{Op: "rely on point " + p.String() + " of group", Object: string(t.Group), Err: redoubt.NewRemoteError(why, redoubt.ErrState), Hint: hint}
+	return &redoubt.Error{Op: "guarantee the consistency of recovery point " + p.String() + " of group", Object: string(t.Group), Err: redoubt.NewRemoteError(why, redoubt.ErrState), Hint: hint}
 }
 
 // keepOverlayMarks adds to keep the marks of every span in which a point stays. The catalog

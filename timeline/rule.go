@@ -92,7 +92,7 @@ func (p Policy) Explain(at, now int64) string {
 	age := time.Duration(now - at)
 	for _, t := range p.Tiers {
 		if age <= t.For {
-			return fmt.Sprintf("a later point in the same %s interval is kept", FormatSpan(t.Step))
+			return fmt.Sprintf("the policy keeps one point per %s, and a later point in the same interval is kept", FormatSpan(t.Step))
 		}
 	}
 	return "older than " + FormatSpan(p.Longest())

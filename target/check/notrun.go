@@ -11,7 +11,7 @@ import (
 const ExitNotRun = 75
 
 // errNotRun is all that a receipt says then. It says nothing about the point.
-var errNotRun = errors.New("the script could not look at the disks (exit code 75)")
+var errNotRun = errors.New("the script reported that it could not check the disks (exit code 75)")
 
 // saysOf turns the end of a script into a part of the verdict.
 func saysOf(r hook.Result, err error) error {

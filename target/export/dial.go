@@ -25,7 +25,7 @@ func (dial dialer) to(peer pki.Identity) dialer {
 			return c, nil
 		}
 		_ = c.Close()
-		who := "a peer without an identity"
+		who := "an unidentified computer"
 		if ok {
 			who = is.Identity().String()
 		}

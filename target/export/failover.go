@@ -52,7 +52,7 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 
 func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
 	if err := m.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
-		m.o.Logger.Error("this failover cannot use the writes replicated from the previous production disks, because they could not be made recovery points", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+		m.o.Logger.Error("cannot create recovery points from the writes made at the secondary site since the previous failover; this failover cannot use those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
 	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, at)
 	if err != nil {
@@ -88,7 +88,7 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 // made at when, as g's production here.
 func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time.Time, hydrate bool) (*Instance, error) {
 	if err := m.dropProduction(g.ID); err != nil {
-		m.o.Logger.Error("cannot remove the export of the previous recovery point", "group", string(g.ID), "err", err)
+		m.o.Logger.Error("cannot remove the disks that the previous failover opened", "group", string(g.ID), "err", err)
 	}
 	spec := Spec{
 		Version: specVersion, Kind: KindFailover, Group: g.ID, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(g.ID, g.Promoted),

@@ -237,7 +237,7 @@ func writeSpec(dir string, s Spec) error {
 func loadSpec(dir string) (Spec, error) {
 	s, err := readSpec(dir)
 	if err == nil && s.Group == "" {
-		err = fmt.Errorf("the export's specification has no group name: %w", redoubt.ErrCorrupt)
+		err = fmt.Errorf("the file that describes the export has no group name: %w", redoubt.ErrCorrupt)
 	}
 	if err == nil {
 		return s, nil

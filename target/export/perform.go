@@ -135,7 +135,7 @@ func (m *Manager) connected(ctx context.Context, g catalog.Group) (done, error) 
 // String says in a line what there is to ship.
 func (r Resync) String() string {
 	if r.Start == 0 {
-		return r.Peer + " already has the same data and receives new writes"
+		return r.Peer + " already has the same data as the production disks, so only new writes are sent to it"
 	}
 	return fmt.Sprintf("the disks of %s differ from the production disks in %d bytes", r.Peer, r.Bytes)
 }

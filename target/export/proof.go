@@ -144,7 +144,7 @@ func (r *reverse) prove() error {
 		equal, err = r.compareWithOldPrimary()
 	}
 	if err != nil && r.ctx.Err() == nil && !failedBefore {
-		r.p.log.Warn("cannot prove yet that the host's disks equal the production disks", "err", err, "hint", redoubt.Hint(err))
+		r.p.log.Warn("cannot verify yet that the host's disks match the production disks", "err", err, "hint", redoubt.Hint(err))
 	}
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
@@ -190,7 +190,7 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	var base redoubt.Position
 	if _, err := fmt.Sscanf(branch, "%d-after-%d", &base.Epoch, &base.LSN); err == nil {
 		if err := r.p.m.pinBranch(r.ctx, r.p.Group, branchPin(branch), base); err != nil {
-			r.p.log.Warn("cannot pin the recovery point at which the host's branch starts", "point", base.String(), "err", err)
+			r.p.log.Warn("cannot pin the recovery point that is needed to open the host's branch; the retention policy may delete that point", "point", base.String(), "err", err)
 		}
 	}
 	return false, nil

@@ -305,7 +305,7 @@ func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.
 		err = r.p.m.pinBranch(ctx, r.p.Group, name, at)
 	}
 	if err != nil {
-		r.p.log.Warn("cannot pin the recovery point at which the host's branch starts", "point", at.String(), "err", err)
+		r.p.log.Warn("cannot pin the recovery point that is needed to open the host's branch; the retention policy may delete that point", "point", at.String(), "err", err)
 	}
 }
 

@@ -84,7 +84,7 @@ func (l *Log) Spare() error {
 		err = l.o.FS.SyncDir(l.dir)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return &redoubt.Error{Op: "release the reserved space in", Object: l.dir, Err: err}
+		return &redoubt.Error{Op: "delete the file that reserves disk space in", Object: l.dir, Err: err}
 	}
 	return nil
 }

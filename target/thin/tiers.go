@@ -141,7 +141,7 @@ func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) 
 	keepAt := map[string]int{} // each bookmark is a reason of its own, so there may be many
 	stay := func(reason string, n uint64) {
 		if reason == timeline.ProductionReason { // the catalog stores that wording, so it cannot change
-			reason = "base of the production disks"
+			reason = "opened by a failover and still in use"
 		}
 		i, ok := keepAt[reason]
 		if !ok {
