@@ -147,7 +147,7 @@ func (p *serverConn) read(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if r.Slot < 0 || r.Slot >= slots {
-		return nil, wire.BadFrame("the comparison request refers to an open set of disks by the invalid number %d", r.Slot)
+		return nil, wire.BadFrame("the comparison request has an invalid ID (%d) for the set of disks to read", r.Slot)
 	}
 	o, disk, err := p.diskInSlot(uint8(r.Slot), r.Disk)
 	if err != nil {

@@ -25,7 +25,7 @@ const keptTrees = 2 * WindowChunks
 
 func (p *serverConn) open(a Ask) ([]byte, error) {
 	if a.Slot < 0 || a.Slot >= slots || p.group != "" && p.group != a.Group {
-		return nil, wire.BadFrame("the comparison request has an invalid number for its set of disks (%d), or its group (%s) is not the one that this connection compares", a.Slot, a.Group)
+		return nil, wire.BadFrame("the comparison request has an invalid ID (%d) for the set of disks to open, or names a different group (%s) than earlier requests on this connection", a.Slot, a.Group)
 	}
 	if err := redoubt.ValidName("group", string(a.Group)); err != nil {
 		return nil, err

@@ -65,7 +65,7 @@ func planPutCommand(a *app) *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "store the plan even if it names groups, nodes or scripts that do not exist")
-	c.Flags().Uint64Var(&replaces, "replaces", 0, "store the plan only if its current version has this number")
+	c.Flags().Uint64Var(&replaces, "replaces", 0, "store the plan only if the version that it replaces has this number")
 	return c
 }
 
@@ -85,7 +85,7 @@ are reported with line and column, and make the exit code 2.`,
 				p, _ := plan.Read(b)
 				_, perr := plan.Parse(b, nil)
 				r.Name = p.Name
-				r.Unknown = []string{"whether the groups, nodes and scripts exist, because of --offline"}
+				r.Unknown = []string{"whether the groups, nodes and scripts exist (--offline skips this check)"}
 				r.Faults = faultsOf(perr)
 			} else if r, err = ask(c.Context(), a, (*admin.Client).ValidatePlan, &adminv1.ValidatePlanRequest{Text: b}); err != nil {
 				return err

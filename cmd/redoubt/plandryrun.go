@@ -22,8 +22,9 @@ func planDryRunCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "dry-run NAME", Short: "show what running a recovery plan would do and how long it would take", Args: args("NAME"),
 		Long: `Changes nothing. EXPECTED and LONGEST are the median and the maximum duration of each step in earlier runs;
-assumptions about unmeasured steps are listed. Steps with the same number run in parallel. For each group it
-shows the recovery point, the writes that would be lost, and the checks that would warn or fail now.`,
+for steps without earlier timings, the output states what it assumes. Steps with the same number run in
+parallel. For each group, the command shows the recovery point, the writes that would be lost, and the checks
+that would warn or fail now.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).PredictPlan, &adminv1.PredictPlanRequest{Name: args[0], Kind: kind, Direction: direction, Point: point}, printPrediction)
 		}),
@@ -52,7 +53,7 @@ func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
 		}
 	}
 	t.flush()
-	fmt.Fprintf(w, "\nRTO of %s (version %d), %s %s: %s expected, %s at worst\n", r.Plan, r.Version, r.Kind, r.Direction, planTime(r.Expected), planTime(r.Worst))
+	fmt.Fprintf(w, "\nrecovery time (RTO) of plan %s (version %d), %s %s: %s expected, %s at worst\n", r.Plan, r.Version, r.Kind, r.Direction, planTime(r.Expected), planTime(r.Worst))
 	if len(unsure) > 0 {
 		fmt.Fprintln(w, "assumptions:")
 	}

@@ -37,8 +37,10 @@ before the disks are opened, the host resumes writing.
 First stop the applications or unmount the disks, or list the mount points in the group's hooks.mounts.
 Otherwise unflushed data is lost, and connected clients stay disconnected, even after the failback.
 
-A VM is shut down on its host and started at the secondary site. If no runner can start it, the failover is
-refused unless --no-machine is given. Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
+A VM is shut down on its host and started at the secondary site. If no hypervisor there can start it, the
+failover is refused unless --no-machine is given.
+
+Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if stop < 0 {
 				return usage(c, "give a positive duration, such as --stop-limit 2m", "invalid --stop-limit %s", stop)
@@ -63,7 +65,7 @@ refused unless --no-machine is given. Ctrl-C does not cancel the job: use "redou
 	hydrateFlag(c, &hydrate)
 	dryRunChecksFlag(c, &dryRun)
 	l.flags(c)
-	c.Flags().StringVar(&node, "node", "", "node that must serve the disks (default: the node that receives the command, or the group's owner if that node fails)")
+	c.Flags().StringVar(&node, "node", "", "node that must serve the disks (default: the node that receives the command, or, if it fails, the node that receives the group's writes)")
 	c.Flags().DurationVar(&stop, "stop-limit", time.Minute, "cancel the failover if writes on the host are stopped for longer than this")
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return as soon as the failover job has started")
 	c.MarkFlagsMutuallyExclusive("no-wait", "screenshot")

@@ -73,7 +73,7 @@ func printStep(w io.Writer, s *adminv1.PlanStep) {
 	}
 	fmt.Fprintf(w, "\n%s", s.Key)
 	if s.OutputBytes > uint64(len(s.Output)) {
-		fmt.Fprintf(w, ", end of its output (the full output has %s, sha256 %s)", iec(s.OutputBytes), s.OutputSha256)
+		fmt.Fprintf(w, ", last part of the step's output (the full output is %s long, sha256 %s)", iec(s.OutputBytes), s.OutputSha256)
 	}
 	fmt.Fprintf(w, ":\n  %s\n", strings.ReplaceAll(strings.TrimRight(s.Output, "\n"), "\n", "\n  "))
 }

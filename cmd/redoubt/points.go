@@ -25,10 +25,10 @@ func pointsCommand(a *app) *cobra.Command {
 		Long: `Lists ranges of writes that were replicated together, newest first. Any write in a range can be opened with
 --at EPOCH:LSN or --at TIME. After pruning, single recovery points remain.
 
-GAP is the time since the previous point, and KEPT FOR is the retention tier or pin that keeps the point.
-DISKS appears if a point has different disks than the group has now. INCONSISTENT marks points written while a
-VM had an external snapshot; their disks may not be crash-consistent. Further tables list the periods
-without recovery points, and the contents of each retention tier.`,
+GAP is the time since the previous point, and KEPT FOR is the retention tier (a rule such as 1m=3d) or pin that
+keeps the point. DISKS appears if a point has different disks than the group has now. INCONSISTENT marks
+points written while a VM had an external snapshot; their disks may not be crash-consistent. Further tables
+list the periods without recovery points, and the contents of each retention tier.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if limit == 0 {
 				return usage(c, "omit --limit to list 20 recovery points", "--limit must be at least 1")

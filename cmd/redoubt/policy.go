@@ -179,7 +179,7 @@ func policyDeleteCommand(a *app) *cobra.Command {
 func policyAcceptCommand(a *app) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
-		Use: "accept GROUP...", Short: "confirm a shorter retention that a group gets because its labels changed", Args: argsOrMore("GROUP"),
+		Use: "accept GROUP...", Short: "accept the shorter retention that a group's changed labels have selected", Args: argsOrMore("GROUP"),
 		Long: `A host can change its groups' labels, but must not be able to delete recovery points. So if new
 labels select a shorter retention, it takes effect only after this command. Recovery points
 outside the new retention are then deleted permanently.`,

@@ -98,7 +98,7 @@ type groupFlags struct {
 func (f *groupFlags) declare(c *cobra.Command) {
 	f.declareLabels(c)
 	f.declareRaw(c)
-	c.Flags().BoolVar(&f.overwrite, "overwrite", false, "for a failed-over group: accept disks that are not empty; reverse replication overwrites them")
+	c.Flags().BoolVar(&f.overwrite, "overwrite", false, "for a failed-over group: accept disks that are not empty, and overwrite them with the secondary site's data")
 	c.Flags().StringArrayVar(&f.settings, "set", nil, "set `KEY=VALUE` for the group, such as journal.max=8GiB; repeatable")
 }
 

@@ -31,7 +31,7 @@ func lost(r *adminv1.LossReceipt) string {
 	case !r.GetComplete():
 		return fmt.Sprintf("at least %d writes", all)
 	case r.GetGivenUp() > 0:
-		return fmt.Sprintf("up to %d writes; the newest %d of them contain %s", all, r.GetRecords(), iec(r.GetBytes()))
+		return fmt.Sprintf("up to %d writes; the newest %d of them total %s", all, r.GetRecords(), iec(r.GetBytes()))
 	}
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }

@@ -46,7 +46,7 @@ failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			host, group, _ := strings.Cut(args[0], "/")
 			if host == "" || group == "" {
-				return usage(c, "run redoubt relay list to see the HOST/GROUP of each spool", "%q is not HOST/GROUP", args[0])
+				return usage(c, "run redoubt relay list to see each HOST/GROUP for which the relay holds writes", "%q is not HOST/GROUP", args[0])
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).DropSpool, &adminv1.DropSpoolRequest{Host: host, Group: group, Force: force}, func(w io.Writer, r *adminv1.DropSpoolResponse) {
 				fmt.Fprintf(w, "dropped %s of writes that the relay held for %s\n", iec(r.Bytes), args[0])

@@ -42,7 +42,7 @@ func (r *relayWait) before(ctx context.Context, groups ...string) (left []string
 	if left = leftAtRelays(st); len(left) == 0 || !r.interactive() {
 		return left, nil
 	}
-	fmt.Fprintf(r.err, "%s.\nWrites that a relay holds cannot be delivered after the failover.\nType wait to wait for their delivery, or press Enter to fail over now: ", strings.Join(left, ".\n"))
+	fmt.Fprintf(r.err, "%s.\nWrites that a relay holds cannot be delivered after the failover.\nType \"wait\" to wait for their delivery, or press Enter to fail over now: ", strings.Join(left, ".\n"))
 	answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 	if strings.TrimSpace(answer) == "" {
 		return nil, nil

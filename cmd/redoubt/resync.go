@@ -40,7 +40,7 @@ If two hosts claim to be the group's source, such as a server and its clone, cho
 			})
 		}),
 	}
-	c.Flags().StringVar(&host, "host", "", "if two hosts claim the group, use the disks of this one; give its address or ID from redoubt status")
+	c.Flags().StringVar(&host, "host", "", "the host whose disks to use if two hosts claim the group: its address or ID, as shown by redoubt status")
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the group has new recovery points")
 	return c
 }

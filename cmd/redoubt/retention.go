@@ -34,7 +34,7 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	} else if r.BySitePolicy {
 		by = "by site policy"
 	}
-	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s\npruning  %d passes, %d segments deleted, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
+	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s (the ages of recovery points are measured from this time)\npruning  %d passes, %d segments deleted, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {
 		fmt.Fprintf(w, "         the current pruning pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
 	}
@@ -103,7 +103,7 @@ func holdCommand(a *app) *cobra.Command {
 		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date; no one can delete it earlier", Args: args("GROUP", "NAME", "[POINT]"),
 		Long: `Keeps POINT (default: the point already kept as NAME, or else the latest) until the date in --until, at most
 12 years ahead. A hold cannot be removed early; repeat the command with a later date to extend it.
-Requires the keeper or operator role.`,
+You need the user role "keeper" or "operator".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			at, end, err := pinArguments(optional(args, 2), until)
 			if err != nil {
@@ -159,7 +159,8 @@ func confirmCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "confirm GROUP", Short: "confirm that the clocks are correct after a time jump, so that pruning resumes", Args: args("GROUP"),
 		Long: `If the timestamps of a group's writes jump forward by more than a week, pruning stops until you confirm the
-new time. The new time then decides which recovery points and holds expire. Requires the keeper role or the local socket.`,
+new time. The new time then decides which recovery points and holds expire.
+Run it on a node through redoubtd's local socket, or as a user with the role "keeper".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ConfirmClock, &adminv1.ConfirmClockRequest{Group: args[0]},
 				func(w io.Writer, r *adminv1.ConfirmClockResponse) {

@@ -52,7 +52,7 @@ func printForecast(w io.Writer, r *adminv1.PlanRetentionResponse) {
 	case r.GrowthBytesPerDay == 0:
 		fmt.Fprintln(w, "forecast     the recovery points already span the policy's whole retention period")
 	case r.ShortAt != nil:
-		fmt.Fprintf(w, "forecast     stored data grows by %s a day, and the policy needs %s more: free space runs out at %s, when the recovery points span %s\n",
+		fmt.Fprintf(w, "forecast     stored data grows by %s a day, and the policy needs %s more: free space runs out at %s, when the oldest recovery point is %s old\n",
 			iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes), stamp(r.ShortAt), span(time.Duration(r.ShortReachSeconds*float64(time.Second))))
 	default:
 		fmt.Fprintf(w, "forecast     stored data grows by %s a day, and the policy needs %s more: there is enough free space\n", iec(uint64(r.GrowthBytesPerDay)), iec(r.NeedsBytes))

@@ -23,8 +23,8 @@ func newRoot(a *app) *cobra.Command {
 		Long: `redoubt is the client of redoubtd. By default it connects to the daemon on this computer.
 
 Write a recovery point (--at) as latest, latest-app (the newest application-consistent
-bookmark), latest-crash, an RFC 3339 time such as 2026-11-22T22:15:03.25Z, unix:NANOSECONDS,
-lsn:N, EPOCH:LSN or bookmark:NAME.`,
+bookmark), latest-crash (same as latest), an RFC 3339 time such as 2026-11-22T22:15:03.25Z,
+unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence number of a write.`,
 		Version:       thisVersion().Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,

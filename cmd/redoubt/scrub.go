@@ -66,7 +66,7 @@ func findings(f *adminv1.ScrubFindings) string {
 	}
 	add(f.GetRotten(), "corrupt")
 	add(f.GetMissing(), "missing")
-	add(f.GetOrphans(), "shards that the catalog does not list (not deleted yet)")
+	add(f.GetOrphans(), "shards that the cluster has no record of (not deleted yet)")
 	add(f.GetDeleted(), "obsolete shards deleted")
 	add(f.GetFiles(), "shard log files repaired")
 	add(f.GetRuns(), "damaged parts of the block index to be rebuilt")

@@ -40,7 +40,7 @@ func relayFlag(c *cobra.Command, relays *setup.Relays) {
 
 func (m *memberSetup) prepare(c *cobra.Command, role pki.Role, nodes []string) error {
 	if !role.RunsDaemon() && m.identity == defaultIdentity {
-		return usage(c, "give a directory for the certificate with --identity DIR", "the token is for the role %s, which must not use the daemon's certificate directory", role)
+		return usage(c, "give a directory for the certificate with --identity DIR", "the token is for the role %s, whose certificate must not be stored in the daemon's certificate directory", role)
 	}
 	m.Role, m.Identity = role, m.identity
 	m.UsageError = func(hint, format string, v ...any) error { return usage(c, hint, format, v...) }
@@ -132,7 +132,7 @@ func (m *memberSetup) report(ctx context.Context, runs bool) error {
 	case m.Role == pki.RoleRelay:
 		fmt.Fprintf(m.out, "%[1]s has joined as a relay at %[2]s. Next, run on each host: redoubt join --relay %[1]s@%[2]s TOKEN\n", m.Name, m.Advertise)
 	case m.Role == pki.RoleRunner:
-		fmt.Fprintf(m.out, "%s has joined as a runner at %s. Next, run on a node: redoubt vm check\n", m.Name, m.Advertise)
+		fmt.Fprintf(m.out, "%s has joined as a runner (a hypervisor for failed-over VMs) at %s. Next, run on a node: redoubt vm check\n", m.Name, m.Advertise)
 	default:
 		fmt.Fprintf(m.out, "%s is a node of the secondary site at %s\n", m.Name, m.Advertise)
 	}

@@ -24,7 +24,7 @@ func spoolCommand(a *app) *cobra.Command {
 		Use: "verify DIR", Short: "check the checksums of all spooled writes", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error { return verifySpools(a, args[0]) }),
 	}
-	return parent("spool", "inspect a relay's spools offline (DIR is DATA_DIR/relay or a directory in it)", dump, verify)
+	return parent("spool", "inspect the writes that a relay holds on disk, offline (DIR is DATA_DIR/relay or a directory in it)", dump, verify)
 }
 
 type spoolReport struct {

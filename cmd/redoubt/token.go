@@ -22,7 +22,8 @@ func tokenCreate(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create", Short: "create a token for \"redoubt join\"", Args: args(),
 		Long: `The token is a secret and is shown only once. You must run the command on a node to create a
-token for the role target or keeper, or for another person who has already joined.`,
+token for a new node (role target), for a user with the role keeper, or for another user who
+has already joined.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 || q.Uses == 0 {

@@ -29,7 +29,7 @@ socket.
   machine.TYPE  replaces a QEMU machine type
   emulator      the path of QEMU
   type          kvm, or qemu for emulation
-  runner        the only runner to use
+  runner        the only runner (hypervisor at the secondary site) to use
   ready         how to detect a finished boot: agent, port:[ADDRESS:]PORT, serial:TEXT,
                 mount:PATH, write or running
   ready.limit   how long the boot may take (default 5m)
@@ -71,9 +71,10 @@ socket.
 
 func vmCheckCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "check [GROUP]", Short: "check whether the runners can start the VMs", Args: args("[GROUP]"),
-		Long: `Run it on a node. It starts nothing. For each VM and runner, it lists missing resources and all
-differences from the VM's definition on its host. It fails if a VM cannot start on any runner.`,
+		Use: "check [GROUP]", Short: "check whether the secondary site's hypervisors (runners) can start the VMs", Args: args("[GROUP]"),
+		Long: `Run it on a node. It starts nothing. For each VM and each runner (a hypervisor at the secondary
+site), it lists missing resources and all differences from the VM's definition on its host. It
+fails if there is a VM that no runner can start.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).CheckMachines, &adminv1.CheckMachinesRequest{Group: optional(args, 0)})
 			if err != nil {
@@ -88,7 +89,7 @@ differences from the VM's definition on its host. It fails if a VM cannot start 
 			if err := a.show(r, func(w io.Writer) { printFits(w, r) }); err != nil || unfit == nil {
 				return err
 			}
-			return &redoubt.Error{Op: "check the VMs", Err: jobFailure{"no runner could start " + strings.Join(slices.Compact(unfit), ", "), redoubt.ErrState}, Hint: "install the missing resources on a runner, or map them to others: see redoubt vm map --help"}
+			return &redoubt.Error{Op: "check the VMs", Err: jobFailure{"no runner could start " + strings.Join(slices.Compact(unfit), ", "), redoubt.ErrState}, Hint: "install the missing resources on a hypervisor at the secondary site, or map them to others: see redoubt vm map --help"}
 		}),
 	}
 }

@@ -53,7 +53,7 @@ the VM is protected. --dry-run lists them.
 	g.declareLabels(c)
 	c.Flags().StringArrayVar(&g.settings, "set", nil, "set `KEY=VALUE` for the group, such as bookmark_every=1h; repeatable")
 	c.Flags().StringVar(&f.Group, "group", "", "`NAME` of the group (default: the VM's name)")
-	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "leave these `DISKS` unprotected, such as vdb,vdc, or none (default: the previous choice)")
+	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "leave these `DISKS` unprotected, such as vdb,vdc, or none (default: the same as when the command last ran)")
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, without waiting for a recovery point")
 	c.Flags().BoolVar(&f.AcceptDisks, "accept-disks", false, "continue with disks that an interrupted blockcommit may have left partly merged")
 	return c
@@ -88,7 +88,7 @@ func (f *moveFlags) declare(c *cobra.Command) {
 	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "only show which disks would move where, and the space needed")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel an unfinished move, and delete the images that it created")
 	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the images that the VM used before this or an earlier vm protect or vm release")
-	c.Flags().BoolVar(&f.forgetOriginals, "forget-originals", false, "keep the old images, but stop tracking them and blocking VMs that use them")
+	c.Flags().BoolVar(&f.forgetOriginals, "forget-originals", false, "keep the old images, but stop tracking them, and allow VMs that use them to start")
 	c.MarkFlagsMutuallyExclusive("to", "volume-group")
 	c.MarkFlagsMutuallyExclusive("dry-run", "cancel", "delete-originals", "forget-originals")
 }

@@ -141,7 +141,8 @@ func vmStartCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "start GROUP [TEST]", Short: "start a failed-over VM that is not running", Args: args("GROUP", "[TEST]"),
 		Long: `Run it on a node. A failover starts the VM automatically. Use this command if the VM was shut
-down, the failover used --no-machine, or the runner is lost. TEST is the ID of a test failover.`,
+down, the failover used --no-machine, or the hypervisor that ran the VM is lost.
+TEST is the ID of a test failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).StartMachine, &adminv1.StartMachineRequest{Group: args[0], Export: optional(args, 1), Runner: runner})
 			if err != nil {
@@ -152,7 +153,7 @@ down, the failover used --no-machine, or the runner is lost. TEST is the ID of a
 			return cmp.Or(a.show(r, func(w io.Writer) { printPlacement(w, r.Placement) }), l.failure)
 		}),
 	}
-	c.Flags().StringVar(&runner, "runner", "", "start the VM on this `RUNNER`; if it still runs elsewhere, that instance is cut off from its disks")
+	c.Flags().StringVar(&runner, "runner", "", "start the VM on this `RUNNER` (a hypervisor at the secondary site); if the VM still runs elsewhere, that instance is cut off from its disks")
 	l.screenshotFlag(c)
 	return c
 }

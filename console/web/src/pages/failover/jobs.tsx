@@ -12,7 +12,7 @@ import { Ago, Time, took } from "../../ui/time";
 const titles: Record<string, string> = {
   ship: "Wait for replication to catch up",
   quiesce: "Stop writes on the host",
-  drain: "Store the last writes",
+  drain: "Replicate the last writes",
   compare: "Compare both sites",
   promote: "Move production to the secondary site",
   export: "Open the disks",
