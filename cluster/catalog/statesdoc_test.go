@@ -79,15 +79,15 @@ changes nothing. Host commands such as disk add and group delete are not listed 
 	b.WriteString(`
 - A paused group allows an operation only if its state before the pause allowed it too. Resume
   returns to that state.
-- TestFailover, PlannedFailover and UnplannedFailover need a recovery point in every state.
-- A group is FailingOver while the job of a planned failover or failback runs. It becomes
-  ResyncRequired when replication cannot continue from the last stored write.
-- After the Commit of a planned failover, ReverseReplicate follows automatically.
+- TestFailover, PlannedFailover and UnplannedFailover fail if the group has no recovery point.
+- A group is FailingOver while the job of a planned failover or failback runs.
+- A group becomes ResyncRequired when replication cannot continue from the last stored write.
+- Committing a planned failover starts reverse replication automatically.
 - If the node with the production disks fails, UnplannedFailover is also allowed in FailedOver and
   ReverseReplicating. Another node opens a stored recovery point, and the group becomes FailedOver.
 - InitialSync and Resyncing change to Protected when the copy is complete. A group that is paused
   at that moment stays paused, and resumes as Protected.
-- A cancelled failover returns the group to its previous state, except that it ends a pause.
+- A cancelled failover returns the group to its previous state, but a paused group resumes.
 `)
 	return b.String()
 }

@@ -60,9 +60,9 @@ type Group struct {
 	Hooks         Hooks             `yaml:"hooks"`
 	BookmarkEvery Duration          `yaml:"bookmark_every"` // Interval of automatic bookmarks, named auto-YYYYMMDDThhmmssZ, 1m to 168h.
 	Lease         Duration          `yaml:"lease"`          // How long the disks accept writes without contact with the secondary site, 15s to 24h.
-	SafeAt        string            `yaml:"safe_at"`        // Where a write must be stored before it leaves a journal that is not full: `secondary` or `relay`.
+	SafeAt        string            `yaml:"safe_at"`        // The journal keeps each write, space permitting, until it is stored here: `secondary` or `relay`.
 	RelayCopies   int               `yaml:"relay_copies"`   // Number of relays that receive each write, 1 or 2. `safe_at: relay` waits for all of them.
-	RelayWait     Duration          `yaml:"relay_wait"`     // How long to wait for an unreachable relay with the only copy of writes before leaving a gap, 1s to 8760h.
+	RelayWait     Duration          `yaml:"relay_wait"`     // How long replication waits for an unreachable relay that has the only copy of some writes, 1s to 8760h. Their recovery points are then skipped.
 	Labels        map[string]string `yaml:"labels"`         // Up to 32 labels, such as `{tier: gold}`. Site policies select groups by their labels.
 	// Said are those of GroupKeys that the file names, with their values: no site policy changes them.
 	Said map[string]string `yaml:"-"`
@@ -73,13 +73,13 @@ type Hooks struct {
 	Mounts  []string `yaml:"mounts"`  // Mount points to freeze for bookmarks and planned failovers. They must not be / or hold the daemon's files.
 	Scripts string   `yaml:"scripts"` // Directory of the scripts that quiesce applications.
 	Time    Duration `yaml:"time"`    // Time limit for each script and each mount point, 1s to 10m.
-	Hold    Duration `yaml:"hold"`    // Longest freeze, from `hooks.time` to 1h. Everything is then thawed, even if a hook hangs.
+	Hold    Duration `yaml:"hold"`    // Time limit for the whole freeze, between `hooks.time` and 1h. Everything is then thawed, even if a hook hangs.
 }
 
 // Journal says where a group's journal lies and what happens when it is full.
 type Journal struct {
 	Dir         string `yaml:"dir"`         // Directory of the journal. Every write goes here first, so use a fast, dedicated disk.
-	Max         Size   `yaml:"max"`         // Size limit, at least four segments. It determines how far replication can fall behind.
+	Max         Size   `yaml:"max"`         // Size limit, at least four times `journal.segment`. It determines how far replication can fall behind.
 	Segment     Size   `yaml:"segment"`     // Size of one journal file, 1MiB to 1GiB. It is fixed when the journal is created.
 	Preallocate bool   `yaml:"preallocate"` // Reserve `max` bytes at the first start, so that no write waits for a new file or finds the disk full.
 
@@ -98,13 +98,13 @@ type Redundancy struct {
 type NBD struct {
 	Listen     string   `yaml:"listen"`      // HOST:PORT at which the disks are also served over TCP. Each group needs its own port.
 	Clients    []string `yaml:"clients"`     // Names of the certificates that may use the disks over TCP. They must have the role `client`.
-	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. Above it, reads are split into small parts.
+	ReadMemory Size     `yaml:"read_memory"` // Memory for large or slow reads of all the group's clients, 1MiB to 1TiB. When it runs out, reads are split into small parts.
 }
 
 // Verify says how often and how fast a group's disks are compared with the
 // secondary.
 type Verify struct {
-	Every Duration `yaml:"every"` // Interval of verification, 1m to 8760h. With 0s it runs only on request, or after a crash or an outside write.
+	Every Duration `yaml:"every"` // Interval of verification, 1m to 8760h. With 0s it runs only on request, after a crash, or after another program wrote to an image.
 	Rate  Size     `yaml:"rate"`  // Bytes per second that a verification or resynchronisation may read on the host, 1MiB to 16GiB.
 }
 
@@ -112,7 +112,7 @@ type Verify struct {
 type Disk struct {
 	Name   string `yaml:"name"`   // Name of the disk and of its NBD export, unique in the group.
 	Path   string `yaml:"path"`   // Raw image file or block device. No other program may use it.
-	Format string `yaml:"format"` // `raw` accepts a disk whose content starts like a qcow2 file or another image format.
+	Format string `yaml:"format"` // Set to `raw` if a raw disk is mistaken for qcow2 or another image format.
 }
 
 // Target makes the daemon a master target.
@@ -121,9 +121,9 @@ type Target struct {
 	Join         []string `yaml:"join"`          // HOST:PORT of existing nodes, of which one must be reachable. Use it instead of `bootstrap`.
 	Domain       string   `yaml:"domain"`        // Failure domain of this node, such as the name of its rack.
 	OwnerTimeout Duration `yaml:"owner_timeout"` // Time after which another node takes over the groups of an unreachable node, 500ms to 5m.
-	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Disk blocks get 5/8, the index 1/4, and shard metadata 1/8.
+	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Disk blocks get 5/8, their index 1/4, and shard metadata 1/8.
 	Retention    string   `yaml:"retention"`     // Retention policy of groups that have none of their own. Set the same value on all nodes.
-	Hydrate      string   `yaml:"hydrate"`       // Which open recovery points are copied to this node in the background: `none`, `failover` or `all`.
+	Hydrate      string   `yaml:"hydrate"`       // Which recovery points this node copies to local storage while serving them: `none`, `failover` or `all`.
 	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each copy that `hydrate` makes, 1MiB to 1TiB.
 	Quota        Size     `yaml:"quota"`         // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
 	Scrub        Scrub    `yaml:"scrub"`
@@ -144,8 +144,8 @@ type Scheduled struct {
 	Group  string   `yaml:"group"`  // Group that this node checks on a schedule.
 	Script string   `yaml:"script"` // Name of a check script, or `boot` to boot the group's VM.
 	At     string   `yaml:"at"`     // Recovery point to check: `latest`, or `latest-app` for the newest application-consistent one.
-	Every  Duration `yaml:"every"`  // Interval between checks, aligned to the clock, 1m to 8760h.
-	Hash   bool     `yaml:"hash"`   // Read the whole disks and record their hash in the receipt.
+	Every  Duration `yaml:"every"`  // Interval between checks, 1m to 8760h. With `1h`, checks start on the hour (UTC).
+	Hash   bool     `yaml:"hash"`   // Read the whole disks and record their hash in the check's result.
 }
 
 // Scrub says how often and how fast a master target reads all that it stores.
@@ -163,7 +163,7 @@ type Repair struct {
 // Node is a master target in the bootstrap list.
 type Node struct {
 	Name    redoubt.NodeID `yaml:"name"`    // Name of one of the nodes that create the cluster.
-	Address string         `yaml:"address"` // That node's `advertise` address. It is also used to find the node while there is no leader.
+	Address string         `yaml:"address"` // That node's `advertise` address. It is also used while the cluster has no Raft leader.
 }
 
 // AdminSocket returns the path of the local admin socket.

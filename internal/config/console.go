@@ -17,7 +17,7 @@ const DefaultSession = Duration(2 * time.Hour)
 // Console makes a master target serve the web console.
 type Console struct {
 	Listen      string   `yaml:"listen"`      // HOST:PORT of the console. It serves HTTPS, except on a loopback address without `certificate`.
-	URL         string   `yaml:"url"`         // URL that browsers open, without a path. The default follows `listen`, or `advertise` for 0.0.0.0.
+	URL         string   `yaml:"url"`         // URL that browsers open, without a path. The default comes from `listen`, with the `advertise` host replacing 0.0.0.0.
 	Certificate string   `yaml:"certificate"` // PEM file with the certificate chain, reloaded when it changes. If unset, the node's own is used.
 	Key         string   `yaml:"key"`         // PEM file with the key of `certificate`.
 	Session     Duration `yaml:"session"`     // Time after sign-in at which a session expires, 1m to 24h.

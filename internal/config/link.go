@@ -16,8 +16,8 @@ import (
 // Link says how a group uses the link to the secondary site.
 type Link struct {
 	Limit         string   `yaml:"limit"`          // Bandwidth limit per second, such as `10MiB` or `mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin`.
-	FirstCopy     string   `yaml:"first_copy"`     // When the first copy starts: `now`, a time such as `2027-01-09T22:00+01:00`, or `seed` to wait for a seed import.
-	CoalesceAfter Duration `yaml:"coalesce_after"` // Replication lag above which overwritten blocks may be skipped, leaving a gap; 1s to 8760h.
+	FirstCopy     string   `yaml:"first_copy"`     // When the first copy starts: `now`, a time such as `2027-01-09T22:00+01:00`, or `seed` to wait for `redoubt seed import`.
+	CoalesceAfter Duration `yaml:"coalesce_after"` // Replication lag above which only each block's newest version is sent, skipping recovery points; 1s to 8760h.
 }
 
 func (k *checker) link(key string, l Link) {

@@ -11,7 +11,7 @@ import (
 // Relay makes the daemon store and forward what the hosts of its site ship.
 type Relay struct {
 	Targets []string `yaml:"targets"` // HOST:PORT of secondary nodes, of which one must be reachable.
-	Room    Size     `yaml:"room"`    // Size limit of all spools in DATA_DIR/relay, at least 1MiB. If unset, they can fill the file system.
+	Room    Size     `yaml:"room"`    // Size limit of the writes queued in DATA_DIR/relay, at least 1MiB. If unset, they can fill the file system.
 	Limit   string   `yaml:"limit"`   // Bandwidth limit for all of the relay's hosts together, in the form of `link.limit`.
 }
 
