@@ -132,6 +132,6 @@ test.describe("in another time zone", () => {
     await expect(stage(page)).toHaveText("Choose");
     await expect(card(page, "Loss receipt")).toBeHidden();
     expect((await status(site, "t1", "stock")).writer).toBe("source/s1");
-    await expect(page.getByLabel("Recovery point")).toHaveValue("latest");
+    await expect(page.getByRole("combobox", { name: "Recovery point" })).toHaveValue("latest");
   });
 });

@@ -47,5 +47,5 @@ test("an open page is shut when its person is revoked", async ({ page, site }) =
   await site.run("t2", "host", "revoke", "operator/leaver");
   await expect(page.getByRole("heading", { name: "Sign in" })).toBeVisible();
   await expect(page.getByRole("alert")).toContainText("session has ended");
-  await expect(site.invite("leaver", "operator")).rejects.toThrow("is revoked");
+  await expect(site.invite("leaver", "operator")).rejects.toThrow("has been revoked");
 });
