@@ -189,9 +189,10 @@ bench-proof: build ## measure repeated and background verification of a 1 TiB di
 	$(GO) run ./bench/proof $(BENCH)
 
 .PHONY: generate
-generate: ## regenerate the admin RPC code and docs/reference/commands.md
+generate: ## regenerate the admin RPC code and the generated pages in docs/reference
 	bash scripts/generate.sh
 	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
+	$(GO) generate ./cluster/catalog ./internal/config ./internal/daemon/metrics
 
 .PHONY: console
 console: ## build console/dist from console/web; commit the result
