@@ -117,7 +117,7 @@ func (p *serverConn) save(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if p.toSave = append(p.toSave, r.Extents...); len(p.toSave) > MaxSaved || p.slot[slotBase] == nil {
-		return nil, wire.BadFrame("the peer asked to save %d disk ranges as a branch, but that exceeds the limit, or the comparison has no open disks", len(p.toSave))
+		return nil, wire.BadFrame("cannot save %d disk ranges as a branch: the peer either sent too many ranges or did not first ask to open the disks", len(p.toSave))
 	}
 	saver, ok := p.slot[slotBase].image.(Saver)
 	if !ok {
@@ -147,7 +147,7 @@ func (p *serverConn) read(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if r.Slot < 0 || r.Slot >= slots {
-		return nil, wire.BadFrame("the comparison request has an invalid ID (%d) for the set of disks to read", r.Slot)
+		return nil, wire.BadFrame("the peer sent a malformed request to read disks for a comparison: handle %d is out of range", r.Slot)
 	}
 	o, disk, err := p.diskInSlot(uint8(r.Slot), r.Disk)
 	if err != nil {

@@ -25,7 +25,7 @@ const keptTrees = 2 * WindowChunks
 
 func (p *serverConn) open(a Ask) ([]byte, error) {
 	if a.Slot < 0 || a.Slot >= slots || p.group != "" && p.group != a.Group {
-		return nil, wire.BadFrame("the comparison request has an invalid ID (%d) for the set of disks to open, or names a different group (%s) than earlier requests on this connection", a.Slot, a.Group)
+		return nil, wire.BadFrame("the peer sent a malformed request to open disks for a comparison: handle %d is out of range, or group %s is not the group that this connection began with", a.Slot, a.Group)
 	}
 	if err := redoubt.ValidName("group", string(a.Group)); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (p *serverConn) diskInSlot(slot uint8, d redoubt.DiskID) (*opened, redoubt.
 			return o, disks[i], nil
 		}
 	}
-	return nil, redoubt.Disk{}, &redoubt.Error{Op: "compare", Object: d.String(), Err: fmt.Errorf("the disk is not part of this comparison: %w", redoubt.ErrNotFound)}
+	return nil, redoubt.Disk{}, &redoubt.Error{Op: "compare", Object: d.String(), Err: fmt.Errorf("the disk is not among those opened for this verification or resynchronisation: %w", redoubt.ErrNotFound)}
 }
 
 func (p *serverConn) sums(q sumsRequest) ([]byte, error) {

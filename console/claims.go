@@ -51,7 +51,7 @@ func (c claims) person(o *config.OIDC) (who Person, err error) {
 	case slices.ContainsFunc(o.Viewers, member):
 		who.Role = pki.RoleViewer
 	case c.get(o.GroupsClaim) != nil:
-		return who, denied("sign in", fmt.Sprintf("%s is in no group that has a role in this console; the claim %s contains %q", who.Name, o.GroupsClaim, groups),
+		return who, denied("sign in", fmt.Sprintf("%s is in no group of users that has a role in this console; the identity provider's claim %s lists the user's groups as %q", who.Name, o.GroupsClaim, groups),
 			"list one of the user's groups, exactly as shown, in console.oidc.operators, keepers or viewers")
 	case c.get("_claim_names."+o.GroupsClaim) != nil:
 		return who, denied("sign in", "the identity provider left out the claim "+o.GroupsClaim+" of "+who.Name+"; Entra ID does this for users in more than 200 groups",

@@ -40,7 +40,7 @@ func ParseMode(s string) (Mode, error) {
 		}
 		names = append(names, string(m))
 	}
-	return Sound, &redoubt.Error{Op: "select the deliberate bug", Object: s, Err: fmt.Errorf("--broken has an unknown value: %w", redoubt.ErrInvalid),
+	return Sound, &redoubt.Error{Op: "make the crash test inject the bug", Object: s, Err: fmt.Errorf("--broken has an unknown value: %w", redoubt.ErrInvalid),
 		Hint: "set --broken to one of: all, " + strings.Join(names, ", ")}
 }
 

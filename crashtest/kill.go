@@ -136,7 +136,7 @@ func (k *killer) listen(out io.Reader) error {
 			k.born, k.acked = append(k.born, r.lsn), r.lsn
 		case reportAcked, reportFlushed:
 			if r.lsn != k.acked+1 {
-				return found(1, "the worker acknowledged write %d out of order, after write %d", r.lsn, k.acked)
+				return found(1, "the process under test acknowledged write %d out of order, after write %d", r.lsn, k.acked)
 			}
 			k.acked = r.lsn
 			k.tally.Acknowledged++

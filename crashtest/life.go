@@ -32,7 +32,7 @@ var errNoticed = errors.New("noticed")
 
 // errUnproven ends a world whose disk lied when the journal had no room left for
 // writes that vouch for what is gone.
-var errUnproven = errors.New("this round proves nothing, because the simulated disk ignored a sync, and no later write was made that could reveal it")
+var errUnproven = errors.New("this round of the crash test is inconclusive: the simulated disk ignored a sync, and the journal had no room for the later writes that it needs to detect the lost data")
 
 // livesPerWorld bounds how long one world goes on.
 const livesPerWorld = 6

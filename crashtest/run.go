@@ -118,7 +118,7 @@ func (x *runner) sound(ctx context.Context) error {
 	var killErr error
 	if x.o.Command != nil && ctx.Err() == nil {
 		killErr = x.within(ctx, part, func(ctx context.Context) error { return x.kill(ctx, Sound) })
-		x.say("real: %d processes killed while writing to files in %s", x.r.Tally.RealKills, x.o.Dir)
+		x.say("test with real processes: %d killed on purpose while writing to files in %s", x.r.Tally.RealKills, x.o.Dir)
 	}
 	return x.conclude(simErr, killErr)
 }

@@ -36,7 +36,7 @@ func (t *tour) sourceReturns(ctx context.Context) error {
 			return err
 		}
 	}
-	t.fact("writes on the host", "are refused with EPERM on every disk")
+	t.fact("the host's disks are read-only", "every disk refuses writes with EPERM")
 	return t.receipt(ctx)
 }
 
@@ -71,7 +71,7 @@ func (t *tour) receipt(ctx context.Context) error {
 	fork, head := position(r.Receipt.Fork), position(r.Receipt.OldHead)
 	// The change that was on its way at the kill is in the journal or not: its head tells.
 	if drift, err := t.model.Anchor(1, head.LSN); err != nil || drift != 0 {
-		return fmt.Errorf("the loss receipt says that the host's last write was at position %s, which differs by %+d LSNs from the last write that the host acknowledged (%v)", head, drift, err)
+		return fmt.Errorf("the loss receipt ends at position %s, which is %+d writes off the demo's own record of acknowledged writes (%v)", head, drift, err)
 	}
 	lost := t.model.Changes(1, fork.LSN, head.LSN)
 	if err := sameWrites(lost, r.Receipt.Writes); err != nil {
@@ -119,7 +119,7 @@ func (t *tour) reverse(ctx context.Context) error {
 	t.headline("data changed at either site", "%s of %s", size(differs), size(fsSize+rawSize))
 	t.headline("sent back to the host", "%s (%.3f times the changed data), %s on the network, in %.1f s", size(v.GetBytesCopied()),
 		float64(v.GetBytesCopied())/float64(max(differs, 1)), size(v.GetWireBytes()), time.Since(began).Seconds())
-	t.fact("lost writes undone on the host", "%d; the group's state is %s", r.OrphanRecords, g.State)
+	t.fact("rolled back on the host", "%d writes that were not replicated before the failover; the group's state is %s", r.OrphanRecords, g.State)
 	if r.Full {
 		return errors.New("reverse replication needed a full resynchronisation, but should have sent only the changed blocks")
 	}
@@ -187,7 +187,7 @@ func (t *tour) workAtPrimary(ctx context.Context) error {
 		return fmt.Errorf("the host's last LSN differs by %+d from the LSN that the demo expects", drift)
 	}
 	p := redoubt.Position{Epoch: t.epoch, LSN: t.model.Head(t.epoch)}
-	g, err := t.site.Wait(ctx, t.site.Source, patience, "all writes to be stored at the secondary site", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	g, err := t.site.Wait(ctx, t.site.Source, patience, "the secondary site to store all writes", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if got := position(g.GetCommitted()); got != p {
 			return fmt.Errorf("writes are replicated up to position %s, but the last write is at position %s", got, p)
 		}

@@ -102,7 +102,7 @@ func (t *tour) steps() []stage {
 	return []stage{
 		{"set up two sites: certificates, one host and three nodes", t.buildSites},
 		{"create two disks: a file system with real files, and a raw disk", t.makeDisks},
-		{"protect the disks: the first copy runs while both are being written", t.protect},
+		{"protect the disks: the first copy runs while the demo writes to both disks", t.protect},
 		{"replicate under load: every write is a recovery point", t.replicate},
 		{"kill -9 the node that receives the writes", t.killTarget},
 		{"kill -9 the host's daemon under load", t.killSource},
@@ -116,7 +116,7 @@ func (t *tour) steps() []stage {
 		{"restart the host: its disks become read-only, and it reports which writes the failover lost", t.sourceReturns},
 		{"reverse replication: send the host only the blocks that differ", t.reverse},
 		{"failback", t.failback},
-		{"write on the host again, and check that both sites hold the same data", t.workAtPrimary},
+		{"the demo writes test data to the host's disks again, and checks that both sites hold the same data", t.workAtPrimary},
 		{"planned failover and failback: no write is lost", t.plannedFailover},
 	}
 }

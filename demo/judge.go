@@ -92,7 +92,7 @@ func scribble(ctx context.Context, exported []*adminv1.Disk) error {
 			return err
 		}
 		b := make([]byte, 4096)
-		copy(b, "thrown away with the export")
+		copy(b, "demo test data, discarded when this export is closed")
 		if err := errors.Join(c.Write(b, 0, true), c.Write(b, x.Size/2&^511, true), c.Close()); err != nil {
 			return fmt.Errorf("write to %s: %w", x.Uri, err)
 		}

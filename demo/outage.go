@@ -93,7 +93,7 @@ func (t *tour) killTarget(ctx context.Context) error {
 func (t *tour) committedBeyond(ctx context.Context, lsn redoubt.LSN) error {
 	_, err := t.site.Wait(ctx, t.site.Source, patience, "replication to continue", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if got := redoubt.LSN(g.GetCommitted().GetLsn()); got <= lsn {
-			return fmt.Errorf("writes are replicated only up to LSN %d, not beyond LSN %d, at which the node was killed; link: %v", got, lsn, g.GetLink())
+			return fmt.Errorf("replication is still at LSN %d; it should have passed LSN %d, where it was when the node was killed; connection status: %v", got, lsn, g.GetLink())
 		}
 		return nil
 	})
@@ -125,7 +125,7 @@ func (t *tour) killSource(context.Context) error {
 	}
 	t.unmount()
 	n, bytes := t.model.Count(1)
-	t.fact("writes before the kill", "%d writes (%s); the last one has LSN %d", n, size(bytes), t.model.Head(1))
+	t.fact("before the host was killed", "%d writes (%s); the last one has LSN %d", n, size(bytes), t.model.Head(1))
 	return nil
 }
 

@@ -43,7 +43,7 @@ func (t *tour) plannedFailover(ctx context.Context) error {
 	}
 	t.fact("reverse replication", "started automatically, with %s to copy", size(g.GetReverse().GetBytesToCopy()))
 	if g.GetReverse().GetBytesToCopy() != 0 {
-		return fmt.Errorf("reverse replication has data to copy, although the host's disks are identical")
+		return fmt.Errorf("reverse replication should have nothing to copy, because both sites hold the same data, but it reports data to copy")
 	}
 	return t.homeAgain(ctx, head)
 }

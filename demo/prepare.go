@@ -62,7 +62,7 @@ func (t *tour) makeDisks(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	t.fact("files", "ext4, %s, filled with the files of %s", size(fsSize), t.tree)
+	t.fact("files", "this disk has an ext4 file system of %s, filled with files from %s", size(fsSize), t.tree)
 	t.fact("raw", "%s, sparse, with one third unallocated", size(rawSize))
 	if t.model, err = oracle.New(t.path("model"), md); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (t *tour) protect(ctx context.Context) error {
 	n, bytes := t.model.Count(1)
 	t.headline("first copy", "%s of disks in %.1f s (%s of data sent as %s on the network)", size(fsSize+rawSize),
 		time.Since(began).Seconds(), size(g.GetLink().GetRawBytes()), size(g.GetLink().GetWireBytes()))
-	t.fact("written during the copy", "%d writes, %s", n, size(bytes))
+	t.fact("writes during the first copy", "%d writes, %s", n, size(bytes))
 	_, err = t.anchor(ctx, t.site.Source)
 	return err
 }

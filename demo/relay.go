@@ -19,11 +19,11 @@ func (t *tour) relaySteps() []stage {
 		{"set up two sites: certificates, one host and three nodes", t.buildSites},
 		{"start a relay at the primary site", t.buildRelay},
 		{"create two disks: a file system with real files, and a raw disk", t.makeDisks},
-		{"protect the disks: the first copy runs through the relay while both are being written", t.protect},
+		{"protect the disks: the first copy runs through the relay while the demo writes to both disks", t.protect},
 		{"show the replication path from the host through the relay to a node", t.showWay},
 		{"kill -9 the relay: the host replicates directly to the secondary site", t.killRelay},
-		{"restart the relay: the host uses it again", t.relayReturns},
-		{"stop the secondary site: the relay holds the writes", t.holdAtRelay},
+		{"restart the relay, and check that the host replicates through it again", t.relayReturns},
+		{"stop the secondary site, and check that the relay stores the host's writes", t.holdAtRelay},
 		{"kill -9 the host's daemon: the relay delivers the writes, and a failover loses none", t.failoverFromRelay},
 		{"open recovery points that were written while the relay or the secondary site was down", t.openRelayedPoints},
 	}
@@ -51,7 +51,7 @@ func (t *tour) showWay(ctx context.Context) error {
 		return err
 	}
 	return t.untilRelay(ctx, "the relay's statistics", func(r *adminv1.Relay) bool {
-		t.headline("sent between the sites", "the relay sent %s for the %s that it received from the host", size(r.SentBytes), size(r.OfferedBytes))
+		t.headline("sent between the sites", "the relay sent %s to the secondary site, after receiving %s from the host", size(r.SentBytes), size(r.OfferedBytes))
 		return true
 	})
 }
@@ -146,7 +146,7 @@ func (t *tour) untilRelay(ctx context.Context, what string, ok func(*adminv1.Rel
 
 // draw waits until the way has these legs, up or down, and shows the source's status.
 func (t *tour) draw(ctx context.Context, up ...bool) error {
-	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("the hops of the replication path to reach these states (true means connected): ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("each network connection from the host to the secondary site to be up (true) or down (false), in this order: ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !slices.EqualFunc(g.GetWay().GetLegs(), up, func(l *adminv1.Leg, up bool) bool { return l.Connected == up && (!up || l.GetBytesPerSecond() > 0) }) {
 			return fmt.Errorf("the replication path is %v", g.GetWay())
 		}

@@ -14,7 +14,7 @@ import (
 func exportCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list [GROUP]", Short: "list the recovery points that are open as disks on this node", Args: args("[GROUP]"),
-		Long: "The column HELD is the space that the open recovery point uses on the node. LOCAL is how much of\nits data has been copied to that node, as requested with --hydrate.",
+		Long: "The column HELD is the node's disk space taken by writes to the open disks and by data that\n--hydrate has copied to the node. LOCAL is the progress of that copy.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0)},
 				func(w io.Writer, r *adminv1.ListExportsResponse) { printExports(w, r.Exports) })

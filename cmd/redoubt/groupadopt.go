@@ -72,7 +72,7 @@ func (a *app) findWaiting(ctx context.Context, group string) (*adminv1.WaitingGr
 		if w.Name == group {
 			return w, nil
 		}
-		hint = "run redoubt status to see the groups that this host can adopt"
+		hint = "run redoubt status to see the groups that this host can take over from the host that it replaces"
 	}
 	return nil, &redoubt.Error{Op: "adopt group", Object: group, Err: fmt.Errorf("the secondary site has no such group for this host to adopt: %w", redoubt.ErrNotFound), Hint: hint}
 }

@@ -75,8 +75,8 @@ func renewCommand(a *app) *cobra.Command {
 	var relays setup.Relays
 	c := &cobra.Command{
 		Use: "renew", Short: "renew the certificate in --identity, even if it has expired", Args: args(),
-		Long: `Use it for people and NBD clients that joined with a token. redoubtd renews its own certificate
-automatically.`,
+		Long: `Run this command to renew a certificate that a user or an NBD client got from "redoubt join".
+redoubtd renews its own certificate automatically.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			cred, err := pki.Load(a.identity)
 			if err != nil {

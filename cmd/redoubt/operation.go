@@ -47,7 +47,7 @@ func (a *app) findOperation(c *cobra.Command, args []string) (group string, job 
 		return "", 0, "", fail(missing, "run redoubt job list to see the recorded jobs and plan runs")
 	case noJob == nil && noRun == nil:
 		return "", 0, "", fail(fmt.Errorf("the name matches both a group's job and a plan run: %w", redoubt.ErrInvalid),
-			fmt.Sprintf("for the job, run redoubt job %s %s %d; for the plan run, use redoubt plan status|cancel %s", c.Name(), name, job, args[0]))
+			fmt.Sprintf("if you mean the job, run redoubt job %s %s %d; if you mean the recovery plan, run redoubt plan status|cancel %s", c.Name(), name, job, args[0]))
 	case noRun == nil:
 		return "", 0, args[0], nil
 	}

@@ -111,7 +111,7 @@ func printOverlaySpans(w io.Writer, spans []*adminv1.OverlaySpan) {
 		return
 	}
 	fmt.Fprintln(w)
-	t := newTable(w, "MAY BE INCONSISTENT AFTER", "SINCE", "UNTIL", "AT", "BECAUSE OF")
+	t := newTable(w, "DISKS MAY BE INCONSISTENT AFTER POINT", "SINCE", "UNTIL", "AT", "BECAUSE OF")
 	for _, s := range spans {
 		t.row(cmp.Or(s.Before, "the beginning"), stamp(s.BeforeTime), cmp.Or(s.After, "snapshot not merged yet"), stamp(s.AfterTime), "external snapshot")
 	}

@@ -31,7 +31,7 @@ func lost(r *adminv1.LossReceipt) string {
 	case !r.GetComplete():
 		return fmt.Sprintf("at least %d writes", all)
 	case r.GetGivenUp() > 0:
-		return fmt.Sprintf("up to %d writes; the newest %d of them total %s", all, r.GetRecords(), iec(r.GetBytes()))
+		return fmt.Sprintf("up to %d writes; the size is known only for the newest %d, which contain %s", all, r.GetRecords(), iec(r.GetBytes()))
 	}
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }
@@ -45,7 +45,7 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		"group", r.GetGroup(),
 		"complete", complete,
 		"last write kept", join(position(r.GetFork()), stamp(r.GetForkTime())),
-		"old host's last write", join(position(r.GetOldHead()), stamp(r.GetOldHeadTime())),
+		"last write on the host", join(position(r.GetOldHead()), stamp(r.GetOldHeadTime())),
 		"last contact with the host", stamp(r.GetUnknownSince()),
 		"lost", lost(r),
 		"from", stamp(r.GetFirstTime()),

@@ -83,7 +83,7 @@ func pinCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
 		Use: "pin GROUP NAME [POINT]", Short: "keep a recovery point regardless of the retention policy", Args: args("GROUP", "NAME", "[POINT]"),
-		Long: "POINT is written as for --at. The default is the point of an existing pin called NAME, or else the latest.",
+		Long: "NAME names the pin, which keeps the point until the pin is removed or expires. POINT takes the same\nvalues as --at. Without POINT, an existing pin stays on its point, and a new pin keeps the latest one.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			at, end, err := pinArguments(optional(args, 2), until)
 			if err != nil {

@@ -69,7 +69,7 @@ func findings(f *adminv1.ScrubFindings) string {
 	add(f.GetOrphans(), "shards that the cluster has no record of (not deleted yet)")
 	add(f.GetDeleted(), "obsolete shards deleted")
 	add(f.GetFiles(), "shard log files repaired")
-	add(f.GetRuns(), "damaged parts of the block index to be rebuilt")
+	add(f.GetRuns(), "parts of the block index are damaged and will be rebuilt")
 	return strings.Join(out, ", ")
 }
 
@@ -86,7 +86,7 @@ func repairLine(r *adminv1.Repair) string {
 		line += ", done in about " + seconds(r.GetEtaSeconds())
 	}
 	if r.BareSegments > 0 {
-		line += fmt.Sprintf("; %d of these shards belong to segments without redundancy and are rebuilt first", r.BareSegments)
+		line += fmt.Sprintf("; %d of these shards are rebuilt first, because their segments have no redundancy left", r.BareSegments)
 	}
 	if r.FailedSegments > 0 {
 		line += fmt.Sprintf("; %d shards could not be rebuilt: %s", r.FailedSegments, r.LastError)

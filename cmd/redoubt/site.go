@@ -107,7 +107,7 @@ certificate must run "redoubt renew" whenever that list shows them.`,
 		}),
 	}
 	c.Flags().StringVar(&authority, "authority", "", authorityFlag)
-	c.Flags().StringSliceVar(&q.Without, "without", nil, "continue the current rotation without these `HOSTS`, which must then join again")
+	c.Flags().StringSliceVar(&q.Without, "without", nil, "continue replacing the certificate authority without these `HOSTS`, which must then join again")
 	c.MarkFlagsMutuallyExclusive("authority", "without")
 	return c
 }

@@ -56,7 +56,7 @@ func checkSpools(dir string, dump io.Writer) (spoolReport, error) {
 		return nil
 	})
 	if errors.Is(err, fs.ErrNotExist) || err == nil && r.Files == 0 && !ofRelay {
-		err = &redoubt.Error{Op: "read the spools in", Object: dir, Err: redoubt.ErrNotFound, Hint: "give the DATA_DIR/relay directory of a stopped relay, or one of its subdirectories"}
+		err = &redoubt.Error{Op: "read the relay's stored writes in", Object: dir, Err: redoubt.ErrNotFound, Hint: "give the DATA_DIR/relay directory of a stopped relay, or one of its subdirectories"}
 	}
 	return r, err
 }

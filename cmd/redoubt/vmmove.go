@@ -87,7 +87,7 @@ func (f *moveFlags) declare(c *cobra.Command) {
 	c.Flags().StringVar(&f.limit, "limit", "", "copy at most `SIZE` per second, such as 100MiB")
 	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "only show which disks would move where, and the space needed")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel an unfinished move, and delete the images that it created")
-	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the images that the VM used before this or an earlier vm protect or vm release")
+	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the old images that the VM's disks were moved from, by this command or an earlier one")
 	c.Flags().BoolVar(&f.forgetOriginals, "forget-originals", false, "keep the old images, but stop tracking them, and allow VMs that use them to start")
 	c.MarkFlagsMutuallyExclusive("to", "volume-group")
 	c.MarkFlagsMutuallyExclusive("dry-run", "cancel", "delete-originals", "forget-originals")

@@ -74,7 +74,7 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
   await site.run("t1", "failover", "unplanned", "past", "--at", at);
   await expect(event(page, "Unplanned failover")).toContainText(at);
   await event(page, "saved separately").getByRole("button").click();
-  await expect(page.getByText("Saved, but not in the current history")).toBeVisible();
+  await expect(page.getByText("This point has writes that were later rolled back")).toBeVisible();
   await site.run("t1", "failover", "cancel", "past");
   await expect(event(page, "Failover cancelled")).toBeVisible();
 });

@@ -150,7 +150,7 @@ function Legend() {
     <div class="heading">
       <div class="row timeline-legend">
         <small class="every">Every write is a recovery point</small>
-        <small class="thinned">Only some points are kept</small>
+        <small class="thinned">Retention has deleted some points</small>
         <small class="gone">No points are kept</small>
       </div>
       <small id="timeline-help">Click or ← → to choose · scroll or + − to zoom · drag or Page Up, Down to move</small>

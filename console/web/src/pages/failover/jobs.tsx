@@ -16,7 +16,7 @@ const titles: Record<string, string> = {
   compare: "Compare both sites",
   promote: "Move production to the secondary site",
   export: "Open the disks",
-  commit: "Make the recovery point final",
+  commit: "Commit the failover to this recovery point",
   cancel: "Return production to the host",
   close: "Close the disks at the secondary site",
   reverse: "Start reverse replication",

@@ -76,7 +76,7 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
   const uncounted = !head || group.gap || [GroupState.resyncRequired, GroupState.unprotected].includes(group.state);
   return (
     <ul>
-      {point?.onBranch && <li>All writes since the earlier failover that discarded this point.</li>}
+      {point?.onBranch && <li>All writes since an earlier failover, which went back to a state older than this point.</li>}
       {!!point?.laterWrites && <li>{plural(point.laterWrites, "replicated write")} after this point.</li>}
       {unreplicated > 0n && (
         <li>

@@ -85,7 +85,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
         {check && !check.notRun && (
           <Badge tone={check.passed ? "good" : "bad"}>Check {check.passed ? "passed" : "failed"}</Badge>
         )}
-        {point.onBranch && <Badge tone="warn">Saved, but not in the current history</Badge>}
+        {point.onBranch && <Badge tone="warn">This point has writes that were later rolled back</Badge>}
       </div>
       <Warnings of={point.warnings} />
       {/* What a time or "latest" means may change; the point that is acted on must not. */}
