@@ -106,10 +106,10 @@ func (l Lineage) Validate() error {
 		case i > 0 && f.Epoch <= l[i-1].Epoch:
 			return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the epochs are not in ascending order: %w", ErrInvalid)}
 		case i == 0 && (f.Parent != 0 || f.At != 0 || f.Epoch == 0):
-			return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the first epoch is numbered 0, or claims to continue an earlier epoch: %w", ErrInvalid)}
+			return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the first epoch in the history must have a number above 0 and no predecessor: %w", ErrInvalid)}
 		case i > 0:
 			if _, ok := l[:i].Find(f.Parent); !ok {
-				return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the epoch continues epoch %d, which is missing from the history: %w", f.Parent, ErrInvalid)}
+				return &Error{Op: "check the history of epoch", Object: f.Epoch.String(), Err: fmt.Errorf("the epoch records its predecessor as epoch %d, which is missing from the history: %w", f.Parent, ErrInvalid)}
 			}
 		}
 	}

@@ -31,7 +31,7 @@ type Cursor struct {
 // everything up to start acknowledged; that is durable on return. redoubt.ErrGap
 // means that records after start were trimmed already.
 func (j *Journal) Cursor(name string, start redoubt.LSN) (*Cursor, error) {
-	const op = "open the journal cursor"
+	const op = "open the saved position of journal reader"
 	if err := redoubt.ValidName("cursor", name); err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (j *Journal) Cursors() map[string]redoubt.LSN {
 // RemoveCursor forgets a cursor, durably; trimming no longer waits for it. What
 // was given up for it is forgotten, too.
 func (j *Journal) RemoveCursor(name string) error {
-	const op = "remove the journal cursor"
+	const op = "remove the saved position of journal reader"
 	if err := j.usable(op); err != nil {
 		return err
 	}

@@ -116,11 +116,11 @@ func (d *dumper) journal(in *inspector) error {
 		l.GivenUp = &dumpGap{g.From, g.UpTo, time.Unix(0, g.Since).UTC(), dirtyName(in.dir, g.Number), g.Len}
 	}
 	if g := l.GivenUp; g != nil && !d.o.JSON {
-		if err := d.line(l, "dropped before replication: records %d to %d, since %s; changed-block map %s, %d bytes", g.From+1, g.UpTo, g.Since.Format(time.RFC3339Nano), g.File, g.Len); err != nil {
+		if err := d.line(l, "records %d to %d were dropped before replication, starting at %s; the blocks that they changed are listed in %s (%d bytes)", g.From+1, g.UpTo, g.Since.Format(time.RFC3339Nano), g.File, g.Len); err != nil {
 			return err
 		}
 	}
-	return d.line(l, "journal %s epoch %d base %s; LSNs as last saved: oldest kept %d, applied to the image %d, synced to disk %d, readers %v", f.ID, f.Epoch, f.Base, f.Tail, f.Applied, f.Watermark, l.Cursors)
+	return d.line(l, "journal %s epoch %d, starts after position %s; LSNs as last saved: oldest kept %d, applied to the image %d, synced to disk %d, acknowledged by each reader %v", f.ID, f.Epoch, f.Base, f.Tail, f.Applied, f.Watermark, l.Cursors)
 }
 
 func (d *dumper) segment(in *inspector, s *seen) error {
@@ -130,7 +130,7 @@ func (d *dumper) segment(in *inspector, s *seen) error {
 	}
 	note := "open"
 	if s.footer != nil {
-		note = fmt.Sprintf("full, LSN %d to %d, records end at byte %d", s.footer.first, s.footer.last, s.footer.end)
+		note = fmt.Sprintf("file is full, holds LSN %d to %d, records end at byte %d", s.footer.first, s.footer.last, s.footer.end)
 	}
 	if err := d.line(dumpLine{Type: "segment", File: name, Seq: s.seq, Note: note}, "segment %s seq %d: %s", name, s.seq, note); err != nil {
 		return err

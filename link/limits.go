@@ -67,8 +67,8 @@ func Set(ctx context.Context, n *cluster.Node, l Limit) error {
 	}
 	return amend(ctx, n, l.Name, func(others []Limit, _ bool) ([]Limit, error) {
 		if i := slices.IndexFunc(others, func(o Limit) bool { return maps.Equal(o.Labels, l.Labels) }); i >= 0 {
-			return nil, &redoubt.Error{Op: "set link", Object: l.Name, Err: fmt.Errorf("link %s already selects the same hosts: %w", others[i].Name, redoubt.ErrExists),
-				Hint: "change the existing link, or select other hosts with --label"}
+			return nil, &redoubt.Error{Op: "set link", Object: l.Name, Err: fmt.Errorf("link %s already selects the same hosts for its bandwidth limit: %w", others[i].Name, redoubt.ErrExists),
+				Hint: "change the bandwidth limit of the existing link, or select other hosts with --label"}
 		}
 		return append(others, l), nil
 	})

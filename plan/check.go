@@ -49,7 +49,7 @@ func (k *checker) plan() {
 		k.stage(key, &p.Stages[i], groups)
 	}
 	if len(groups) == 0 && len(p.Stages) > 0 {
-		k.Add("stages", "no stage names a group", "add to a stage: groups: [{name: GROUP}]")
+		k.Add("stages", "none of the stages contains a group", "add to a stage: groups: [{name: GROUP}]")
 	}
 	for kind := catalog.RunTest; kind <= catalog.RunUnplanned; kind++ {
 		if n := len(p.Steps(kind, catalog.RunFailover)); n > catalog.MaxRunSteps {
@@ -104,7 +104,7 @@ func (k *checker) action(key string, a *Action, cleanup bool) {
 	case a.Script == "" && a.Confirm == "":
 		k.Add(key, "the action is empty", "add script: FILE or confirm: TEXT")
 	case a.Script != "" && a.Confirm != "":
-		k.Add(key+".confirm", "cannot be combined with script", "write two separate actions")
+		k.Add(key+".confirm", "an action cannot have both \"confirm\" and \"script\"", "write one action for the script and another for the confirmation")
 	case a.Script != "":
 		k.script(key, a)
 	default:
@@ -120,7 +120,7 @@ func (k *checker) action(key string, a *Action, cleanup bool) {
 	case a.Direction == catalog.RunFailback && cleanup:
 		k.Add(key+".direction", "cleanup actions do not run in a failback", "")
 	case a.Direction == catalog.RunFailback && len(a.When) > 0 && !slices.Contains(a.When, catalog.RunPlanned):
-		k.Add(key+".when", "the action never runs", "a failback is always a planned run, so when must include planned")
+		k.Add(key+".when", "the action never runs", "a failback is always a planned run, so the \"when\" list must include \"planned\"")
 	}
 }
 
@@ -137,7 +137,7 @@ func (k *checker) script(key string, a *Action) {
 		k.text(fmt.Sprintf("%s.args[%d]", key, i), arg)
 	}
 	if len(a.Operators) > 0 {
-		k.Add(key+".operators", "applies only to confirmations", "")
+		k.Add(key+".operators", "applies only to confirmations (actions with a \"confirm\" key)", "")
 	}
 }
 
@@ -152,11 +152,11 @@ func (k *checker) confirm(key string, a *Action, cleanup bool) {
 		k.CheckName(fmt.Sprintf("%s.operators[%d]", key, i), "operator", o)
 	}
 	if cleanup {
-		k.Add(key+".confirm", "a cleanup cannot wait for an operator", "use only scripts in a cleanup")
+		k.Add(key+".confirm", "a cleanup action may not ask an operator for confirmation", "use only script actions in the \"cleanup\" list")
 	}
 	for _, kind := range k.p.Unattended {
 		if a.runs(kind, catalog.RunFailover) || kind == catalog.RunPlanned && a.runs(kind, catalog.RunFailback) {
-			k.Add(key+".confirm", "waits for an operator, but "+kind.String()+" runs are unattended", "use the action's \"when\" key to limit the action to other kinds of run")
+			k.Add(key+".confirm", "the action waits for an operator, but the plan lists "+kind.String()+" runs as unattended", "use the action's \"when\" key to limit the action to other kinds of run")
 		}
 	}
 }

@@ -164,7 +164,7 @@ func (w *work) result(s Step, ds []Disk, out Output, failure error) catalog.Adva
 	if len(st.Output) > catalog.MaxStepOutput {
 		st.Output = nil
 		if failure == nil {
-			failure = &redoubt.Error{Op: "save the list of disks opened by plan step", Object: s.Key, Err: fmt.Errorf("the list of disks is too long (%d bytes): %w", st.Bytes, redoubt.ErrInvalid), Hint: "split the group, so that each part has fewer disks"}
+			failure = &redoubt.Error{Op: "record which disks were opened by the recovery plan step", Object: s.Key, Err: fmt.Errorf("the list of disks is too long (%d bytes): %w", st.Bytes, redoubt.ErrInvalid), Hint: "split the group, so that each part has fewer disks"}
 		}
 	}
 	if failure != nil {

@@ -101,7 +101,7 @@ func (k *checker) journal(key string, j Journal) {
 	k.size(key+".segment", j.Segment, MiB, GiB)
 	k.size(key+".max", j.Max, 4*MiB, 64*TiB)
 	if j.Max < 4*j.Segment {
-		k.Add(key+".max", fmt.Sprintf("a journal of %s holds fewer than four segments of %s", j.Max, j.Segment), "increase journal.max or decrease journal.segment")
+		k.Add(key+".max", fmt.Sprintf("a journal of %s holds fewer than four segments of %s, which is too small", j.Max, j.Segment), "increase journal.max or decrease journal.segment")
 	}
 	k.oneOf(key+".on_full", j.OnFull, "track", "block")
 	k.duration(key+".full_wait", j.FullWait, 0, Duration(time.Hour))

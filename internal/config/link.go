@@ -77,7 +77,7 @@ func parseLimit(s string) (out throttle.Schedule, err error) {
 			}
 			out.Zone = zone
 		case len(out.Rules) == maxRules:
-			return out, fmt.Errorf("the limit has more than %d rules", maxRules)
+			return out, fmt.Errorf("the bandwidth schedule has more than %d rules", maxRules)
 		case shadowed(r, out.Rules):
 			return out, fmt.Errorf("the rule %q never applies, because earlier rules cover all of its hours", part)
 		default:

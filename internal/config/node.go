@@ -44,7 +44,7 @@ func describe(n ast.Node) string {
 	case *ast.AnchorNode, *ast.AliasNode, *ast.MergeKeyNode:
 		return "an anchor or alias, which is not supported"
 	case *ast.TagNode:
-		return "a tag, which is not supported"
+		return "a YAML tag (such as !!str), which is not supported"
 	}
 	return "a single value"
 }

@@ -9,7 +9,7 @@ type Runner struct {
 
 func (k *checker) runner(c *Config) {
 	if c.Source != nil || c.Target != nil {
-		k.Add("runner", "cannot be combined with source or target", "the runner section lets a hypervisor start VMs for tests and failovers; a secondary node with libvirt does not need it, and on a protected host it needs a second redoubtd")
+		k.Add("runner", "cannot be combined with source or target", "on a secondary node, remove the runner section: a node with libvirt already starts VMs for tests and failovers. On a protected host, move the section to the configuration of a second redoubtd")
 	}
 	if len(c.Runner.Targets) == 0 {
 		k.Add("runner.targets", "is missing", "list the secondary nodes as HOST:PORT")

@@ -47,7 +47,7 @@ func (c *Config) largeJournals() (out []string) {
 		if all := sum[device]; all > room {
 			with := ""
 			if all > g.Journal.Max {
-				with = fmt.Sprintf(", or %s together with the earlier groups,", roughly(all))
+				with = fmt.Sprintf(", or %s together with the journals of the groups listed before it,", roughly(all))
 			}
 			out = append(out, fmt.Sprintf("source.groups[%d].journal.max: %s%s exceeds the size of the file system that holds %s: %s", i, g.Journal.Max, with, g.Journal.Dir, roughly(room)))
 		}

@@ -156,7 +156,7 @@ func (n *node) takeOver(src *sourceRole, in *handover.Inherited) {
 	in.Conns = nil
 	switch {
 	case err != nil: // the next life would get them as they were before this one
-		err = fmt.Errorf("cannot take the connections back from systemd: %w", err)
+		err = fmt.Errorf("cannot take back the NBD connections that systemd kept open during the restart: %w", err)
 	case src == nil:
 		err = fmt.Errorf("this daemon is no longer configured as a protected host (role source): %w", redoubt.ErrState)
 	default:

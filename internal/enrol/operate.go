@@ -55,7 +55,7 @@ func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certifi
 		if cert != nil {
 			id, _ := pki.CertificateIdentity(cert)
 			if _, revoked := b.site.Revoked[id.String()]; id != h.ID() || !revoked || !r.cred.IssuedSince(cert, h.RevokedAt) {
-				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate for %s cannot be accepted: it must name the revoked host, and must have been issued by hand after the revocation", id)
+				return refuse(op, name, redoubt.ErrInvalid, "", "the certificate for %s cannot be accepted: to readmit a revoked host, use a new certificate in that host's name, issued with redoubt ca issue after the revocation", id)
 			}
 			// The key is not entered as the host's: it gets in by that certificate, or not at all.
 			*h = Host{Role: h.Role, Name: h.Name, Alias: h.Alias, State: Approved, RevokedAt: h.RevokedAt}

@@ -35,7 +35,7 @@ func (r *Registrar) mayGiveName(b *book, by string, id pki.Identity) error {
 	if why == "" {
 		return nil
 	}
-	return refuse("assign the name", id.String(), redoubt.ErrDenied, namedTokenHint(id), "%s may not assign a name that belongs to another person: %s", by, why)
+	return refuse("assign the name", id.String(), redoubt.ErrDenied, namedTokenHint(id), "%s may not request a certificate for a name that belongs to another person: %s", by, why)
 }
 
 func namedTokenHint(id pki.Identity) string {

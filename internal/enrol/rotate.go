@@ -56,7 +56,7 @@ func (r *Registrar) Rotate(ctx context.Context, next *pki.Signer) (a Authority, 
 // RotateWithout has the rotation go on without these hosts. They must join again.
 func (r *Registrar) RotateWithout(ctx context.Context, names []string) (a Authority, err error) {
 	err = r.amend(ctx, func(b *book) error {
-		const op = "finish the CA rotation without"
+		const op = "finish the CA rotation without host"
 		if !b.site.Rotating {
 			return refuse(op, names[0], redoubt.ErrState, "first run: redoubt site rotate", "no CA rotation is in progress")
 		}

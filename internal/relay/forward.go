@@ -69,7 +69,7 @@ func (a *account) deliver(committed redoubt.LSN) error {
 	lane, err := a.r.o.Trunk.Open(a.ctx, trunk.Route{Host: a.host, Group: a.Group, Warrant: run.Warrant, Terms: a.linkTerms, OnAck: a.acked})
 	switch {
 	case errors.Is(err, redoubt.ErrExists):
-		a.r.o.Logger.Info("deleting spooled writes, because their host has sent them again", "host", a.host, "group", a.Group, "run", run.Number)
+		a.r.o.Logger.Info("deleting writes queued on this relay, because the protected host has sent them again", "host", a.host, "group", a.Group, "run", run.Number)
 		return a.spool.Void(run.Number + 1)
 	case errors.Is(err, redoubt.ErrFenced): // the last acks may have been lost with the epoch
 		if lsn, err := a.r.o.Reached(a.ctx, a.Account); err == nil {

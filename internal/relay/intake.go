@@ -173,7 +173,7 @@ func (in *intake) begin(warrant []byte) error {
 
 func (a *account) begin(w *ship.Warrant) error {
 	if of := (key{w.Source, w.Account}); of != a.key {
-		return &redoubt.Error{Op: "start a stream of writes for", Object: a.folder(), Err: fmt.Errorf("according to its signed header, this stream belongs to a different spool, %s: %w", of.folder(), redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "start a stream of writes for", Object: a.folder(), Err: fmt.Errorf("according to its signed header, this stream belongs to a different spool (the relay's queue for another host, group or epoch), %s: %w", of.folder(), redoubt.ErrDenied)}
 	}
 	a.trimming.Lock()
 	defer a.trimming.Unlock()
@@ -213,7 +213,7 @@ func (in *intake) take(offer []byte) error {
 		return err
 	}
 	if d.Group != in.a.Group || d.Epoch != in.a.Epoch {
-		return fmt.Errorf("the host sent writes of group %s, epoch %d, which do not belong in this spool: %w", d.Group, d.Epoch, redoubt.ErrInvalid)
+		return fmt.Errorf("the host sent writes of group %s, epoch %d, on a connection that it opened for another group or epoch: %w", d.Group, d.Epoch, redoubt.ErrInvalid)
 	}
 	return in.append(spool.Record{First: d.First, Last: d.Last, FirstTime: d.FirstTime, LastTime: d.LastTime, Seal: f.body[:ship.SealLen], Delta: d.Encoded()})
 }

@@ -23,10 +23,10 @@ func (r *Relay) identify() (err error) {
 		return err
 	}
 	if known != "" {
-		r.lose("the queued writes that were stored in " + r.o.Dir)
+		r.lose("the undelivered writes in " + r.o.Dir)
 	}
 	if err := spool.WriteInstance(r.o.FS, r.o.IdentityDir, r.instance); err != nil {
-		r.o.Logger.Info("cannot save the spool directory's ID; if the spooled writes are lost, the relay will not notice until a host connects", "err", err)
+		r.o.Logger.Info("cannot save the spool directory's ID; without it, the relay cannot detect at startup that the directory and its queued writes were lost, only when a host connects", "err", err)
 	}
 	return nil
 }

@@ -120,7 +120,7 @@ func (r *Relay) Drop(host, group string, force bool) (bytes int64, err error) {
 	}
 	for _, a := range doomed {
 		a.unseat(fmt.Errorf("an operator has deleted the spool: %w", redoubt.ErrUnavailable))
-		r.o.Logger.Warn("deleting a spool at an operator's request", "host", host, "group", group, "epoch", a.Epoch, "bytes", a.spool.Size())
+		r.o.Logger.Warn("deleting a group's writes queued on this relay at an operator's request", "host", host, "group", group, "epoch", a.Epoch, "bytes", a.spool.Size())
 		bytes += a.spool.Size()
 		err = errors.Join(err, a.remove())
 		<-a.seat

@@ -82,8 +82,8 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 }
 
 func otherRole(role pki.Role, here string) error {
-	return &redoubt.Error{Op: "set up the role", Object: string(role), Err: fmt.Errorf("%s, which is a different role: %w", here, redoubt.ErrDenied),
-		Hint: "use a token for the existing role; a second role on one computer needs its own --identity and --config"}
+	return &redoubt.Error{Op: "set up this computer in the role", Object: string(role), Err: fmt.Errorf("%s, which is a different role: %w", here, redoubt.ErrDenied),
+		Hint: "use a token for the role that this computer already has; a second role on one computer needs its own --identity and --config"}
 }
 
 // credentials returns the member's credentials, or nil if it has none or is replacing them.

@@ -140,9 +140,9 @@ func (d *Definition) Dump(w io.Writer) error {
 	}
 	for _, m := range d.Media {
 		if m.Size > 0 {
-			text = fmt.Appendf(text, "medium in %q: %d bytes\n", m.Target, m.Size)
+			text = fmt.Appendf(text, "CD or other medium in drive %q: %d bytes\n", m.Target, m.Size)
 		} else {
-			text = fmt.Appendf(text, "medium in %q is not copied: %q\n", m.Target, m.Problem)
+			text = fmt.Appendf(text, "CD or other medium in drive %q is not copied: %q\n", m.Target, m.Problem)
 		}
 	}
 	_, err := w.Write(append(text, d.XML...))

@@ -128,7 +128,7 @@ func decode(b []byte) (*State, error) {
 	body := b[headLen:]
 	switch {
 	case v > version:
-		return fail(fmt.Errorf("the state saved for the restart has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; to avoid that, start the newer redoubtd")
+		return fail(fmt.Errorf("the state saved for the restart has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; only the newer redoubtd version that saved this state can keep their connections open")
 	case v != version || uint64(n) != uint64(len(body)) || len(b) > maxState:
 		return fail(fmt.Errorf("the state saved for the restart has a wrong version or length (version %d, %d of %d bytes): %w", v, len(body), n, redoubt.ErrCorrupt), "")
 	case crc32.Checksum(body, castagnoli) != sum:

@@ -119,7 +119,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 	failOverFirst := fmt.Sprintf("at the secondary site, first run redoubt failover unplanned %[1]s and redoubt failover commit %[1]s", w.Name)
 	if needsData && !how.OnlyEmpty {
 		return &redoubt.Error{Op: "adopt group", Object: w.Name, Hint: failOverFirst,
-			Err: fmt.Errorf("the group has no committed failover, so the content of these disks would become the group's current data, instead of being overwritten with the secondary site's data: %w", redoubt.ErrState)}
+			Err: fmt.Errorf("the group has no committed failover, so adopting it now would make these disks the group's current data; the secondary site's data would not be copied to them: %w", redoubt.ErrState)}
 	}
 	for _, d := range disks {
 		why, err := whyNotEmpty(d.Path)
@@ -134,7 +134,7 @@ func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 		}
 	}
 	if needsData {
-		return &redoubt.Error{Op: "adopt group", Object: w.Name, Err: fmt.Errorf("the disks are empty, and reverse replication cannot fill them because the group has no committed failover: %w", redoubt.ErrState),
+		return &redoubt.Error{Op: "adopt group", Object: w.Name, Err: fmt.Errorf("this host's disks are empty, and reverse replication cannot fill them with the secondary site's data, because the group has no committed failover: %w", redoubt.ErrState),
 			Hint: failOverFirst}
 	}
 	return nil
@@ -168,5 +168,5 @@ func whyNotEmpty(path string) (string, error) {
 		}
 		at, scanned = at+int64(n), scanned+n
 	}
-	return "begins with zeros but is too large to check for data", nil
+	return "begins with zeros but is too large to check for data, so it may not be empty", nil
 }

@@ -58,7 +58,7 @@ func TestDiskContentMustFitTheGroup(t *testing.T) {
 		{[]Disk{used}, true, Adoption{Required: true}, ""},
 		{[]Disk{empty, used}, false, strict, ""},
 		{[]Disk{empty}, false, strict, "cannot fill them"},
-		{[]Disk{used}, false, Adoption{Required: true}, "instead of being overwritten"},
+		{[]Disk{used}, false, Adoption{Required: true}, "would not be copied to them"},
 	} {
 		err := checkContent(c.disks, &groupspec.Waiting{Name: "g", FailedOver: c.failedOver}, c.how)
 		if c.refusal != "" {

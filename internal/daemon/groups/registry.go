@@ -234,7 +234,7 @@ func (r *Registry) save(records []record) error {
 	}
 	crashpoint.Here("groups.list.written")
 	if err := write(r.store.spare, b); err != nil {
-		r.at.Logger.Warn("cannot write the spare copy of the list of groups, so an unmounted data_dir may go undetected", "err", err)
+		r.at.Logger.Warn("cannot write the spare copy of the list of groups; without it, redoubtd may mistake an unmounted data_dir for a host with no groups", "err", err)
 	}
 	r.records = records
 	r.site.publish(records)

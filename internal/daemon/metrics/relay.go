@@ -25,7 +25,7 @@ func newRelayShelves() *relayShelves {
 	s.gauge("room_bytes", "Size limit of the relay's spools.", func(r relay) (float64, bool) { return known(r.RoomBytes) })
 	s.gauge("used_bytes", "Spool space in use.", func(r relay) (float64, bool) { return known(r.UsedBytes) })
 	s.gauge("room_lasts_seconds", "Estimated time until the relay is full; absent while usage is not growing.", func(r relay) (float64, bool) { return float64(r.GetLastsSeconds()), r.LastsSeconds != nil })
-	s.gauge("full", "1 while a group is waiting for spool space.", func(r relay) (float64, bool) { return truth(r.Full) })
+	s.gauge("full", "1 while a group is waiting for space to store its writes on the relay.", func(r relay) (float64, bool) { return truth(r.Full) })
 	s.gauge("lost_state", "1 for a day after the relay has lost spool data.", func(r relay) (float64, bool) { return truth(r.Lost != "") })
 	s.gauge("connected", "1 while the relay is connected to the secondary site.", func(r relay) (float64, bool) { return truth(r.GetLink().GetConnected()) })
 	s.gauge("lag_seconds", "Age of the oldest write that the relay has not delivered.", func(r relay) (float64, bool) { return float64(r.GetLink().GetLagSeconds()), true })

@@ -95,7 +95,7 @@ func inUseWarning(d *adminv1.Disk, node, instead string) string {
 	case unknown == 1:
 		users = append(users, "a client that connects over TCP or from a container")
 	case unknown > 1:
-		users = append(users, fmt.Sprintf("%d connections over TCP or from a container", unknown))
+		users = append(users, fmt.Sprintf("%d connections from unidentified programs (over TCP or from a container)", unknown))
 	case len(users) == 0:
 		users = []string{"an NBD client"}
 	}

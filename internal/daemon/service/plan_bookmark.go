@@ -74,7 +74,7 @@ func chooseSet(name string, all []candidates, points map[string]groupPoint) erro
 				warnings: []string{fmt.Sprintf("this group's bookmark %s from %s does not mark the same instant as group %s's bookmark from %s", name, markTime(c.marks[0]), first.group, markTime(first.marks[0]))}}
 		case set != first.marks[0].Set:
 			return &redoubt.Error{Op: "find bookmark", Object: name,
-				Err: fmt.Errorf("the bookmark marks different instants for %s (%s) and %s (%s), and no multi-group bookmark of that name covers all groups of the plan: %w",
+				Err: fmt.Errorf("groups %s (%s) and %s (%s) have bookmarks of this name from different times, and none was created for all groups of the plan at once: %w",
 					first.group, markTime(first.marks[0]), c.group, markTime(c.marks[0]), redoubt.ErrInvalid),
 				Hint: "specify a time instead, or a bookmark that was created for all groups of the plan at once"}
 		}

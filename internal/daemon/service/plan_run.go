@@ -86,7 +86,7 @@ func (s *plans) commonInstant(groups []string) (time.Time, error) {
 			return at, noGroup(redoubt.GroupID(id))
 		}
 		if g.Baseline == 0 || g.CommittedTime == 0 {
-			return at, &redoubt.Error{Op: "find a common recovery point with group", Object: id, Err: fmt.Errorf("the group has no recovery point yet: %w", redoubt.ErrState), Hint: "wait until the first copy has finished"}
+			return at, &redoubt.Error{Op: "find a time to which all of the plan's groups can be recovered, including group", Object: id, Err: fmt.Errorf("the group has no recovery point yet: %w", redoubt.ErrState), Hint: "wait until the first copy has finished"}
 		}
 		t := time.Unix(0, g.CommittedTime)
 		// A group that is idle has everything up to its writer's last word.
@@ -182,7 +182,7 @@ func (s *plans) ConfirmPlanStep(ctx context.Context, r *adminv1.ConfirmPlanStepR
 func mayConfirm(ctx context.Context, run *catalog.Run, step string) error {
 	p, err := plan.Stored(run.Text)
 	if err != nil {
-		return &redoubt.Error{Op: "read the recovery plan used by run", Object: run.ID(), Err: err}
+		return &redoubt.Error{Op: "read the recovery plan of the plan run", Object: run.ID(), Err: err}
 	}
 	for _, s := range p.Steps(run.Kind, run.Direction) {
 		if s.Key != step || s.Action == nil || len(s.Action.Operators) == 0 {

@@ -43,7 +43,7 @@ func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
 	case g.State != catalog.StateFailoverCommitPending:
 		return "not undone, because the group is in state " + g.State.String(), nil
 	case g.Before.Epoch != m.Before: // a cancel would give up the writes of a production that others began
-		return "not undone, because the group's current failover was not started by this run", nil
+		return "the group stays failed over, because its current failover was started outside this plan run", nil
 	}
 	r, err := ask(ctx, p.router, "CancelFailover", &adminv1.CancelFailoverRequest{Group: string(m.Group)}, p.failovers.CancelFailover)
 	if err != nil {

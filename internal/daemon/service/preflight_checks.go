@@ -62,7 +62,7 @@ func (p *preflight) checkNode(context.Context) {
 	case n.State != catalog.NodeDraining:
 		p.refuse("node", redoubt.ErrState, "node "+name+" is not active", "run `redoubt node list` to see the node's state")
 	case p.kind == catalog.JobFailback:
-		p.refuse("node", redoubt.ErrState, "node "+name+" serves the production disks and is draining, so it cannot start reverse replication or a failback", undrain)
+		p.refuse("node", redoubt.ErrState, "node "+name+" serves the production disks and is draining, so it cannot start reverse replication or a failback of these failed-over disks", undrain)
 	default:
 		p.refuse("node", redoubt.ErrState, "node "+name+" is draining", "choose another node with --node, or "+undrain)
 	}
@@ -86,7 +86,7 @@ func (p *preflight) checkCopies(context.Context) {
 		p.fail("copies", err)
 		return
 	}
-	p.pass("copies", "the disks are not known to differ between the two sites")
+	p.pass("copies", "no difference between the disks at the two sites is on record (this check does not compare them)")
 }
 
 // checkSource checks that the source replicates, without which the job would wait for it, and that
@@ -227,7 +227,7 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 	case atRunner && shutDown && placed.State == runner.Unreachable:
 		p.warn("machine", "runner "+placed.Runner+" does not respond; the failback will be cancelled unless the runner responds again", "if the runner is lost, add --no-machine")
 	case atRunner:
-		p.pass("machine", "nothing prevents moving the VM from runner %s", placed.Runner)
+		p.pass("machine", "the VM is ready to be moved back from runner %s", placed.Runner)
 	}
 	if shutDown {
 		p.checkStartAtHome(ctx, atRunner && placed.State != runner.Off)
@@ -268,7 +268,7 @@ func (p *preflight) checkOldPrimary(ctx context.Context) {
 	}
 	switch here, _ := p.target.Exports.Production(p.id); {
 	case p.request.GetUnproven():
-		p.warn("copies", "the host's disks may not have been compared with the failed-over disks at the secondary site", "run redoubt verify "+string(p.id))
+		p.warn("copies", "the failback may finish without verifying that the host's disks match the failed-over disks at the secondary site", "run redoubt verify "+string(p.id))
 	case here.Reverse != nil && here.Reverse.Proof.Err != nil:
 		err := here.Reverse.Proof.Err
 		p.warn("copies", "the failback must verify that both sites have the same data, and the last attempt failed: "+err.Error(), redoubt.Hint(err))

@@ -174,5 +174,5 @@ func explainPinLimit(err error, group string, pins int) error {
 	}
 	return &redoubt.Error{Op: "pin a recovery point of group", Object: group,
 		Err:  fmt.Errorf("the group has %d pins and holds, and the limit is %d: %w", pins, catalog.MaxPins, redoubt.ErrInvalid),
-		Hint: "remove a pin (redoubt retention show, redoubt retention unpin), or wait until a hold expires; existing holds can still be extended"}
+		Hint: "remove a pin (redoubt retention show, redoubt retention unpin), or wait until a hold (a pin that cannot be removed early) expires; existing holds can still be extended"}
 }

@@ -90,7 +90,7 @@ var routes = map[string]route{
 	"PinPoint":      {masterTarget, "pin a recovery point of", nil},
 	"UnpinPoint":    {masterTarget, "unpin a recovery point of", nil},
 	"HoldPoint":     {masterTarget, "hold a recovery point of", nil},
-	"ConfirmClock":  {masterTarget, "confirm that the clocks are correct for pruning group", nil},
+	"ConfirmClock":  {masterTarget, "confirm that the clocks are correct before deleting expired recovery points of group", nil},
 
 	"TestFailover":           {masterTarget, "start a test failover of", toNode(client.TestFailover)},
 	"CleanupTest":            {masterTarget, "clean up a test failover of", to(client.CleanupTest, toTest)},
@@ -145,12 +145,12 @@ var routes = map[string]route{
 	"CreateGroup": {sourceHost, "create group", nil},
 	"ChangeGroup": {sourceHost, "change group", nil},
 	"DeleteGroup": {sourceHost, "delete group", nil},
-	"SetMachine":  {sourceHost, "set the VM of group", nil},
+	"SetMachine":  {sourceHost, "record which VM uses the disks of group", nil},
 	"GetConfig":   {by: everyNode},
 
 	"AddBookmark":    {sourceHost, "add a bookmark to", nil},
 	"AddBookmarkSet": {masterTarget, "add the multi-group bookmark", nil},
-	"Barrier":        {sourceHost, "take part in a multi-group bookmark of", nil},
+	"Barrier":        {sourceHost, "add a multi-group bookmark to", nil},
 
 	"CreateToken":     {masterTarget, "create token", nil},
 	"ListTokens":      {masterTarget, "list tokens", nil},

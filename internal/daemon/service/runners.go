@@ -51,7 +51,7 @@ func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotReq
 		get = s.target.Dispatcher.KeptScreenshot
 	} else if from, _ := admin.PeerFrom(ctx); from.Role == pki.RoleViewer || from.Role == pki.RoleKeeper {
 		return nil, &redoubt.Error{Op: "take a screenshot of", Object: r.GetGroup(), Err: fmt.Errorf("the VM's screen may show protected data, which the role %s may not read: %w", from.Role, redoubt.ErrDenied),
-			Hint: "ask an operator, or look at the screenshot of a recovery check"}
+			Hint: "ask an operator to take the screenshot, or view one that a recovery check saved"}
 	}
 	png, err := get(ctx, redoubt.GroupID(r.GetGroup()), cmp.Or(r.GetCheck(), r.GetExport()))
 	return &adminv1.GetScreenshotResponse{Png: png}, err

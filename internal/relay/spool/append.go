@@ -23,7 +23,7 @@ func (s *Spool) Begin(run Run, first redoubt.LSN) error {
 	case first == 0 || len(run.Warrant) > MaxWarrant:
 		return s.fail("start a stream of writes in spool", fmt.Errorf("the stream of writes is invalid: its first LSN (%d) is 0, or its signed header (%d bytes) is too large: %w", first, len(run.Warrant), redoubt.ErrInvalid))
 	case run.Number < s.run.Number, run.Number == s.run.Number && !bytes.Equal(run.Warrant, s.run.Warrant):
-		return s.fail("start a stream of writes in spool", fmt.Errorf("the host opened replication stream %d, but a new stream needs a higher number than the spool's current stream, %d: %w", run.Number, s.run.Number, redoubt.ErrState))
+		return s.fail("start a stream of writes in spool", fmt.Errorf("the host opened replication stream %d, but the relay already has stream %d, and each new stream must have a higher number: %w", run.Number, s.run.Number, redoubt.ErrState))
 	}
 	if err := s.untrim(first - 1); err != nil {
 		return s.fail("start a stream of writes in spool", err)

@@ -59,7 +59,7 @@ func (r *Report) checkFile(fsys vfs.FS, path string, dump io.Writer) (_ uint64, 
 	if err != nil {
 		return 0, err
 	}
-	fmt.Fprintf(dump, "%s: run %d, durable up to LSN %d\n", path, run.Number, mark.last)
+	fmt.Fprintf(dump, "%s: replication stream %d, durable up to LSN %d\n", path, run.Number, mark.last)
 	end, err := walk(in, start, size, func(d Record) bool {
 		r.Deltas++
 		fmt.Fprintf(dump, "  %d-%d  %s  %d bytes\n", d.First, d.Last, time.Unix(0, d.LastTime).UTC().Format(time.RFC3339Nano), len(d.Delta))

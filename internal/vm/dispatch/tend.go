@@ -144,7 +144,7 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 		p.Problem = ""
 	case r.State == runner.Booting:
 		p.State, p.Problem = runner.Unproven, fmt.Sprintf("the VM did not pass its boot check (%s) within %s: %s", r.Proof, limit, p.Problem)
-		p.Hint = "to choose another boot check or allow more time, run redoubt vm map --group " + string(p.Group) + " ready=PROOF ready.limit=TIME"
+		p.Hint = "to choose another boot check or allow more time, run redoubt vm map --group " + string(p.Group) + " ready=CHECK ready.limit=TIME"
 	case r.State == runner.Crashed && p.Epoch != 0 && !p.Halted && (p.ReadyAfter != 0 || now.Sub(p.Asked) >= limit):
 		p.restart(now)
 	case r.State == runner.Crashed, r.State == runner.Off:

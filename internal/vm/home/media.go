@@ -88,7 +88,7 @@ func readMedium(path string, limit int) ([]byte, error) {
 	case size > vm.MaxMediumSize:
 		return nil, fmt.Errorf("the medium is larger than %d MiB", vm.MaxMediumSize>>20)
 	case size > int64(limit):
-		return nil, fmt.Errorf("the medium is too large to copy: it is stored with the VM's other media and boot files, which leave only %d KiB free", limit>>10)
+		return nil, fmt.Errorf("the medium is too large to copy: the VM's media and boot files share a size limit, and the others leave only %d KiB free", limit>>10)
 	default:
 		data := make([]byte, size)
 		_, err := f.ReadAt(data, 0)

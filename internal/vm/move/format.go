@@ -29,7 +29,7 @@ func (m *mover) releaseFormat(k *disk) string {
 		format = m.options.Format
 	case m.options.VolumeGroup != "":
 		if known && format != "raw" {
-			m.report.Warn(fmt.Sprintf("disk %s had the format %s before it was protected, and becomes raw on a logical volume", k.Target, format))
+			m.report.Warn(fmt.Sprintf("disk %s will be raw, not its original format %s, because it is moving to a logical volume", k.Target, format))
 		}
 		format = "raw"
 	case !known:

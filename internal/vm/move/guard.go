@@ -88,7 +88,7 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	}
 	for _, k := range d.Devices.Disks {
 		if p := own.Protection; p != nil && libvirt.IsOverlay(k, p.Socket) && g.overlaysAreStale(ctx, p) {
-			return fmt.Sprintf("disk %s is an overlay from before the failback, and the secondary site has written to its backing disk since then. "+
+			return fmt.Sprintf("disk %s is an overlay from before the failback. The secondary site has since changed the disk beneath the overlay, so using the overlay would corrupt data. "+
 				"Run redoubt vm definition %s to print the VM's definition with its current disks", k.Target.Dev, p.Group), nil
 		}
 	}
@@ -155,7 +155,7 @@ func (r record) conflict(k libvirtxml.DomainDisk, own bool) string {
 	case slices.ContainsFunc(p.Images, is):
 		return fmt.Sprintf("is %s, the protected image of VM %s, which only redoubtd may write to. To get a plain image, run redoubt vm release %[2]s", path, name)
 	case stale && own && !r.Covers(k):
-		return fmt.Sprintf("is %s, which has been out of date since the VM was protected. Run redoubt vm definition %s to print the VM's definition with its current disks",
+		return fmt.Sprintf("is %s, the original image, which has been out of date since the VM was protected. Run redoubt vm definition %s to print the VM's definition with its current disks",
 			cmp.Or(path, libvirt.Address(k.Source)), p.Group)
 	case stale && !own:
 		return fmt.Sprintf("is %s, which has been out of date since VM %s was protected. To use it anyway, run redoubt vm protect %[2]s --forget-originals",

@@ -16,13 +16,13 @@ func (m *mover) warnOfBackups(disks []libvirtxml.DomainDisk) {
 		return
 	}
 	lost := []string{
-		"virtnbdbackup, in all of its modes",
-		"scripts that copy the image files: the old images stay behind and go out of date",
+		"backups with virtnbdbackup, in all of its modes",
+		"scripts that copy the image files (they would copy the old images, which no longer receive the VM's writes)",
 		"external snapshots and backup-begin, unless they name a target file for each disk",
 		"virt-clone, live migration and blockresize",
 	}
 	if slices.ContainsFunc(disks, func(k libvirtxml.DomainDisk) bool { return formatOf(k) == "qcow2" }) {
-		lost = slices.Insert(lost, 0, "internal snapshots, such as those of virt-manager", "checkpoints, and the incremental backups that use them")
+		lost = slices.Insert(lost, 0, "internal snapshots, such as those of virt-manager", "libvirt checkpoints, and the incremental backups that use them")
 	}
 	m.report.Warn(fmt.Sprintf("while %s is protected, its disks are raw NBD exports, and these backups and snapshots stop working:", m.name))
 	for _, item := range lost {

@@ -56,7 +56,7 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 		}
 		left = append(left, k.Original)
 	}
-	if err := m.warnOfSharers(ctx, left, "the shared image will go out of date, and libvirt will refuse to start a VM on it"); err != nil {
+	if err := m.warnOfSharers(ctx, left, "that image will no longer receive the protected VM's writes, and libvirt will refuse to start a VM on it"); err != nil {
 		return nil, err
 	}
 	if diskOf(g, vm.DefinitionDisk) == nil {

@@ -57,7 +57,7 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 	for _, o := range m.Originals {
 		stale = append(stale, o.Path)
 	}
-	if err := m.warnOfSharers(ctx, stale, "the shared image is out of date, and after redoubt vm release, Redoubt no longer prevents VMs from starting on it"); err != nil {
+	if err := m.warnOfSharers(ctx, stale, "that image is out of date, and after redoubt vm release, Redoubt no longer prevents a VM from starting with its old data"); err != nil {
 		return nil, err
 	}
 	if def := diskOf(g, vm.DefinitionDisk); def != nil {

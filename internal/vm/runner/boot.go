@@ -84,7 +84,7 @@ func (b *builder) boot(home *etree.Element) {
 			}
 		}
 		if chosen.Loader != "" {
-			b.leaveOut("os/loader: the runner's libvirt chooses the firmware, because the runner does not have %s", chosen.Loader)
+			b.leaveOut("os/loader: the recovery hypervisor does not have the firmware file %s, so libvirt chooses another", chosen.Loader)
 		}
 	}
 	if loader("stateless") != "yes" {

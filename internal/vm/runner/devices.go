@@ -127,7 +127,7 @@ func (b *builder) medium(dev, home *etree.Element) (keep bool) {
 	default:
 		why := fmt.Sprintf("%s was not copied: %s", cmp.Or(m.Path, "the medium"), m.Problem)
 		if m.Path != "" && readOnly {
-			why += "; if the runners have a raw copy, run " + mapCommand("path."+m.Path, "PATH")
+			why += "; if the recovery hypervisors have a copy of that file in raw format, run " + mapCommand("path."+m.Path, "PATH")
 		}
 		if !isRemovable(dev) {
 			b.explain(home, "%s", why)

@@ -97,7 +97,7 @@ func (b *builder) checkNeeds(ctx context.Context, conn *libvirt.Conn, offer libv
 			}
 		default:
 			if _, err := net.InterfaceByName(n.name); err != nil {
-				b.lack("the runner has no %s %s: choose another with %s", n.kind, n.name, mapCommand(n.key, "bridge:NAME"))
+				b.lack("the runner has no %s %s: choose another network for the VM with %s", n.kind, n.name, mapCommand(n.key, "bridge:NAME"))
 			}
 		}
 	}

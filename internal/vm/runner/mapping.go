@@ -37,13 +37,13 @@ func valid(key, value string) (ok bool, want string) {
 	case family == "path":
 		return path.IsAbs(of) && path.IsAbs(value), "both paths must be absolute, as in path./srv/iso=/mnt/iso"
 	case family == "cpu", family == "machine":
-		return of != "", family + ".NAME=OTHER makes the runner use OTHER instead of NAME, and '" + family + ".*=OTHER' makes it always use OTHER"
+		return of != "", family + ".NAME=OTHER starts the VM with the CPU model or machine type OTHER instead of NAME, and '" + family + ".*=OTHER' uses OTHER whatever the original was"
 	case key == "emulator":
 		return path.IsAbs(value), "give the absolute path of QEMU on the runners"
 	case key == "type":
 		return value == "kvm" || value == "qemu", "the type must be kvm, or qemu for emulation"
 	case key == "runner":
-		return redoubt.ValidName("runner", value) == nil, "run redoubt vm check to see the runners"
+		return redoubt.ValidName("runner", value) == nil, "run redoubt vm check to list the runners (the hypervisors that can start the VM)"
 	case key == "ready":
 		return Proof(value).valid(), "the boot check must be agent, port:[ADDRESS:]PORT, serial:TEXT, mount:PATH, write or running"
 	case key == "ready.limit":

@@ -81,7 +81,7 @@ func (m *machine) checkDisk(disk libvirtxml.DomainDisk, scope string) (what, hin
 		return "is a snapshot overlay", "merge the overlay while the VM is running: virsh blockcommit " + which + " --active --pivot"
 	}
 	if export, ok := m.Exports[disk.Target.Dev]; ok {
-		return "no longer uses its NBD export", fmt.Sprintf("with the VM off, copy the data back with qemu-img convert -n -O raw IMAGE 'nbd+unix:///%s?socket=%s', and restore that source with virsh edit %s", export, m.r.socket(m.id), name)
+		return "no longer uses its NBD export", fmt.Sprintf("with the VM off, copy the data back with qemu-img convert -n -O raw IMAGE 'nbd+unix:///%s?socket=%s', and point the disk's <source> element at that NBD export again with virsh edit %s", export, m.r.socket(m.id), name)
 	}
 	return "is not protected", "copy the data that you need to a protected disk, then run virsh detach-disk " + which + " " + scope
 }
