@@ -63,7 +63,7 @@ func checkAsk(h *Hello) error {
 		return fail("the host requested an unknown operation")
 	}
 	if !h.Probe || h.Reverse || len(a.By) > maxText || len(a.Reason) > MaxReason {
-		return fail("the user name or reason in the host's request is too long, or the request is not allowed on this kind of connection")
+		return fail("the user name or reason in the host's request is too long, or the request was sent on a connection that replicates writes instead of on a status connection")
 	}
 	return nil
 }

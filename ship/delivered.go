@@ -29,7 +29,7 @@ func (in *inbound) takeWarrant() error {
 		return err
 	}
 	deny := func(why string) error {
-		return &redoubt.Error{Op: "check the signed stream header of", Object: string(w.Group), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied)}
+		return &redoubt.Error{Op: "check the origin of the relayed writes of group", Object: string(w.Group), Err: fmt.Errorf("%s: %w", why, redoubt.ErrDenied)}
 	}
 	if in.peer.Role != pki.RoleTarget || in.r.o.Credentials == nil {
 		return deny("relayed writes may only be passed from one node to another")
@@ -39,7 +39,7 @@ func (in *inbound) takeWarrant() error {
 		return err
 	}
 	if id, _ := pki.CertificateIdentity(signer); id != (pki.Identity{Role: pki.RoleSource, Name: w.Source}) {
-		return deny(fmt.Sprintf("the header of the relayed writes was signed by %s instead of their host, source/%s", id, w.Source))
+		return deny(fmt.Sprintf("the relayed writes carry the signature of %s, but must be signed by the host that made them (source/%s)", id, w.Source))
 	}
 	in.hello, in.delivered, in.began = w.hello(), &delivered{warrant: w, signer: signer}, true
 	return nil

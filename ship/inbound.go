@@ -111,7 +111,7 @@ func (in *inbound) run() error {
 
 func (in *inbound) admit(w *Welcome) error {
 	if in.hello.Probe || w.Fenced || w.Redirect != "" {
-		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("internal error: the receiver agreed to accept writes on a connection that is only a status query, or was fenced or redirected: %w", redoubt.ErrState)}
+		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("internal error: the receiver agreed to accept writes although the sender only asked for status, or was told to stop writing or to use another node: %w", redoubt.ErrState)}
 	}
 	if in.delivered != nil {
 		return mayWrite(pki.Identity{Role: pki.RoleSource, Name: in.hello.Source}, &in.hello, w)

@@ -38,7 +38,7 @@ func (l *Life) check() error {
 		bad = bad || p.ID == "" || len(p.ID) > maxLife || p.ID == l.ID
 	}
 	if bad {
-		return fmt.Errorf("the random ID %.20q that distinguishes the host from its clones, or the host's list of %d earlier IDs, is malformed: %w", l.ID, len(l.Before), redoubt.ErrInvalid)
+		return fmt.Errorf("the host sent a malformed ID for detecting cloned hosts (either the current ID %.20q or its list of %d earlier IDs): %w", l.ID, len(l.Before), redoubt.ErrInvalid)
 	}
 	return nil
 }

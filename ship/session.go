@@ -418,7 +418,7 @@ func (x *session) ack(p redoubt.Position) error {
 // whole notes how far the receiver has all of its redundancy. It may fall.
 func (x *session) whole(p redoubt.Position) error {
 	if p.Epoch != x.hello.Epoch || !x.hello.Whole {
-		return wire.BadFrame("the other site reported that it has all shards up to position %s, but this report was not requested or is not for the current epoch %d", p, x.hello.Epoch)
+		return wire.BadFrame("unexpected message from the other site: it confirms fully redundant storage of the writes up to position %s, but no confirmation was requested or the position is outside the current epoch %d", p, x.hello.Epoch)
 	}
 	x.s.keep.learn(p.LSN)
 	return x.s.keep.settle(x.cur.Acked())

@@ -68,7 +68,7 @@ func (br *branches) base(id string) (base ship.Fingerprint, err error) {
 	}
 	if err := json.Unmarshal(b, &base); err != nil {
 		return base, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err),
-			Hint: "delete the file; the branch then opens without verifying the recovery point that it starts from"}
+			Hint: "delete the file; the branch then opens without the check that its starting recovery point still holds the same data as when the branch was saved"}
 	}
 	return base, nil
 }

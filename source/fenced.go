@@ -83,7 +83,7 @@ func (m fenced) repeat(w ship.Welcome) {
 		err = m.receipts.keep(nil)
 	}
 	if err != nil {
-		m.log.Error("cannot update the loss receipt after the failover was repeated with another recovery point", "err", err)
+		m.log.Error("the failover was switched to another recovery point, but the list of lost writes (loss receipt) cannot be updated to match", "err", err)
 		return
 	}
 	m.receipts.ensure()

@@ -169,7 +169,7 @@ func (in *interference) problemsOf(d redoubt.Disk, im *watchedImage) (out []Imag
 				d.Name, in.exports.socket, im.Path()))
 	default:
 		add("image-missing", "is no longer at that path: redoubtd still uses "+now.Name+", and would not find it after a restart",
-			"before redoubtd is restarted or reloaded, make "+im.Path()+" lead to "+now.Name+" again: move it back, or restore the link or mount")
+			"before redoubtd is restarted or reloaded, make sure that the path "+im.Path()+" refers to the file "+now.Name+" again: move it back, or restore the link or mount")
 	}
 	if now.Missing > 0 {
 		add("image-truncated", fmt.Sprintf("was truncated: its last %d bytes are missing", now.Missing),

@@ -30,7 +30,7 @@ func (c *Config) leftover(name redoubt.GroupID, id identity) error {
 		why = obstacle("the group's images may lack acknowledged writes, and its journal cannot be read (%v)", err)
 	}
 	return &redoubt.Error{Op: "check the leftover journal of group", Object: string(name), Err: why,
-		Hint: fmt.Sprintf("do not use the images yet. To apply the writes, configure or create group %s again with its disks, and remove it once its disks have been served. "+
+		Hint: fmt.Sprintf("do not use the images yet. To apply the writes to the images, temporarily configure or create group %s again with the same disks; once redoubtd serves those disks, you can remove the group. "+
 			"If the images were changed in the meantime, or to discard the writes, remove %s instead", name, c.groupDir(name))}
 }
 

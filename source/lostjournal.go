@@ -57,7 +57,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 		return 0, was, &redoubt.Error{Op: "open journal", Object: at, Err: fmt.Errorf("%s: %w", what, cause),
 			Hint: hint + "To continue with a new journal, and lose the writes that had not reached the disks, run " + touch(word)}
 	}
-	const other = "check that the right file system is mounted at the journal's path. A journal that is restored after another one was in use would overwrite newer data, so move the directory's contents elsewhere first. "
+	const other = "check that the right file system is mounted at the journal's path. An outdated journal would overwrite newer data on the disks, so empty the journal directory (move its contents elsewhere) before you start a new journal. "
 	away := "check that data_dir (" + o.host.DataDir + ") is the right directory and is mounted. "
 	_, err = os.Stat(filepath.Join(dir, newDiskFile))
 	marks, err := o.readTraces(err == nil)
@@ -162,14 +162,14 @@ func (o *opening) useUp(words ...string) error {
 // group's folder, at is that of its journal.
 func (o *opening) forgotten(dir, at string) string {
 	if m := o.host.unmounted(dir, at); m != "" {
-		return o.host.Fstab + " lists a file system for " + m + ", which is not mounted"
+		return "the directory " + m + ", which is not mounted, is listed as a mount point in " + o.host.Fstab
 	}
 	bare := slices.ContainsFunc(o.cfg.Disks, func(d DiskConfig) bool { // an image file would have a trace
 		m, _, err := markImage(d.Path)
 		return err == nil && m.Inode == 0
 	})
 	if bare && o.storedThere() {
-		return "the secondary site has writes that this host replicated for the group earlier"
+		return "there should be one, because the secondary site has writes that this host replicated for the group earlier"
 	}
 	return ""
 }

@@ -74,7 +74,7 @@ func (g *Group) open(o *opening) (err error) {
 	}
 	lingers := o.id.Lingers
 	if len(lingers) > 0 {
-		g.complain("the configuration still lists disks that were removed from the group; they are not served", "disks", lingers, "hint", "remove the disks from the configuration; to protect one again, remove it, reload redoubtd, and then add it again")
+		g.complain("the configuration still lists disks that were removed from the group; they are not served", "disks", lingers, "hint", "remove the disks from the configuration and reload redoubtd; after that, you can add a disk back to protect it again")
 	}
 	if err := g.bookmarks.open(); err != nil { // first: what an earlier run has frozen is thawed
 		return err

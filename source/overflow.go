@@ -164,7 +164,7 @@ func (c *overflow) step() (busy bool, err error) {
 			return false, err
 		}
 		c.stream, c.serial, c.ahead, c.pending = stream, gap.Serial, nil, 0
-		c.log.Info("catching up: sending the blocks that changed during the gap in the recovery points", "after", gap.From, "up_to", gap.UpTo, "bytes", gap.Dirty)
+		c.log.Info("catching up: sending the blocks that changed while replication was too far behind to create recovery points", "after", gap.From, "up_to", gap.UpTo, "bytes", gap.Dirty)
 	case gap.Serial != c.serial:
 		return true, c.fold(cur)
 	}

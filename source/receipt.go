@@ -141,7 +141,7 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 	head := rs.journal.Head()
 	if cur := rs.secondary(); cur != nil { // relays may have delivered while this host heard no acks
 		if err := rs.custody.Arrived(cur, fork); err != nil {
-			rs.log.Warn("cannot record that the relays have delivered writes; the journal still counts them as held only by a relay", "err", err)
+			rs.log.Warn("cannot record that relayed writes have reached the secondary site; this host still treats those writes as waiting on a relay", "err", err)
 		}
 	}
 	if old := rs.last.Load(); old != nil && old.Head == head && old.Fork == (redoubt.Position{Epoch: role.Epoch, LSN: min(fork, head.LSN)}) {

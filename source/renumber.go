@@ -25,7 +25,7 @@ import (
 const renumberFile = "renumber"
 
 // errRenumber ends the opening of a group that is to be renumbered and opened again.
-var errRenumber = errors.New("the disks are being renumbered")
+var errRenumber = errors.New("the group must be reopened to change its internal disk numbers to those of the secondary site")
 
 // renumbering returns new numbers for the disks that need them, by name. there are the disks
 // at the secondary, where no number from next on was ever used. If byName is set, this host's
@@ -84,7 +84,7 @@ func (ro *roster) renumberError() error {
 			ro.host.Name, filepath.Join(ro.folder(), renumberFile))
 	}
 	names := slices.Sorted(maps.Keys(ro.newNumbers()))
-	return &redoubt.Error{Op: "match the disks of group", Object: string(ro.cfg.Name), Err: obstacle("the secondary site and this host use different internal disk numbers for %s", strings.Join(names, ", ")), Hint: hint}
+	return &redoubt.Error{Op: "match this host's disks with the secondary site's disks for group", Object: string(ro.cfg.Name), Err: obstacle("the secondary site and this host use different internal disk numbers for %s", strings.Join(names, ", ")), Hint: hint}
 }
 
 // keepsOnlyCopy reports whether the journal may know of writes that reverse replication would

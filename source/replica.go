@@ -31,7 +31,7 @@ func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (
 		return ship.Welcome{}, nil, err
 	}
 	if hello.Lineage.Current() != hello.Epoch {
-		return deny(redoubt.ErrInvalid, "the reverse replication request is inconsistent: its epoch is not the newest one in the epoch history that it contains")
+		return deny(redoubt.ErrInvalid, "the reverse replication request is inconsistent: it gives two different numbers for the current epoch")
 	}
 	role := g.authority.Role()
 	if hello.Epoch < role.Epoch || hello.Epoch == role.Epoch && role.Mode == ModeWriter {
@@ -68,7 +68,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	}
 	role := m.authority.Role()
 	if role.Mode == ModeWriter || hello.Epoch < role.Epoch { // Hello looked before the secondary was asked, which takes time
-		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the protected host has just become the group's writer or entered a newer epoch (mode %s, epoch %d); try again", role.Mode, role.Epoch)}
+		return ship.Welcome{}, nil, &redoubt.Error{Op: "start reverse replication of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: fmt.Sprintf("the group's state on the protected host changed while reverse replication was starting (the host's role is now %s, in epoch %d); try again", role.Mode, role.Epoch)}
 	}
 	defer func() { m.roster.noteBlocked(err) }()
 	if err := m.matchForReverse(hello.Disks); err != nil {

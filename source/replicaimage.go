@@ -36,7 +36,7 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 		return deny(fmt.Errorf("the group has a different UUID on the protected host: %w", redoubt.ErrInvalid), "")
 	}
 	if g.authority.Role().Mode == ModeWriter {
-		return deny(redoubt.ErrState, "the protected host is the group's writer, so it runs comparisons itself")
+		return deny(redoubt.ErrState, "the group is in use on the protected host, so the secondary site cannot start a comparison of its disks; run redoubt verify on the host")
 	}
 	at := g.journal.Head()
 	// A proof is about the images, so they must have taken what the journal has.

@@ -185,7 +185,7 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 	for _, d := range lacks {
 		names = append(names, "disk "+d.Name)
 		if _, taken := id.disk(d.Name); taken {
-			steps = append(steps, fmt.Sprintf("first remove this host's disk of the same name, which is a different disk and is not in the failover's recovery point: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
+			steps = append(steps, fmt.Sprintf("this host uses that name for a different disk, which was not part of the failover; remove that disk first: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
 		}
 		steps = append(steps, fmt.Sprintf("add disk %s to the configuration, with an image of %d bytes", d.Name, d.Size))
 	}

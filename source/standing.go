@@ -197,7 +197,7 @@ func whyBarred(r Role, s stopped) *barred {
 	case r.Mode == ModeReplica:
 		return &barred{By: r.Lineage, Reason: "reverse replication had begun"}
 	case s.Held && s.Epoch == r.Epoch:
-		return &barred{By: r.Lineage, Reason: "the writers were stopped for a planned failover"}
+		return &barred{By: r.Lineage, Reason: "writes to the disks were stopped for a planned failover"}
 	}
 	return nil
 }
@@ -210,6 +210,6 @@ func (a *authority) noteBar(why *barred) {
 		return
 	}
 	if err := a.changeIdentity(func(id *identity) { id.Barred = why }); err != nil {
-		a.log.Error("cannot record in group.json whether the disks accept writes", "err", err, "hint", "if the journal is lost before redoubtd next starts, do not let clients write to the disks")
+		a.log.Error("cannot record in group.json whether the disks accept writes", "err", err, "hint", "only the journal now records whether the disks must stay read-only; if the journal is lost before redoubtd next starts, keep clients from writing to the disks")
 	}
 }

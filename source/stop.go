@@ -155,7 +155,7 @@ func (sp *stopper) release(job uint64, forced bool) error {
 	defer sp.authority.step.Unlock()
 	s, ok := sp.authority.stopped()
 	if !ok || s.Job != job {
-		return &redoubt.Error{Op: "resume writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "this planned failover job has not stopped the group's writes"}
+		return &redoubt.Error{Op: "resume writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState, Hint: "there is nothing to resume: the group's writes are not currently stopped by this planned failover job"}
 	}
 	n := stopped{Forced: s.Forced}
 	if forced {

@@ -125,7 +125,7 @@ func (c *core) leaveTrace(d DiskConfig, t trace) {
 		err = c.host.writeDeviceTrace(t)
 	}
 	if err != nil && !errors.Is(err, unix.ENOTSUP) && !errors.Is(err, unix.EPERM) {
-		c.complain("cannot mark the disk's image as protected; if data_dir is not mounted at the next start, redoubtd may not notice", "disk", d.Name, "err", err)
+		c.complain("cannot record which data_dir the disk's image belongs to; without that record, redoubtd may not detect an unmounted data_dir at its next start", "disk", d.Name, "err", err)
 	}
 }
 
@@ -171,7 +171,7 @@ func readStore(dir string) (string, error) {
 	}
 	var s store
 	if err := json.Unmarshal(b, &s); err != nil || s.ID == "" {
-		return "", &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err), Hint: "make sure that data_dir is mounted, because redoubtd cannot verify that without this file; then remove the file, which redoubtd creates again"}
+		return "", &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err), Hint: "redoubtd uses this damaged file to recognise its data_dir. Check that the right file system is mounted at data_dir, then remove the file; redoubtd creates a new one"}
 	}
 	return s.ID, nil
 }

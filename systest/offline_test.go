@@ -19,7 +19,7 @@ func TestOfflineTools(t *testing.T) {
 	n := b.site.Targets[0]
 	index := filepath.Join(n.Dir, "data", "target", "index")
 	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		if out, err := b.site.Run(b.ctx, "index", "dump", index); err == nil && strings.Contains(out, "run off=") {
+		if out, err := b.site.Run(b.ctx, "index", "dump", index); err == nil && strings.Contains(out, "sorted run at offset=") {
 			break
 		}
 		if time.Now().After(end) {

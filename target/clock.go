@@ -80,7 +80,7 @@ func (t *contactTable) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
 	}
 	if lead := time.Duration(g.CommittedTime - t.now().UnixNano()); lead >= leadWarning {
 		out = append(out, ship.Trouble{Code: "times", Text: fmt.Sprintf("the newest recovery points have times up to %s in the future, because a clock was ahead when they were stored", lead.Round(time.Second)),
-			Hint: "this corrects itself over time; until then, choose recovery points by position (EPOCH:LSN), as listed by redoubt points " + string(id)})
+			Hint: "the times of new recovery points become correct once the clock catches up with them; until then, choose recovery points by position (EPOCH:LSN), as listed by redoubt points " + string(id)})
 	}
 	if behind := time.Duration(t.history.ClockNow(&g) - t.history.Clock(&g)); g.State != catalog.StateUnprotected && behind >= retainWarning {
 		out = append(out, ship.Trouble{Code: "retention-clock", Text: fmt.Sprintf("the system clocks jumped forward; to avoid pruning too early, the retention policy uses a time that is %s behind those clocks", behind.Round(time.Minute)),

@@ -41,7 +41,7 @@ func TestLostJournalIsFoundOut(t *testing.T) {
 	if b := known.Binding(src.group); b.Journal != src.j.ID() {
 		t.Fatalf("bound to %q, the journal is %q", b.Journal, src.j.ID())
 	}
-	if _, err := src.greet(func(h *ship.Hello) { h.UUID, h.Disks = "another", h.Disks[:1] }); !errors.Is(err, redoubt.ErrExists) || !strings.Contains(redoubt.Hint(err), "to continue the existing group") {
+	if _, err := src.greet(func(h *ship.Hello) { h.UUID, h.Disks = "another", h.Disks[:1] }); !errors.Is(err, redoubt.ErrExists) || !strings.Contains(redoubt.Hint(err), "to keep using the secondary site's group") {
 		t.Errorf("another set of disks: %v", err)
 	}
 	if _, err := src.greet(func(h *ship.Hello) { h.UUID, h.Source = "another", "host2" }); !errors.Is(err, redoubt.ErrExists) {

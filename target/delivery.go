@@ -66,7 +66,7 @@ func (c *handshake) continues() (r runs, err error) {
 	case h.Epoch < g.Epoch || h.Epoch == g.Epoch && g.Writer != catalog.SourceWriter(h.Source):
 		err = c.fail(fmt.Errorf("%s has been the group's writer since epoch %d: %w", g.Writer, g.Epoch, redoubt.ErrFenced), "")
 	case unannounced:
-		err = c.later("the relay's writes come from a journal that the host has not yet reported to the secondary site")
+		err = c.later("the secondary site does not recognise the journal that the relayed writes come from; the host must connect to the site first")
 	case h.Run < r.Lowest:
 		err = c.fail(fmt.Errorf("the host has started replication stream %d, so the relay's writes from the older stream %d are obsolete: %w", r.Lowest, h.Run, redoubt.ErrExists), "")
 	case g.Held() || isSeeding(c.catalog, g):
@@ -91,16 +91,16 @@ func (c *handshake) deliveryLimit(ctx context.Context, r *runs, st *stream) (unt
 	}
 	hostConnected := st != nil && !st.unattended
 	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart || l.Lost != "" || hostConnected {
-		return 0, c.later("the host's redoubtd has restarted, and the secondary site accepts writes only from a different start of redoubtd than the one that sent these writes to the relay")
+		return 0, c.later("the host's redoubtd has restarted, and the writes on the relay were not sent by the redoubtd process that the secondary site currently accepts writes from")
 	}
 	if !c.hosts.graceExpired(h) {
-		return 0, c.later("the relay's writes were made after the host's redoubtd restarted, and the secondary site has not heard from the host since that restart")
+		return 0, c.later("the host's redoubtd restarted before it sent these writes to the relay; the secondary site waits a while for the host to reconnect before it accepts them")
 	}
 	if err := c.hosts.endDeliveries(ctx, &c.g); err != nil {
 		return 0, err
 	}
 	if k, _ := relationOf(&l, &c.g, h, false); k != laterStart {
-		return 0, c.later("the host's redoubtd has restarted, and the secondary site accepts writes only from a different start of redoubtd than the one that sent these writes to the relay")
+		return 0, c.later("the host's redoubtd has restarted, and the writes on the relay were not sent by the redoubtd process that the secondary site currently accepts writes from")
 	}
 	if _, err := c.recordRun(ctx, &c.g, h.Run, h.Life); err != nil {
 		return 0, err

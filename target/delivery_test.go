@@ -172,7 +172,7 @@ func TestDeliveriesOfSeveralLives(t *testing.T) {
 	first := src.begin(src.cred, 2, at+1)
 	noErr(t, first.brings(first.open(), at+1, at+10))
 	src.live("copy", ship.PastLife{ID: "a", Until: at})
-	if _, err := src.begin(src.cred, 9, at+1).try(); err == nil || !strings.Contains(err.Error(), "a different start of") {
+	if _, err := src.begin(src.cred, 9, at+1).try(); err == nil || !strings.Contains(err.Error(), "not sent by the redoubtd process") {
 		t.Fatalf("a copy of the host: %v", err)
 	}
 

@@ -73,7 +73,7 @@ func (in *ingest) openStream(ctx context.Context, id redoubt.GroupID, h *ship.He
 	}
 	st := newStream(in, &g, in.catalog.SegmentCount(id, g.Epoch), h.Tail)
 	if st.record, err = in.history.LastFingerprint(ctx, &g, g.Committed); err != nil { // a lost segment must not stop protection
-		in.logger.Warn("cannot read the last stored write; replication continues without checking that the sender has the same write", "group", id, "err", err)
+		in.logger.Warn("cannot read the last stored write; replication continues without using that write to check that the sender and the secondary site have the same history", "group", id, "err", err)
 	}
 	st.names = diskNames(h)
 	st.unattended = h.Warrant != nil

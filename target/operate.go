@@ -79,7 +79,7 @@ func asked(g *catalog.Group, what string) (op catalog.Operation, done bool, err 
 	case ship.AskProtect:
 		return catalog.OpProtect, g.State != catalog.StateUnprotected, nil
 	}
-	return 0, false, &redoubt.Error{Op: "run the unrecognised group command", Object: what, Err: redoubt.ErrInvalid}
+	return 0, false, &redoubt.Error{Op: "handle the host's request for the unknown operation", Object: what, Err: redoubt.ErrInvalid}
 }
 
 // jobOrder returns what the group's newest planned failover asks of the host, or nil.

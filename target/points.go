@@ -52,7 +52,7 @@ func (o *pointOpener) NoNewPoints(id redoubt.GroupID) error {
 	if g.Writer != catalog.SourceWriter(g.Source) {
 		hint = "upgrade all nodes, and start or remove any that are down; the recovery points then appear"
 	}
-	return &redoubt.Error{Op: "provide new recovery points for group", Object: string(id), Hint: hint,
+	return &redoubt.Error{Op: "create recovery points from the latest writes of group", Object: string(id), Hint: hint,
 		Err: fmt.Errorf("writes are stored up to position %s, but a failover would open an older recovery point: %w", g.Committed, redoubt.ErrState)}
 }
 

@@ -90,6 +90,6 @@ func (c *handshake) overtaken() (w ship.Welcome, is bool) {
 	}
 	r, _ := runsOf(c.catalog, &c.g)
 	w = c.welcome(&c.g)
-	w.Sealed, w.Run, w.Reason = true, r.Lowest, fmt.Sprintf("the host's replication stream %d is not newer than stream %d, which the secondary site already has", h.Run, r.Lowest)
+	w.Sealed, w.Run, w.Reason = true, r.Lowest, fmt.Sprintf("the host's connection attempt is out of date: each new replication stream needs a higher number, but it has number %d and the secondary site has already seen %d", h.Run, r.Lowest)
 	return w, h.Run <= r.Lowest
 }

@@ -103,7 +103,7 @@ func (hg *hostGuard) challenge(l *catalog.Lives, h *ship.Hello) (alive, decided 
 	decided = alive || st == nil && now.Sub(c.since) >= hg.grace
 	hg.mu.Unlock()
 	if predatesClaim {
-		st.stop(st.storeError(fmt.Errorf("another host is connecting with this host's identity: %w", redoubt.ErrUnavailable), "this host reconnects automatically, so that the secondary site can tell that it is still running"))
+		st.stop(st.storeError(fmt.Errorf("another host is connecting with this host's identity: %w", redoubt.ErrUnavailable), "the secondary site closed this connection to test whether the original host is still running; this host reconnects automatically"))
 	}
 	return alive, decided
 }
@@ -220,7 +220,7 @@ func (hg *hostGuard) withdrawMismatch(ctx context.Context, g *catalog.Group, hos
 		return err
 	}
 	if second {
-		hg.logger.Warn("the original host has reconnected; a different host had used its identity, so no resynchronisation is needed", "group", g.ID, "source", g.Source)
+		hg.logger.Warn("the original host has reconnected; the mismatch that required a resynchronisation came from another host with the same identity, so the resynchronisation is no longer needed", "group", g.ID, "source", g.Source)
 	}
 	n, err := hg.group(g.ID)
 	if err == nil {

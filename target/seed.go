@@ -76,7 +76,7 @@ func (s *seeder) ImportSeed(ctx context.Context, p SeedPart) (stored uint64, ove
 	}
 	stored = uint64(g.Committed.LSN - sd.After.LSN)
 	if p.First > stored {
-		return 0, false, p.refuse(redoubt.ErrState, fmt.Sprintf("received batch %d of the seed, but only %d batches are stored", p.First, stored), "run the import again")
+		return 0, false, p.refuse(redoubt.ErrState, fmt.Sprintf("received batch %d of the seed file (the offline first copy), but only %d batches are stored", p.First, stored), "run the import again")
 	}
 	fresh := p.Deltas[min(stored-p.First, uint64(len(p.Deltas))):]
 	done, at := make(chan error, len(fresh)), g.Committed

@@ -242,7 +242,7 @@ func (t *Timeline) keepOverlayMarks(keep map[redoubt.Epoch][]Staying, dense int6
 		e := m.Position.Epoch
 		kept := slices.ContainsFunc(keep[e], func(k Staying) bool { return k.Position == m.Position })
 		if !kept && m.Time < dense && t.Check(m.Position) == nil {
-			keep[e] = append(keep[e], Staying{Point: m, Reasons: []string{"marks an external snapshot"}})
+			keep[e] = append(keep[e], Staying{Point: m, Reasons: []string{"start or end of a VM's external snapshot"}})
 		}
 	}
 	return nil

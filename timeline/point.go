@@ -83,7 +83,7 @@ func ParsePoint(s string) (PointSpec, error) {
 	}
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
 		if t.IsZero() { // it would be the latest point
-			return fail("the time is earlier than any possible write")
+			return fail("the time is at the start of year 1, which is before any recovery point")
 		}
 		return PointSpec{Time: t.UTC()}, nil
 	}

@@ -70,7 +70,7 @@ func (p Policy) validate(forOperator bool) error {
 	for i, t := range p.Tiers {
 		switch {
 		case t.Step < time.Second || t.Step%last.Step != 0 || i > 0 && t.Step == last.Step:
-			return bad("a step of %s after one of %s: it must be a multiple", "the interval %s must be a larger multiple of the previous interval, %s", FormatSpan(t.Step), FormatSpan(last.Step))
+			return bad("a step of %s after one of %s: it must be a multiple", "the interval %s must be a whole multiple of the previous interval, %s, and longer than it", FormatSpan(t.Step), FormatSpan(last.Step))
 		case t.For <= last.For || t.For > MaxSpan:
 			return bad("tier %s for %s: it must reach further back than the one before", "in %s=%s, the duration must be longer than the previous one, and at most 100 years", FormatSpan(t.Step), FormatSpan(t.For))
 		case t.For < t.Step:

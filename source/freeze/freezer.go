@@ -47,7 +47,7 @@ func Open(o Options) (*Freezer, error) {
 			z.scripts = append(z.scripts, s)
 		} else {
 			z.missed = errors.Join(z.missed, &redoubt.Error{Op: "run the thaw script", Object: name, Err: err,
-				Hint: "restore the script and restart redoubtd; or resume its application by hand, and remove " + o.Note})
+				Hint: "restore the script and restart redoubtd; or manually resume the application that the script paused, and remove " + o.Note})
 		}
 	}
 	return f, z.thaw("redoubtd was restarted").Err

@@ -222,7 +222,7 @@ func (z *Frozen) thaw(why string) Report {
 				<-late
 				_ = z.f.ended(z, errors.Join(err, z.behind()))
 			}()
-			err = errors.Join(err, &redoubt.Error{Op: "thaw after bookmark", Object: z.name, Err: fmt.Errorf("freezing a file system or application has not finished yet: %w", redoubt.ErrUnavailable), Hint: "the file system or application is thawed as soon as its freeze finishes"})
+			err = errors.Join(err, &redoubt.Error{Op: "thaw after bookmark", Object: z.name, Err: fmt.Errorf("freezing a file system or application has not finished yet: %w", redoubt.ErrUnavailable), Hint: "the freeze command is still running; when it returns, redoubtd thaws the file system or application automatically"})
 		}
 		z.mu.Lock()
 		z.final = Report{Steps: z.steps, Frozen: time.Since(z.began), Err: err}

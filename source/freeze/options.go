@@ -33,7 +33,7 @@ func (o *Options) validate() error {
 		return nil
 	}
 	if o.Step <= 0 || o.Hold < o.Step || !filepath.IsAbs(o.Note) {
-		return &redoubt.Error{Op: "check hooks of group", Object: o.Group, Err: redoubt.ErrInvalid, Hint: "hooks.time must be greater than 0, and no longer than hooks.hold"}
+		return &redoubt.Error{Op: "check hooks of group", Object: o.Group, Err: redoubt.ErrInvalid, Hint: "hooks.time (the time limit for each freeze or thaw step) must be greater than 0, and no longer than hooks.hold (the longest time that anything stays frozen)"}
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 
 func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
 	if err := m.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
-		m.o.Logger.Error("cannot create recovery points from the writes made at the secondary site since the previous failover; this failover cannot use those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+		m.o.Logger.Error("the group was already failed over, and the writes to its production disks cannot be turned into recovery points; the new failover continues without those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
 	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, at)
 	if err != nil {

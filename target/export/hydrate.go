@@ -109,7 +109,7 @@ func (h *hydrator) run() {
 		h.mu.Lock()
 		h.err, h.full = nil, true
 		h.mu.Unlock()
-		h.log.Info("the export's disks are now fully copied to this node; reads no longer need other nodes")
+		h.log.Info("the disks of the opened recovery point are now fully copied to this node; reads no longer need other nodes")
 	}
 }
 
@@ -171,7 +171,7 @@ func (h *hydrator) step(o *Overlay, base hydrationBase, gap redoubt.Extent) (uin
 		return 0, err
 	} else if free < hydrateReserve+n {
 		return 0, &redoubt.Error{Op: "copy the export's data to", Object: o.data.Name(), Err: fmt.Errorf("only %d bytes are free: %w", free, unix.ENOSPC),
-			Hint: "free up space on the node's file system; meanwhile the export keeps working by reading from the other nodes"}
+			Hint: "free up space on the node's file system; meanwhile the opened recovery point's disks stay usable, and their data is read from the other nodes"}
 	}
 	p := make([]byte, n)
 	if err := base.ReadThrough(p, gap.Off); err != nil {

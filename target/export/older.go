@@ -117,7 +117,7 @@ func (p *production) vetFollower(ctx context.Context, addr string, reopened redo
 	if err != nil || w.Last.LSN != 0 { // the sender checks the fingerprint
 		return err
 	}
-	return p.older(reopened, "the host", w.Committed, w.Last, "the production disks lack writes that the host has and have accepted new writes since, so reverse replication is stopped. "+
+	return p.older(reopened, "the host", w.Committed, w.Last, "the host and the production disks each have writes that the other lacks, so reverse replication is stopped. "+
 		"Upgrade redoubtd on the host. Alternatively, stop redoubtd on the host, copy its disks if you need them, remove the group's directory and start redoubtd; the host's differing blocks are then overwritten")
 }
 
@@ -130,7 +130,7 @@ func (p *production) parted() error {
 	if toStore != nil {
 		if err := toStore.Status().LastError; errors.Is(err, ship.ErrDiverged) {
 			return &redoubt.Error{Op: "store the writes to the production disks of group", Object: string(p.Group), Err: fmt.Errorf("the secondary site has stored different writes at the same positions: %w", errOlder),
-				Hint: "no new recovery points are created. Copy the production disks if you need their latest writes, stop redoubtd on the node that serves them, and on another node run: redoubt failover unplanned " + string(p.Group)}
+				Hint: "no new recovery points are created. If you need the latest writes, copy the production disks first. In any case, stop redoubtd on the node that serves them, and on another node run: redoubt failover unplanned " + string(p.Group)}
 		}
 	}
 	if s := p.reverseStatus(); s != nil && !s.Connected && errors.Is(s.LastError, errOlder) {

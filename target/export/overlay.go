@@ -72,7 +72,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_
 	if data.oldest.syncs < want.syncs {
 		err = damaged(data.Name(), "the data file is truncated or an older copy (it records %d flushes to disk instead of %d)", data.oldest.syncs, want.syncs)
 	} else if l != nil && l.journal.Head().LSN < data.newest.lsn {
-		err = damaged(data.Name(), "the data file has writes up to LSN %d, but the journal ends at LSN %d, so the journal is an older copy", data.newest.lsn, l.journal.Head().LSN)
+		err = damaged(data.Name(), "this file, which stores the changes to an opened recovery point, has writes up to LSN %d, but the journal ends at LSN %d, so the journal is an older copy", data.newest.lsn, l.journal.Head().LSN)
 	}
 	if err != nil {
 		return nil, errors.Join(err, data.Close())

@@ -116,7 +116,7 @@ func (m *Manager) compare(ctx context.Context, j catalog.Job) (done, error) {
 	}
 	if !bytes.Equal(sum, j.Sum) {
 		return done{}, &redoubt.Error{Op: "compare the last writes of group", Object: string(j.Group), Err: fmt.Errorf("the most recently written data (%d bytes in %d extents) differs between the host and recovery point %s: %w", n, len(xs), p, redoubt.ErrCorrupt),
-			Hint: "the group stays on the host; compare the whole disks with redoubt verify before you try again"}
+			Hint: "the group was not failed over and stays on the host; compare the whole disks with redoubt verify before you try again"}
 	}
 	return done{note: fmt.Sprintf("the most recently written data (%d bytes in %d extents) is the same at both sites", n, len(xs))}, nil
 }

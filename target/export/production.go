@@ -84,7 +84,7 @@ func (p *production) ship() {
 		if _, ok := errors.AsType[*ship.FencedError](err); ok {
 			p.disks.SetReadOnly(redoubt.ErrFenced)
 		}
-		p.log.Error("replication from the production disks to the secondary site's storage stopped; retrying", "err", err, "hint", redoubt.Hint(err))
+		p.log.Error("storing the writes of the failed-over (production) disks as recovery points has stopped; retrying", "err", err, "hint", redoubt.Hint(err))
 		_ = uptime.Sleep(p.ctx, senderRetry)
 	}
 }

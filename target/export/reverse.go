@@ -263,7 +263,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
 	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) { // never stored, or not retained
-		p.log.Warn("the stored writes do not show which of the host's blocks differ from the production disks; comparing the disks instead", "err", err)
+		p.log.Warn("the secondary site's history of writes is incomplete, so it cannot list the changed blocks to send to the host; comparing the host's disks with the production disks instead", "err", err)
 		return byHashes(parted)
 	}
 	if err != nil {

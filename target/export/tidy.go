@@ -30,7 +30,7 @@ func (m *Manager) tidy() {
 		err = errors.Join(err, m.publishUnstored(ctx))
 		cancel()
 		if err != nil && m.ctx.Err() == nil {
-			m.complaints.Warn(m.o.Logger, m.o.Now(), "tidy", "another node has taken over a group, but closing this node's old production disks or reporting their unreplicated writes failed; retrying", "err", err, "hint", redoubt.Hint(err))
+			m.complaints.Warn(m.o.Logger, m.o.Now(), "tidy", "cannot clean up after another node took over a group (close this node's old production disks and report their unreplicated writes); retrying", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }

@@ -188,7 +188,7 @@ func (m *Manager) publish(ctx context.Context, dir string) error {
 	} else if err := m.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {
 		return err
 	} else if err != nil {
-		m.o.Logger.Warn("cannot pin the recovery point that is needed to open a branch of unreplicated writes; the retention policy may delete that point", "group", string(u.Group), "branch", u.ID, "err", err)
+		m.o.Logger.Warn("cannot protect a recovery point from deletion; if the retention policy deletes it, the unreplicated writes saved in this branch can no longer be opened", "group", string(u.Group), "branch", u.ID, "err", err)
 	}
 	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, u) })
 }

@@ -123,7 +123,7 @@ func (p *production) compareWithHistory(ctx context.Context, o compare.Options) 
 	if err == nil && found.Differing > 0 {
 		err = &redoubt.Error{Op: "compare the production disks with recovery point", Object: found.At.String(),
 			Err: fmt.Errorf("%d blocks of 4 KiB differ: %w", found.Differing, ErrProductionDiffers),
-			Hint: "check the storage of " + p.dir + ". The recovery points still have what the clients wrote. To return to that data, run redoubt reverse " + string(p.Group) +
+			Hint: "check the storage of " + p.dir + ". The production disks stored there may be damaged, but the recovery points still have what the clients wrote. To get that data back on the host, run redoubt reverse " + string(p.Group) +
 				", redoubt failback " + string(p.Group) + " --unproven, and then redoubt repair " + string(p.Group) + " if the host's disks differ"}
 	}
 	if errors.Is(err, ErrProductionDiffers) {

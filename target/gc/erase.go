@@ -33,7 +33,7 @@ func (c *Collector) reportErased(ctx context.Context) error {
 		if _, err := c.o.Cluster.Propose(ctx, catalog.EraseDone{Group: g.ID, UUID: g.UUID, Erased: st.Erased, Node: c.o.Self}); err != nil {
 			return err
 		}
-		c.o.Logger.Info("deleted this node's shards of a group's deleted recovery points", "group", g.ID, "below_epoch", st.Erased)
+		c.o.Logger.Info("finished erasing the data that this node stored for deleted recovery points", "group", g.ID, "below_epoch", st.Erased)
 	}
 	return nil
 }

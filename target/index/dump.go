@@ -83,7 +83,7 @@ func Dump(fs vfs.FS, dir string, w io.Writer) error {
 			fmt.Fprintf(w, "  DAMAGE %v\n", err)
 		}
 		for _, r := range rs {
-			fmt.Fprintf(w, "  run off=%-10d %s epoch=%d ordinals=[%d,%d) entries=%d bytes=%d\n", r.off, r.Group, r.Epoch, r.start, r.start+r.count, r.entries, r.bodyLen)
+			fmt.Fprintf(w, "  sorted run at offset=%-10d %s epoch=%d segments=[%d,%d) entries=%d bytes=%d\n", r.off, r.Group, r.Epoch, r.start, r.start+r.count, r.entries, r.bodyLen)
 		}
 		return nil
 	})

@@ -209,7 +209,7 @@ func (x *Index) readHeader(k known) (*run, error) {
 		return nil, corrupt("the index section at this offset is not the expected one")
 	}
 	if tag := x.tag(r.Series, r.start+r.count-1); tag != 0 && r.tag != 0 && tag != r.tag {
-		return nil, corrupt("the index section is from before the catalog was restored, and describes different writes")
+		return nil, corrupt("this part of the index is out of date: it was built before the catalog was restored from a backup, and does not match the writes that are stored now")
 	}
 	return r, nil
 }

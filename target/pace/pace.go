@@ -32,9 +32,9 @@ func Rate(l Load) (rate int64, why string) {
 	case l.Ingest == 0 && l.Lag == 0:
 		return l.Most, "no writes are being replicated"
 	case l.Lag > l.Bound:
-		return max(least, min(free, l.Rate/2)), fmt.Sprintf("slowed down to favour replication: incoming writes wait %s to be stored, above the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
+		return max(least, min(free, l.Rate/2)), fmt.Sprintf("background work is slowed down to favour replication: incoming writes wait %s to be stored, above the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
 	case l.Lag > l.Bound/2:
-		return max(least, min(free, l.Rate)), fmt.Sprintf("not speeding up, to favour replication: incoming writes wait %s to be stored, near the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
+		return max(least, min(free, l.Rate)), fmt.Sprintf("background work is not speeding up, to favour replication: incoming writes wait %s to be stored, near the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
 	}
 	return max(least, min(free, l.Rate+max(1, l.Most/8))), "limited to the bandwidth that replication leaves free"
 }

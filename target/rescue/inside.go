@@ -38,7 +38,7 @@ func (n *inside) dial(ctx context.Context, addr string) (net.Conn, error) {
 	d, ok := n.doors[redoubt.NodeID(name)]
 	n.mu.Unlock()
 	if !ok {
-		return nil, &redoubt.Error{Op: "reach node", Object: addr, Err: fmt.Errorf("the node's data directory is not among the directories being read: %w", redoubt.ErrUnavailable)}
+		return nil, &redoubt.Error{Op: "reach node", Object: addr, Err: fmt.Errorf("the node's data directory is not one of the directories given to this rescue command: %w", redoubt.ErrUnavailable)}
 	}
 	mine, its, err := pair()
 	if err != nil {

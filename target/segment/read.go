@@ -103,7 +103,7 @@ func (h *header) verify(id ID, first, last uint32, b []byte) error {
 // ReadHead returns the head of the delta that was stored beside the shard,
 // verified.
 func (l *Log) ReadHead(id ID) ([]byte, error) {
-	return l.stable("read the table of writes stored with shard", id, func(p place) ([]byte, error) { return l.readHead(id, p) })
+	return l.stable("read the metadata (the list of writes) of shard", id, func(p place) ([]byte, error) { return l.readHead(id, p) })
 }
 
 func (l *Log) readHead(id ID, p place) ([]byte, error) {
@@ -120,7 +120,7 @@ func (l *Log) readHead(id ID, p place) ([]byte, error) {
 		err = corrupt("the segment's table of writes does not match its checksum")
 	}
 	if err != nil {
-		return nil, &redoubt.Error{Op: "read the table of writes stored with shard", Object: id.String(), Err: err}
+		return nil, &redoubt.Error{Op: "read the metadata (the list of writes) of shard", Object: id.String(), Err: err}
 	}
 	return b, nil
 }
