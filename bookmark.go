@@ -92,7 +92,7 @@ func ParseBookmark(data []byte) (Bookmark, error) {
 	b.App = flags&bookmarkApp != 0
 	if flags&bookmarkSet != 0 {
 		if len(rest) != len(b.Set) || SetID(rest).IsZero() {
-			return fail("the bookmark's set ID is invalid", ErrCorrupt)
+			return fail("the ID of the multi-group bookmark is invalid", ErrCorrupt)
 		}
 		b.Set, rest = SetID(rest), nil
 	}

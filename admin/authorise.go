@@ -43,9 +43,9 @@ func Authorise(p Peer, procedure string, readOnly bool) error {
 	case p.Role == pki.RoleKeeper && (readOnly || confirm || hold), p.Role == pki.RoleViewer && readOnly:
 		return nil
 	case p.Role == pki.RoleOperator:
-		return deny(p, "may not confirm a jump in time (redoubt retention confirm), because that could make holds on recovery points expire early", pki.RoleKeeper)
+		return deny(p, "may not confirm that a clock change is correct (redoubt retention confirm), because that could make holds on recovery points expire early", pki.RoleKeeper)
 	case p.Role == pki.RoleKeeper:
-		return deny(p, "may only read, place holds on recovery points and run redoubt retention confirm", pki.RoleOperator)
+		return deny(p, "may only view the site, put holds on recovery points, and run redoubt retention confirm", pki.RoleOperator)
 	case p.Role == pki.RoleViewer:
 		return deny(p, "is read-only", pki.RoleOperator)
 	}

@@ -41,7 +41,7 @@ func (e Elsewhere) refuse(procedure string, request any) error {
 	}
 	return &redoubt.Error{Op: spaced(path.Base(procedure)), Object: object,
 		Err:  fmt.Errorf("%s: %w", cmp.Or(e.Why, "this server does not support the request"), redoubt.ErrState),
-		Hint: cmp.Or(e.Hint, "use --server https://HOST:PORT to send the request to a node if this server is a host, or to a host if it is a node")}
+		Hint: cmp.Or(e.Hint, "send the request to the other site with --server https://HOST:PORT: some requests work only on a protected host, others only on a secondary node")}
 }
 
 // spaced returns the name of a method as words: AddBookmark is "add bookmark".

@@ -139,7 +139,7 @@ func (h *health) state() {
 	case states.FailingOver:
 		h.add(false, "job", "", "a failover or failback is in progress")
 	case states.FailoverCommitPending:
-		h.add(false, "commit-pending", "run `redoubt failover commit "+id+"` to keep the failover, or `redoubt failover cancel "+id+"` to undo it", "the failover is not committed: the production disks are not protected, and old recovery points are not pruned")
+		h.add(false, "commit-pending", "run `redoubt failover commit "+id+"` to keep the failover, or `redoubt failover cancel "+id+"` to undo it", "the failover is not committed: the disks now in use at the secondary site are not protected, and old recovery points are not pruned")
 	case states.FailedOver:
 		h.add(false, "failed-over", "to start reverse replication, run redoubt reverse "+id, "the group runs at the secondary site and is not replicated back to the primary site")
 	case states.Fenced:

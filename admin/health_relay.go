@@ -91,7 +91,7 @@ func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
 		}
 	}
 	if w.GetRelayCopies() > 1 && copies < w.RelayCopies {
-		h.add(false, "relay-copies", "source.targets must list at least relay_copies running relays; until then the journal keeps the writes",
+		h.add(false, "relay-copies", "start or add relays in source.targets until as many are running as the setting relay_copies requires; until then the journal keeps the writes",
 			"only %d of the %d required relays receive the group's writes", copies, w.RelayCopies)
 	}
 	if e := w.GetEntrusted(); e.GetAwaitedUntil() != nil {

@@ -47,7 +47,7 @@ func DifferenceHint(group, state string, v *adminv1.Verification) string {
 	case source > 0 && secondary == 0:
 		return fmt.Sprintf("%d of the differing blocks were changed on the host outside Redoubt. If the change is damage, %s; if it was intended, %s", source, repair, resync)
 	case secondary > 0 && source == 0:
-		return fmt.Sprintf("%d of the differing blocks changed at the secondary site, while the host still has the verified content: %s", secondary, resync)
+		return fmt.Sprintf("%d of the differing blocks are wrong at the secondary site: they changed there, but are unchanged on the host since they were last verified; %s", secondary, resync)
 	}
 	return "look for programs that write to the host's images, and check its disks. If the host's data is correct, " + resync + "; otherwise " + repair
 }

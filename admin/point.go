@@ -53,7 +53,7 @@ func ToPoint(p *adminv1.PointSpec) (out timeline.PointSpec, err error) {
 		return timeline.PointSpec{}, nil
 	}
 	if out == (timeline.PointSpec{}) {
-		err = &redoubt.Error{Op: "parse the recovery point", Err: fmt.Errorf("the recovery point is given with an empty or zero value: %w", redoubt.ErrInvalid), Hint: "LSNs start at 1; omit the recovery point to use the latest one"}
+		err = &redoubt.Error{Op: "parse the recovery point", Err: fmt.Errorf("the value that selects the recovery point is empty or zero: %w", redoubt.ErrInvalid), Hint: "LSNs start at 1; omit the recovery point to use the latest one"}
 	}
 	return out, err
 }

@@ -15,7 +15,7 @@ import (
 func (s *Server) Adopt(h handover.Conn) error {
 	fail := func(err error, hint string) error {
 		h.End()
-		return &redoubt.Error{Op: "take over, after a restart, the NBD connection to", Object: h.Export, Err: err, Hint: hint}
+		return &redoubt.Error{Op: "resume the NBD connection kept open during the daemon's restart, for disk", Object: h.Export, Err: err, Hint: hint}
 	}
 	s.mu.Lock()
 	e, ok := s.exports[h.Export]

@@ -108,7 +108,7 @@ func (c *conn) handOver() error {
 	}
 	sock, ok := c.raw.(syscall.Conn)
 	if !ok {
-		return &redoubt.Error{Op: "pass to the restarted daemon an NBD connection of type", Object: fmt.Sprintf("%T", c.raw), Err: redoubt.ErrInvalid}
+		return &redoubt.Error{Op: "keep an NBD connection open during the daemon's restart, because its socket has the type", Object: fmt.Sprintf("%T", c.raw), Err: redoubt.ErrInvalid}
 	}
 	h := handover.Conn{Export: c.export.Name, Size: c.vol.Disk().Size, Structured: c.structured, Allocation: c.allocation,
 		Left: bytes.Clone(c.in.b[c.r:c.w])}

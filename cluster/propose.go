@@ -79,7 +79,7 @@ func (n *Node) barrier(ctx context.Context) error {
 		err = n.waitIndex(ctx, index)
 	}
 	if err != nil {
-		return fail("get the current catalog on node", string(n.o.ID), err, quorumHint)
+		return fail("read the cluster's latest state on node", string(n.o.ID), err, quorumHint)
 	}
 	return nil
 }

@@ -149,7 +149,7 @@ func (m *walMeta) checkFiles() error {
 		}
 		ids[s.ID] = true
 		if tail != s.SealTime.IsZero() || tail != (s.MaxIndex == 0) || tail != (s.IndexStart == 0) || !tail && s.SealTime.Before(s.CreateTime) {
-			return damaged("the record of Raft log file %d is inconsistent about whether the file is still being written", s.ID)
+			return damaged("the metadata of Raft log file %d has contradictory values for whether and when the file was closed", s.ID)
 		}
 		if s.MinIndex < s.BaseIndex || !tail && s.MinIndex > s.MaxIndex || i > 0 && (s.MinIndex != s.BaseIndex || s.BaseIndex != m.Files[i-1].MaxIndex+1) {
 			return damaged("log file %d has an invalid range of entries: base index %d, first index %d, last index %d", s.ID, s.BaseIndex, s.MinIndex, s.MaxIndex)

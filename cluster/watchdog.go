@@ -56,7 +56,7 @@ func (w *watchdog) look() error {
 	defer w.mu.Unlock()
 	for _, op := range w.open {
 		if op.looks++; op.looks > looks {
-			return fail("use the Raft log's disk to", op.name, fmt.Errorf("the disk has not responded for %v: %w", w.limit, redoubt.ErrFailed),
+			return fail("complete the Raft disk operation", op.name, fmt.Errorf("the disk has not responded for %v: %w", w.limit, redoubt.ErrFailed),
 				"check this node's disk; the node shuts down so that other nodes can take over")
 		}
 	}

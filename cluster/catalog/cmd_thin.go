@@ -49,7 +49,7 @@ func decodeThinSegments(d *decoder) Command {
 	if ws := d.work(); len(ws) == 1 {
 		c.Done = ws[0]
 	} else {
-		d.bad("the command does not have exactly one range of segments")
+		d.bad("an internal pruning request must name exactly one range of segments")
 	}
 	for range d.count(MaxBatch, "number of segments") {
 		c.Segments = append(c.Segments, Replacement{OldCRC: d.u32(), Segment: d.segment()})

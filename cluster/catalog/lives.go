@@ -78,7 +78,7 @@ func (e *encoder) lives(l *Lives) {
 
 func (d *decoder) lives() Lives {
 	l := Lives{Life: d.str(maxName, "life"), Epoch: d.epoch(), Addr: d.str(maxAddr, "address"), Lost: d.str(maxName, "life")}
-	for range d.count(MaxOthers, "number of other host incarnations") {
+	for range d.count(MaxOthers, "number of other daemon instances that claim to be the same host") {
 		l.Others = append(l.Others, OtherLife{Life: d.str(maxName, "life"), Addr: d.str(maxAddr, "address"), Since: d.i64(), Seen: d.i64()})
 	}
 	return l
@@ -94,7 +94,7 @@ func (w *snapshotWriter) lives(s *state) {
 func (s *state) loadLives(d *decoder) {
 	id := d.groupID()
 	if _, twice := s.lives[id]; twice || s.groups[id] == nil {
-		d.bad("a record of which running copy of a host may write is repeated or belongs to an unknown group")
+		d.bad("the record of the daemon instance that may write to a group is a duplicate, or its group is unknown")
 	}
 	s.lives[id] = d.lives()
 }

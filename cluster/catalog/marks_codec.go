@@ -52,7 +52,7 @@ func (d *decoder) bookmarks() (out []Bookmark) {
 		b.App = flags&markApp != 0
 		if flags&markSet != 0 {
 			if b.Set = d.setID(); b.Set.IsZero() {
-				d.bad("a bookmark has an invalid set ID")
+				d.bad("a multi-group bookmark has an invalid ID")
 			}
 		}
 		if d.err != nil {

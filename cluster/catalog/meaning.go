@@ -9,7 +9,7 @@ var stateMeanings = map[State]string{
 	StateResyncing:             "the blocks that differ between the sites (or all blocks) are being copied; older recovery points can be used",
 	StateFailingOver:           "a failover or failback job is running",
 	StateFailoverCommitPending: "the production disks are writable at the secondary site; you can still choose another recovery point",
-	StateFailedOver:            "the failover is committed: the production disks get recovery points, but are not replicated to the primary site",
+	StateFailedOver:            "the failover is final: the disks in use at the secondary site get recovery points, but are not replicated to the primary site",
 	StateReverseReplicating:    "the production disks are at the secondary site and are replicated back to the host",
 }
 
@@ -19,7 +19,7 @@ var operationTexts = map[Operation]struct{ command, meaning string }{
 	OpUnprotect:           {"redoubt group unprotect", "stops replication, and keeps the disks and recovery points"},
 	OpPause:               {"redoubt group pause", "suspends replication"},
 	OpResume:              {"redoubt group resume", "continues replication after a pause"},
-	OpBookmark:            {"redoubt bookmark", "names the recovery point at the group's latest write"},
+	OpBookmark:            {"redoubt bookmark", "gives a name to the recovery point at the group's latest write"},
 	OpTestFailover:        {"redoubt failover test", "opens a disposable copy of a recovery point; several can be open at once"},
 	OpPlannedFailover:     {"redoubt failover planned, redoubt failback", "moves production to the other site without losing writes; in the state ReverseReplicating, this is the failback"},
 	OpUnplannedFailover:   {"redoubt failover unplanned", "opens a recovery point as the production disks, even if the host is unreachable"},

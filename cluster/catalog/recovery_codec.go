@@ -29,7 +29,7 @@ func (e *encoder) recoveryPlan(p *RecoveryPlan) {
 func (d *decoder) recoveryPlan() *RecoveryPlan {
 	p := &RecoveryPlan{Name: d.str(maxName, "plan"), Version: d.uvar(), Text: d.bytes(MaxPlanText, "text"), By: d.str(maxAddr, "name"), At: d.i64(),
 		Runs: d.uvar()}
-	for range d.count(maxTimed, "number of measured steps") {
+	for range d.count(maxTimed, "number of recovery plan steps with a recorded duration") {
 		key := d.str(MaxStepKey, "step")
 		if _, twice := p.Took[key]; twice {
 			d.bad("a plan has two timing records for one step")
@@ -150,7 +150,7 @@ func (s *state) loadRecovery(d *decoder) {
 		r := d.run()
 		p, ok := s.plans[r.Plan]
 		if _, twice := s.runs[r.key()]; twice || !ok || r.Number > p.Runs {
-			d.bad("a run record is invalid or belongs to an unknown plan")
+			d.bad("the record of a recovery plan's run is invalid, or its plan is unknown")
 			return
 		}
 		s.runs[r.key()] = r

@@ -104,7 +104,7 @@ func (s TaskState) String() string { return nameOf(taskStates, uint8(s)) }
 func (k *RunKind) UnmarshalText(b []byte) error {
 	i := slices.Index(runKinds, string(b))
 	if i < 1 {
-		return &redoubt.Error{Op: "parse the kind of run", Object: string(b), Err: redoubt.ErrInvalid, Hint: "use test, planned or unplanned"}
+		return &redoubt.Error{Op: "parse the recovery plan's failover type", Object: string(b), Err: redoubt.ErrInvalid, Hint: "use test, planned or unplanned"}
 	}
 	*k = RunKind(i)
 	return nil

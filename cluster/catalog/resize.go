@@ -30,12 +30,12 @@ func (e *encoder) diskEvents(list []DiskEvent) {
 }
 
 func (d *decoder) diskEvents() (out []DiskEvent) {
-	for range d.count(MaxDiskEvents, "number of disk events") {
+	for range d.count(MaxDiskEvents, "number of disk additions, resizes and removals") {
 		v := DiskEvent{Epoch: d.epoch(), LSN: d.lsn()}
 		if disks := d.disks(); len(disks) == 1 {
 			v.Disk = disks[0]
 		} else {
-			d.bad("a disk event does not name exactly one disk")
+			d.bad("a record of an added, resized or removed disk must name exactly one disk")
 		}
 		out = append(out, v)
 	}

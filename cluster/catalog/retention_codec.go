@@ -135,7 +135,7 @@ func (e *encoder) work(ws []Work) {
 }
 
 func (d *decoder) work() (out []Work) {
-	for range d.count(MaxWork, "number of segment ranges") {
+	for range d.count(MaxWork, "number of ranges of stored writes to prune") {
 		out = append(out, Work{Epoch: d.epoch(), From: d.uvar(), To: d.uvar()})
 	}
 	return out

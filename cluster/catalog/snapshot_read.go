@@ -255,7 +255,7 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 	switch {
 	case !joined || d.err != nil:
 	case ordinals != chunkLen:
-		d.bad("a record of merged segments does not cover exactly 1024 original segments")
+		d.bad("the catalog snapshot has a block of merged segments that was not made from exactly 1024 segments")
 	default:
 		h.chunks = append(h.chunks, c)
 	}
@@ -265,12 +265,12 @@ func (s *state) loadClient(d *decoder) {
 	var id ClientID
 	copy(id[:], d.take(len(id)))
 	c := &client{floor: d.u64(), last: d.u64(), answers: map[uint64][]byte{}}
-	for range d.count(Window, "number of stored command results") {
+	for range d.count(Window, "number of replies that the catalog keeps for retried requests") {
 		n := d.u64()
 		c.answers[n] = d.bytes(maxRecord, "answer")
 	}
 	if _, twice := s.clients[id]; twice || len(s.clients) >= maxClients {
-		d.bad("a record of the results of earlier catalog commands is invalid")
+		d.bad("the catalog snapshot lists a client twice, or lists too many clients")
 	}
 	s.clients[id] = c
 }

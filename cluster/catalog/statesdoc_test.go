@@ -65,6 +65,9 @@ changes nothing. Host commands such as disk add and group delete are not listed 
 	b.WriteString(`
 ## Allowed operations
 
+Each row gives a state, an operation that it allows, and the resulting state. In ReverseReplicating,
+PlannedFailover is the failback.
+
 | State | Operation | Next state |
 |---|---|---|
 `)

@@ -53,7 +53,7 @@ func (dr *drive) claim(ctx context.Context) bool {
 	defer cancel()
 	if _, err := d.o.Cluster.Propose(bounded, d.o.Kind.Claim(&now, d.o.ID, d.o.Now())); err != nil {
 		if ctx.Err() == nil && !errors.Is(err, redoubt.ErrFenced) && !errors.Is(err, redoubt.ErrState) {
-			log.Warn("cannot take over a job or plan run; will retry", "err", err, "hint", redoubt.Hint(err))
+			log.Warn("this node cannot take over an interrupted job or recovery plan; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 		_ = uptime.Sleep(ctx, d.o.Look)
 		return false

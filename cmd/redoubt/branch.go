@@ -20,7 +20,8 @@ func branchListCommand(a *app) *cobra.Command {
 		`A branch holds saved writes that are not part of the group's current history. Run this at either site. A
 branch kept by a host or node holds the writes that were lost in a failover: open it with "redoubt failover
 test GROUP --branch ID", or save a disk with "redoubt export --to FILE GROUP/DISK --branch ID". If KEPT BY
-is "history", the branch consists of recovery points that a failover skipped: open it with --at ID.`,
+is "history", a failover went back to an older recovery point, and the branch consists of the newer
+points, which the secondary site still stores: open it with --at ID.`,
 		(*admin.Client).ListBranches,
 		func(g string) *adminv1.ListBranchesRequest { return &adminv1.ListBranchesRequest{Group: g} },
 		func(w io.Writer, r *adminv1.ListBranchesResponse) {
@@ -38,8 +39,9 @@ is "history", the branch consists of recovery points that a failover skipped: op
 func branchDropCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "drop GROUP ID", Short: "permanently delete a branch that a host or node keeps", Args: args("GROUP", "ID"),
-		Long: `Deletes the branch and unpins the recovery point where it starts. If "redoubt branch list"
-shows "history" under KEPT BY, the branch consists of recovery points, and retention deletes it instead.`,
+		Long: `Deletes the branch and unpins the recovery point where it starts. You cannot drop a branch
+that "redoubt branch list" shows as KEPT BY "history". Such a branch consists of ordinary recovery
+points, which expire under the retention policy.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DropBranch, &adminv1.DropBranchRequest{Group: args[0], Id: args[1]},
 				func(w io.Writer, r *adminv1.DropBranchResponse) {

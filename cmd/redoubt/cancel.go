@@ -14,7 +14,7 @@ func cancelCommand(a *app) *cobra.Command {
 	var force bool
 	c := groupCall(a, "cancel GROUP", "cancel an uncommitted failover and return the group to its host",
 		`Closes the production disks at the secondary site and discards everything written to them. The protected host
-continues from where it stopped. It also cancels a planned failover that is in progress.
+takes over again, with its disks as they were when it stopped writing. It also cancels a planned failover that is in progress.
 
 Use --force on a host whose writes were stopped by a planned failover and that cannot reach the secondary
 site. The host accepts writes again. If the secondary site has taken over in the meantime, the host is fenced

@@ -12,7 +12,7 @@ import (
 
 func commitCommand(a *app) *cobra.Command {
 	var group string
-	return groupCall(a, "commit GROUP", "make the recovery point chosen for a failover final", "After the commit, the failover cannot be changed or cancelled, and reverse replication can start.",
+	return groupCall(a, "commit GROUP", "make a failover final, so that its recovery point can no longer be changed", "After the commit, the failover cannot be changed or cancelled, and reverse replication can start.",
 		(*admin.Client).CommitFailover,
 		func(g string) *adminv1.CommitFailoverRequest {
 			group = g

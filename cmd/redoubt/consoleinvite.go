@@ -17,7 +17,8 @@ func consoleInvite(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "invite NAME", Short: "create a single-use sign-in link for a node's console", Args: args("NAME"),
 		Long: `The link is a secret. The node must have console.listen set. With an operator's certificate,
-you can invite viewers and yourself. To invite anyone else, run the command on the node itself.`,
+you can create a link for a viewer, or one to sign in yourself.
+To invite anyone else, run the command on the node itself.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 {

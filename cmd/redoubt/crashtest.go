@@ -22,12 +22,14 @@ func crashtestCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "crashtest",
 		Short: "test that no flushed write is lost in power cuts, kills and disk failures",
-		Long: `Writes to protected disks on simulated storage that fails, and that loses, tears or reorders
-unsynced writes at a power cut. Then it kills processes that write to real files. After each
+		Long: `The test first writes to simulated disks, which fail and which lose, tear or reorder unsynced
+writes at a power cut. Then it starts its own processes that write to real files, and kills them.
+After each
 crash it compares the recovered data with the acknowledged and flushed writes. The last line is
 the result. The exit code is 7 if a write was lost.
 
---broken shows that the test can detect bugs. The exit code is then 1 if a bug goes undetected.`,
+--broken turns on a deliberate bug, to show that the test detects it.
+The exit code is then 1 if a bug goes undetected.`,
 		Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if seconds <= 0 || seconds > 1e6 {
@@ -71,7 +73,7 @@ the result. The exit code is 7 if a write was lost.
 	f.Float64Var(&seconds, "seconds", 60, "duration of the test: half for simulated crashes, half for killing real processes")
 	f.StringVar(&o.Dir, "dir", ".", "an existing `DIR` on the disk to test; the test works in a new subdirectory")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed of the workload and the crashes (default: from the clock)")
-	f.StringVar(&broken, "broken", "", "run with a deliberate `BUG` until it is detected: skip-sync, early-ack, no-crc, early-reply, recycled or all")
+	f.StringVar(&broken, "broken", "", "run with a deliberate `BUG` until it is detected: skip-sync (syncs do nothing), early-ack (syncs report success too early), no-crc (data is corrupted and no checksum detects it), early-reply (a write is reported before it is made), recycled (journal files are reused while still needed) or all")
 	return c
 }
 
@@ -89,6 +91,6 @@ func crashtestWorkerCommand(a *app) *cobra.Command {
 	f.StringVar(&w.Dir, "dir", "", "the directory that crashtest created")
 	f.Uint64Var(&w.Seed, "seed", 0, "random seed of the workload")
 	f.Uint64Var(&w.Life, "life", 0, "sequence number of this worker process")
-	f.StringVar(&mode, "broken", "", "the deliberate bug to enable; workers support only early-reply")
+	f.StringVar(&mode, "broken", "", "the deliberate bug to enable in this child process of crashtest; only early-reply (report a write before making it) is supported")
 	return c
 }

@@ -38,7 +38,7 @@ you do not need its contents, use --zero to avoid the copy.`,
 				}
 				fmt.Fprintf(w, "%s grew from %s to %s\n", args[1], iec(o.Before), iec(o.After))
 				if o.CopyBytes > 0 {
-					fmt.Fprintf(w, "%s of the added space may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary site has caught up\n", iec(o.CopyBytes), args[0])
+					fmt.Fprintf(w, "%s of the space added to the disk may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary site has caught up\n", iec(o.CopyBytes), args[0])
 				}
 				if o.Clients > 0 {
 					fmt.Fprintf(w, "%d NBD clients will see the new size when they reconnect\n", o.Clients)

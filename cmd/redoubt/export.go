@@ -24,8 +24,8 @@ func exportCommand(a *app) *cobra.Command {
 	c := parent("export", "write a recovery point to an image file, or list open recovery points", list)
 	c.Use = "export --to FILE GROUP/DISK"
 	c.Long = `Writes a disk at a recovery point into a local image file. All data is verified against the checksums
-computed when it was first written. FILE appears only when it is complete and durable. --timeout limits how
-long the node may send nothing, not the duration of the export.`
+computed when it was first written. FILE appears only when it is complete and durable. --timeout is an idle
+timeout: it limits each wait for data from the node, not the duration of the export.`
 	x.flags(c)
 	c.RunE = a.runE(func(c *cobra.Command, given []string) error {
 		if x.to == "" {

@@ -58,7 +58,8 @@ func unprotectCommand(a *app) *cobra.Command {
 		Long: `Run it at either site. The host's journal no longer keeps writes for replication. Existing
 recovery points stay. "redoubt group protect" starts replication again.
 
---delete-points works only on a node, even if the group is already unprotected. It is refused
+--delete-points must be run on a node. You can also use it on a group that is already unprotected.
+It is refused
 while the group has a hold or an open test failover. Branches saved on the host become
 unreadable, so export them first. Afterwards another host can use the group's name.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
@@ -79,7 +80,7 @@ unreadable, so export them first. Afterwards another host can use the group's na
 }
 
 func forgetCommand(a *app) *cobra.Command {
-	return groupCall(a, "forget GROUP", "remove a group that has no recovery points from the catalog",
+	return groupCall(a, "forget GROUP", "make the secondary site forget a group whose recovery points have been deleted",
 		`Run it on a node, after "redoubt group unprotect GROUP --delete-points" has finished on all
 nodes. If a host still protects a group of that name, the group is created again.`, (*admin.Client).ForgetGroup,
 		func(g string) *adminv1.ForgetGroupRequest { return &adminv1.ForgetGroupRequest{Group: g} },

@@ -181,7 +181,7 @@ func policyAcceptCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "accept GROUP...", Short: "accept a policy with shorter retention that matches a group's new labels", Args: argsOrMore("GROUP"),
 		Long: `A group's labels decide which site policy applies to it. If new labels match a policy with a shorter
-retention, that retention takes effect only after this command. Recovery points outside it are then
+retention, that retention takes effect only after this command. Recovery points that it does not keep are then
 deleted permanently. This step keeps a host from deleting recovery points by changing labels.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: dryRun}, func(w io.Writer, r *adminv1.AcceptPolicyResponse) { printPolicyChanges(w, r.Changes, dryRun) })

@@ -14,7 +14,7 @@ import (
 
 func policyListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "list the policies, and how many groups have applied each", Args: args(),
+		Use: "list", Short: "list the policies, and how many groups comply with each", Args: args(),
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ListPolicies, &adminv1.ListPoliciesRequest{}, func(w io.Writer, r *adminv1.ListPoliciesResponse) {
 				t := newTable(w, "POLICY", "VERSION", "PRIORITY", "HOSTS", "GROUPS", "APPLIED")

@@ -159,7 +159,7 @@ func confirmCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "confirm GROUP", Short: "confirm that the clocks are correct after a time jump, so that pruning resumes", Args: args("GROUP"),
 		Long: `If the timestamps of a group's writes jump forward by more than a week, pruning stops until you confirm the
-new time. The new time then decides which recovery points and holds expire.
+new time. Once you confirm it, the expiry of recovery points and of holds is measured against the new time.
 Run it on a node through redoubtd's local socket, or as a user with the role "keeper".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ConfirmClock, &adminv1.ConfirmClockRequest{Group: args[0]},

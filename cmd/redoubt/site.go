@@ -92,7 +92,7 @@ func siteRotate(a *app) *cobra.Command {
 		Use: "rotate", Short: "replace the site's certificate authority without an outage", Args: args(),
 		Long: `All hosts (1) start trusting the new CA, (2) get certificates from it, and (3) stop trusting the
 old CA. "redoubt host list" shows which hosts a step is waiting for. Users who have their own
-certificate must run "redoubt renew" whenever that list shows them.`,
+certificate must run "redoubt renew" whenever that list shows that a step is waiting for them.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if authority != "" {
 				s, err := pki.ReadSigner(authority)

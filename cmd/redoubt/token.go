@@ -22,8 +22,8 @@ func tokenCreate(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "create", Short: "create a token for \"redoubt join\"", Args: args(),
 		Long: `The token is a secret and is shown only once. You must run the command on a node to create a
-token for a new node (role target), for a user with the role keeper, or for another user who
-has already joined.`,
+token for a new node (role target), for a user who may lock recovery points against deletion
+(role keeper), or for getting a new certificate in the name of another existing user.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 || q.Uses == 0 {

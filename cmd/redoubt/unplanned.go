@@ -21,7 +21,7 @@ func unplannedCommand(a *app) *cobra.Command {
 were not replicated are lost. Until you commit the failover, you can choose another point or cancel it.
 
 After the commit, use it again only if the node that serves the production disks is lost. Another node then
-opens the stored data, and that failover is committed at once.`,
+opens the disks from the writes stored at the secondary site. This second failover needs no commit: it is final at once.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {
 				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine})

@@ -17,8 +17,8 @@ func vmDefinitionCommand(a *app) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "definition GROUP|IMAGE", Short: "verify and print the domain XML that is replicated with a VM's disks", Args: args("GROUP|IMAGE"),
-		Long: `GROUP is a group on this host. IMAGE is an exported copy of the disk ` + vm.DefinitionDisk + `, and its path must
-contain a slash.`,
+		Long: `GROUP is a group on this host. IMAGE is a file exported from the extra disk in which Redoubt stores
+the VM's definition (the disk named "` + vm.DefinitionDisk + `"). The path of IMAGE must contain a slash.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			d, err := a.readDefinition(c.Context(), args[0])
 			switch {

@@ -20,8 +20,8 @@ func vmMapCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "map [KEY=VALUE]...", Short: "show or set the networks and hardware that VMs get at the secondary site", Args: cobra.ArbitraryArgs,
 		Long: `Run it on a node. Anything that is not mapped stays as it is on the protected host. Use * as
-NAME, MODEL or TYPE to match all others. The path and emulator keys require the node's local
-socket.
+NAME, MODEL or TYPE to match all others. The path and emulator keys can be set only by a command
+run on the node itself, through redoubtd's local socket.
 
   network.NAME  replaces a network or bridge: a libvirt network, bridge:NAME or none
   path.PATH     the runners' path for a firmware file, read-only medium or directory

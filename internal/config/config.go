@@ -62,7 +62,7 @@ type Group struct {
 	Lease         Duration          `yaml:"lease"`          // How long the disks accept writes without contact with the secondary site, 15s to 24h.
 	SafeAt        string            `yaml:"safe_at"`        // The journal keeps each write, space permitting, until it is stored here: `secondary` or `relay`.
 	RelayCopies   int               `yaml:"relay_copies"`   // Number of relays that receive each write, 1 or 2. `safe_at: relay` waits for all of them.
-	RelayWait     Duration          `yaml:"relay_wait"`     // How long replication waits for an unreachable relay that has the only copy of some writes, 1s to 8760h. Their recovery points are then skipped.
+	RelayWait     Duration          `yaml:"relay_wait"`     // How long (1s to 8760h) replication waits for an unreachable relay with the only copy of some writes. Afterwards, those writes get no recovery points.
 	Labels        map[string]string `yaml:"labels"`         // Up to 32 labels, such as `{tier: gold}`. Site policies select groups by their labels.
 	// Said are those of GroupKeys that the file names, with their values: no site policy changes them.
 	Said map[string]string `yaml:"-"`

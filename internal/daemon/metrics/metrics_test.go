@@ -74,7 +74,7 @@ var sections = []struct{ title, prefixes, intro string }{
 	{"Recovery checks", "check", "Reported by every node."},
 	{"Nodes", "node", "Reported by every node about all nodes."},
 	{"Repair and scrub", "repair repaired ingest scrub", "Reported by each node about its own shards."},
-	{"Relays", "relay", "Reported by the relay, its hosts and every node. An unreachable relay has only `alive` and `health`."},
+	{"Relays", "relay", "Reported by the relay, its hosts and every node. An unreachable relay has only the metrics ending in `_alive` and `_health`."},
 	{"Spools", "spool", "Reported by the relay."},
 	{"Replication paths", "way", "Reported at both sites for hosts that are configured with a relay."},
 	{"Legs of a replication path", "leg", "`leg` is `relay` from the host to the relay, or `link` to the secondary site."},
