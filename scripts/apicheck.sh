@@ -36,7 +36,7 @@ apidiff -incompatible "$tmp/old.api" "$tmp/new.api" >"$tmp/changes"
 # The generated service interfaces may gain methods, since they grow with the schema.
 # The compiler decides below whether a "changed from" is a break.
 breaks=$(grep -E '^- ' "$tmp/changes" |
-	grep -vE "^- \./(${programs//,/|})[/.]|/adminv1connect\.AdminService(Client|Handler)\.[A-Za-z]+: added\$|: changed from " || true)
+	grep -vE "^- (\.|package $module)/(${programs//,/|})[/.:]|/adminv1connect\.AdminService(Client|Handler)\.[A-Za-z]+: added\$|: changed from " || true)
 [ -z "$breaks" ] || { printf 'apicheck: incompatible changes since %s:\n%s\n' "$released" "$breaks" >&2; exit 1; }
 
 for f in "$tmp"/use/*/use.go; do

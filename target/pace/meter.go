@@ -11,15 +11,17 @@ import (
 // methods may be called concurrently.
 type Meter struct {
 	mu     sync.Mutex
-	window meter.Window
+	window *meter.Window // a pointer, so that Meter stays comparable
 }
 
 // Tick notes the bytes since the last tick.
 func (m *Meter) Tick(now time.Time, bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.window == nil {
+		m.window = &meter.Window{Keep: 20}
+	}
 	_, total := m.window.Last()
-	m.window.Keep = 20
 	m.window.Add(now, total+bytes)
 }
 
@@ -27,6 +29,9 @@ func (m *Meter) Tick(now time.Time, bytes int64) {
 func (m *Meter) PerSecond() float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.window == nil {
+		return 0
+	}
 	rate, _ := m.window.Rate()
 	return rate
 }

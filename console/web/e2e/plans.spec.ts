@@ -74,13 +74,13 @@ test("a refused confirmation stops a run, which is then taken back", async ({ pa
   await act(page, "Refuse");
   await expect(card(page, "Stage users")).toContainText(/Refused by .*alice/);
   await expect(button(page, "Resume")).toBeVisible();
-  await expect(page.getByText("Still to commit or cancel")).toBeVisible();
+  await expect(page.getByText("Failovers still to commit or cancel")).toBeVisible();
 
   await button(page, "Cancel run").click();
   await page.getByRole("checkbox").check();
   await confirm(page, "Cancel run", "move");
   await expect(page.getByText("Undone", { exact: true })).toBeVisible();
-  await expect(page.getByText("Still to commit or cancel")).toBeHidden();
+  await expect(page.getByText("Failovers still to commit or cancel")).toBeHidden();
 });
 
 test("a planned run warns of a client, records a skipped step, and commits all groups", async ({ page, site }) => {
@@ -113,7 +113,7 @@ test("a planned run warns of a client, records a skipped step, and commits all g
   await page.goBack();
 
   await act(page, "Commit all", "pair");
-  await expect(page.getByText("Still to commit or cancel")).toBeHidden();
+  await expect(page.getByText("Failovers still to commit or cancel")).toBeHidden();
   for (const group of ["front", "back"]) {
     await page.goto(`/#/groups/${group}/failover`);
     await expect(card(page, "History").getByRole("row")).toContainText([
