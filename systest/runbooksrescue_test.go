@@ -56,6 +56,12 @@ func TestQuorumLostRunbook(t *testing.T) {
 	d.follow("quorum-lost", nil, 1, 3, 4)
 	d.imageIs(d.dir+"/data.img", hashOf(d.image))
 
+	d.until(func() bool { // the node has to elect itself first
+		time.Sleep(200 * time.Millisecond)
+		out, _ := d.try(typed{"t1", "redoubt failover unplanned shop --dry-run"})
+		return strings.Contains(out, "cannot be read completely, so do not commit")
+	})
+
 	for i, name := range []string{"t4", "t5"} {
 		d.purge(lost[i])
 		d.must(os.RemoveAll(lost[i].Dir + "/data"))

@@ -174,6 +174,20 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 	return nil
 }
 
+// LostData fails if some of the data of point p is in segments that are lost.
+func (o *pointOpener) LostData(ctx context.Context, id redoubt.GroupID, p redoubt.Position) error {
+	g, ok := o.catalog.Group(id)
+	if !ok || o.catalog.Redundancy(id).Lost == 0 {
+		return nil
+	}
+	v, err := o.views.Open(ctx, &g, p, func() {}) // without a lease: no data is read
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	return needsLost(&g, v)
+}
+
 // needsLost fails if any of the point's data lies in a segment that is lost.
 func needsLost(g *catalog.Group, v *view.View) error {
 	for _, d := range v.Disks() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -13,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/target/check"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -100,11 +102,14 @@ func overlaySpan(s history.OverlaySpan) *adminv1.OverlaySpan {
 }
 
 // pointWarnings returns what every call that opens a point has to tell its caller.
-func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoubt.Position) []string {
+func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (warnings []string) {
 	if err := t.Store.History().Inconsistency(ctx, id, p); err != nil {
-		return []string{err.Error() + "; " + redoubt.Hint(err)}
+		warnings = append(warnings, errtext.WithHint(err))
 	}
-	return nil
+	if err := t.Store.LostData(ctx, id, p); err != nil {
+		warnings = append(warnings, fmt.Sprintf("recovery point %s cannot be read completely, so do not commit a failover to it: %s", p, errtext.Describe(err)))
+	}
+	return warnings
 }
 
 // ListBookmarks lists the named points of a group.
