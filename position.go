@@ -64,7 +64,7 @@ func ParsePosition(s string) (Position, error) {
 			return Position{Epoch(ev), LSN(lv)}, nil
 		}
 	}
-	return Position{}, &Error{Op: "parse position", Object: s, Hint: "a position is EPOCH:LSN, such as 1:4711; a time of day needs its date, such as 2026-11-22T04:45:00Z", Err: ErrInvalid}
+	return Position{}, &Error{Op: "parse position", Object: s, Hint: "a position is EPOCH:LSN, such as 1:4711; write a time with its date and time zone, such as 2026-11-22T04:45:00Z", Err: ErrInvalid}
 }
 
 // Fork says where an epoch begins: its first write has LSN At+1 and follows

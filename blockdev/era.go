@@ -99,7 +99,7 @@ func (s *Server) take(c *conn, name, era string) error {
 			case !ok:
 				return &redoubt.Error{Op: "find export", Object: name, Err: errNoExport}
 			case era != "" && era != e.Era:
-				return eraOver(name, fmt.Sprintf("the client asked for an outdated version of the disk, such as the one before a failover or failback (export generation %s has ended; the current one is %s)", era, e.Era), "unmount any file system on the disk, and connect to "+name+" again")
+				return eraOver(name, fmt.Sprintf("the client asked for the disk as it was before a failover or failback (export generation %s has ended; the current one is %s)", era, e.Era), "unmount any file system on the disk, and connect to "+name+" again")
 			}
 			c.export = e
 			return nil

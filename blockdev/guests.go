@@ -87,7 +87,7 @@ func (g *guests) enter(who guest, era string, named bool) error {
 	v := g.seen[who]
 	if v != nil && v.Era != era {
 		if !named && who.alive() {
-			return eraOver(who.Export, fmt.Sprintf("%s may have outdated disk contents in its cache, for example from before a failover or failback (the disk's generation ID changes at such events, and the client last connected in export generation %s)", who, v.Era),
+			return eraOver(who.Export, fmt.Sprintf("%s may have cached disk contents from before a failover or failback (it connected in export generation %s)", who, v.Era),
 				"stop or unmount everything that uses the disk, and restart that program; a program that caches nothing can connect to "+who.Export+eraSign)
 		}
 		v = nil

@@ -86,7 +86,7 @@ func lockDir(dir string) (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close()
-		return nil, fail("lock directory", dir, fmt.Errorf("%w: %w", err, redoubt.ErrUnavailable), "another redoubtd is using this directory")
+		return nil, fail("lock directory", dir, fmt.Errorf("another redoubtd is using the directory (%w): %w", err, redoubt.ErrUnavailable), "stop that redoubtd first")
 	}
 	return f, nil
 }

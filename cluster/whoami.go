@@ -18,7 +18,7 @@ func readIdentity(dir string) (v identity, err error) {
 	path := filepath.Join(dir, identityFile)
 	b, err := readUpTo(path, maxIdentity)
 	if err != nil {
-		return v, fail("read node identity", path, err, "check that the path is the cluster directory of a secondary node")
+		return v, fail("read node identity", path, err, "check the path: the catalog commands take the cluster directory of a secondary node, and other commands take its data_dir")
 	}
 	if v, err = decodeIdentity(b); err == nil {
 		if again, merr := json.Marshal(v); merr != nil || !bytes.Equal(again, b) {

@@ -78,7 +78,7 @@ func TestRolesComeFromTheProvidersGroups(t *testing.T) {
 		`"name":"test-user2","role":"keeper"`:         {inToken: claims{"groups": "legal"}},
 		`"name":"test-user2","role":"viewer"`:         {inUserInfo: claims{"groups": []string{"staff"}}},
 		"test-user2 is in no group":                   {inToken: claims{"groups": []any{"DR", []string{"dr"}}}},
-		`contains [\"/dr\"]`:                          {inToken: claims{"groups": []string{"/dr"}}},
+		`groups as [\"/dr\"]`:                         {inToken: claims{"groups": []string{"/dr"}}},
 		"did not send the claim groups; it sent only": {inToken: claims{"roles": "dr"}},
 		"assign app roles":                            {inToken: claims{"_claim_names": claims{"groups": "src1"}, "_claim_sources": claims{"src1": claims{}}}},
 		"printable characters":                        {inToken: claims{"preferred_username": "a\nb", "groups": "dr"}},

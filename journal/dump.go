@@ -120,7 +120,7 @@ func (d *dumper) journal(in *inspector) error {
 			return err
 		}
 	}
-	return d.line(l, "journal %s epoch %d, starts after position %s; LSNs as last saved: oldest kept %d, applied to the image %d, synced to disk %d, acknowledged by each reader %v", f.ID, f.Epoch, f.Base, f.Tail, f.Applied, f.Watermark, l.Cursors)
+	return d.line(l, "journal %s epoch %d, starts after position %s; LSNs as last saved: oldest kept %d, applied to the image %d, synced %d, acknowledged by each reader %v", f.ID, f.Epoch, f.Base, f.Tail, f.Applied, f.Watermark, l.Cursors)
 }
 
 func (d *dumper) segment(in *inspector, s *seen) error {

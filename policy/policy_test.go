@@ -62,7 +62,7 @@ func TestFaultsNameTheirLine(t *testing.T) {
 		"journal: {max: 4GB}":                 "journal.max",
 		"journal: {on_full: drop}":            "track, block",
 		"redundancy: {data: 4}":               "both data and parity",
-		"retention: every=1d,1m=1h":           "further back",
+		"retention: every=1d,1m=1h":           "must be longer than the previous one",
 		"link: {limit: fast}":                 "link.limit",
 		"match: {group: {a: b}}":              "groups",
 		"match: {hosts: {env: ''}}":           "match.hosts.env",

@@ -84,7 +84,7 @@ func (ro *roster) renumberError() error {
 			ro.host.Name, filepath.Join(ro.folder(), renumberFile))
 	}
 	names := slices.Sorted(maps.Keys(ro.newNumbers()))
-	return &redoubt.Error{Op: "match this host's disks with the secondary site's disks for group", Object: string(ro.cfg.Name), Err: obstacle("the secondary site and this host use different internal disk numbers for %s", strings.Join(names, ", ")), Hint: hint}
+	return &redoubt.Error{Op: "identify this host's disks at the secondary site for group", Object: string(ro.cfg.Name), Err: obstacle("the secondary site and this host use different internal disk numbers for %s", strings.Join(names, ", ")), Hint: hint}
 }
 
 // keepsOnlyCopy reports whether the journal may know of writes that reverse replication would

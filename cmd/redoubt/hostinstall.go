@@ -33,7 +33,7 @@ func hostInstallCommand(a *app) *cobra.Command {
 	var h hostInstall
 	c := &cobra.Command{
 		Use: "install [USER@]HOST...", Short: "install Redoubt on hosts over ssh, join them to the site and protect their disks",
-		Long: `Run it on a node. For the role source, you can also use --server with an operator's certificate.
+		Long: `Run it on a node. With --role source, you can also use --server with an operator's certificate.
 
 ssh must log in without a prompt, as root or as a user with passwordless sudo. If one host
 fails, the others continue. Run the command again to complete the remaining steps.`,

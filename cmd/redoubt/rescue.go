@@ -156,6 +156,8 @@ func listRescue(a *app, c *catalog.Catalog, folders []rescue.Folder) error {
 		t.row(r.Group, r.Disk, iec(r.Size), r.Latest, r.Time)
 	}
 	t.flush()
-	fmt.Fprintf(a.out, "\nnode %s alone has enough shards to read %d of %d segments\n", folders[0].ID, there, all)
+	if len(folders) == 1 { // with more, this count would understate what can be read
+		fmt.Fprintf(a.out, "\nnode %s alone has enough shards to read %d of %d segments\n", folders[0].ID, there, all)
+	}
 	return nil
 }

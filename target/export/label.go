@@ -78,7 +78,7 @@ func (m *Manager) awaitOpen(ctx context.Context, test string) (*Instance, error)
 			return in, nil
 		}
 		if uptime.Sleep(ctx, poll) != nil {
-			return nil, &redoubt.Error{Op: "find test failover", Object: test, Err: redoubt.ErrUnavailable, Hint: "the test failover has not reopened since the node restarted; see the node's log for the reason"}
+			return nil, &redoubt.Error{Op: "find test failover", Object: test, Err: redoubt.ErrUnavailable, Hint: "the node has not reopened the test failover's disks since it restarted; see the node's log for the reason"}
 		}
 	}
 }
