@@ -146,7 +146,7 @@ func (t *tour) untilRelay(ctx context.Context, what string, ok func(*adminv1.Rel
 
 // draw waits until the way has these legs, up or down, and shows the source's status.
 func (t *tour) draw(ctx context.Context, up ...bool) error {
-	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("each network connection from the host to the secondary site to be up (true) or down (false), in this order: ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+	_, err := t.site.Wait(ctx, t.site.Source, 2*patience, fmt.Sprint("the host's replication paths to reach these states, where true means connected: ", up), func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if !slices.EqualFunc(g.GetWay().GetLegs(), up, func(l *adminv1.Leg, up bool) bool { return l.Connected == up && (!up || l.GetBytesPerSecond() > 0) }) {
 			return fmt.Errorf("the replication path is %v", g.GetWay())
 		}

@@ -52,7 +52,7 @@ func (s Set) Explain(host, group string, g Group) Explanation {
 		x := Setting{Key: key, Policy: e.By[key], Wanted: wanted, InForce: taken, State: Pending}
 		switch {
 		case isOwn && own == wanted:
-			x.InForce, x.State, x.Note = own, Applied, "also set on the host"
+			x.InForce, x.State, x.Note = own, Applied, "the host has the same setting"
 		case isOwn:
 			x.InForce, x.State, x.Note = own, Deviation, "set on the host"
 		case said && isTaken && taken == wanted:

@@ -82,7 +82,7 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 }
 
 func otherRole(role pki.Role, here string) error {
-	return &redoubt.Error{Op: "set up this computer in the role", Object: string(role), Err: fmt.Errorf("%s, which is a different role: %w", here, redoubt.ErrDenied),
+	return &redoubt.Error{Op: "set up this computer in the role", Object: string(role), Err: fmt.Errorf("%s, which is a different role than the one requested: %w", here, redoubt.ErrDenied),
 		Hint: "use a token for the role that this computer already has; a second role on one computer needs its own --identity and --config"}
 }
 

@@ -76,7 +76,9 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
   const uncounted = !head || group.gap || [GroupState.resyncRequired, GroupState.unprotected].includes(group.state);
   return (
     <ul>
-      {point?.onBranch && <li>All writes since an earlier failover, which went back to a state older than this point.</li>}
+      {point?.onBranch && (
+        <li>All writes since an earlier failover, which went back to a state older than this point.</li>
+      )}
       {!!point?.laterWrites && <li>{plural(point.laterWrites, "replicated write")} after this point.</li>}
       {unreplicated > 0n && (
         <li>
