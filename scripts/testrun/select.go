@@ -77,7 +77,7 @@ func selectJobs(tests []*test, target string) ([]job, error) {
 	case "unit", "system", "platform", "broken", "long":
 		add(false, func(t *test) bool { return t.group.tier == tier(target) })
 	case "race":
-		add(true, runsUnderRace)
+		add(true, func(t *test) bool { return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) })
 	case "all":
 		add(false, func(*test) bool { return true })
 		add(true, runsUnderRace)
@@ -88,6 +88,7 @@ func selectJobs(tests []*test, target string) ([]job, error) {
 		}
 		share := c.share(tests)
 		add(false, func(t *test) bool { return slices.Contains(share, t) })
+		add(true, func(t *test) bool { return runsUnderRace(t) && t.name == raceSlow[c.number%len(raceSlow)] })
 	default:
 		return nil, fmt.Errorf("unknown target %q", target)
 	}

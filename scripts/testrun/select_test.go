@@ -18,9 +18,9 @@ func TestEveryTestHasATier(t *testing.T) {
 	if err := assignTiers(tests, tiers); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range raceScenarios {
-		if !slices.ContainsFunc(tests, func(x *test) bool { return x.pkg == systemTests && x.name == name }) {
-			t.Errorf("the race scenario %s does not exist", name)
+	for _, name := range slices.Concat(raceScenarios, raceSlow) {
+		if !slices.ContainsFunc(tests, func(x *test) bool { return runsUnderRace(x) && x.name == name }) {
+			t.Errorf("the race test %s does not exist", name)
 		}
 	}
 	paths := slices.Clone(racePackages)

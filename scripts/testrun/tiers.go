@@ -37,6 +37,13 @@ var racePackages = []string{
 // raceExempt are slow tests in those packages that read files offline, in one goroutine.
 var raceExempt = []string{"TestVerifyFindsDamage", "TestVerifyFindsDamageOfTheMetaFiles"}
 
+// raceSlow are tests that need over 20 s of CPU under the race detector. "make race"
+// leaves them out, and CI runs a rotating share of them.
+var raceSlow = []string{
+	"TestAnyNodesRemoved", "TestAnyShardsDamaged", "TestBranchesAgeAndGo", "TestHistory",
+	"TestHistoryIsLevelled", "TestHolesTakeFewRequests", "TestLieAndCutRecovery",
+}
+
 // raceScenarios also run with daemons that are built with the race detector.
 var raceScenarios = []string{"TestPlannedFailover", "TestReverseShipsWhatDiffers"}
 
