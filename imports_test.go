@@ -88,7 +88,7 @@ var importTable = []importRule{
 	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
-	{"demo", []string{".", "internal/base/uptime", "internal/oracle", "admin", "internal/states"}},
+	{"demo", []string{".", "internal/base/loopback", "internal/base/uptime", "internal/oracle", "admin", "internal/states"}},
 	{"bench", []string{".", "internal/oracle", "internal/base/vfs", "admin/v1", "demo/site", "bench/stats"}},
 	{"bench/failover", []string{"internal/oracle", "admin/v1", "demo/site", "internal/states"}},
 	{"bench/relay", []string{".", "internal/oracle", "admin/v1", "demo/site", "systest/lan", "internal/states"}},
@@ -97,7 +97,7 @@ var importTable = []importRule{
 	{"bench/proof", []string{"internal/oracle", "admin/v1", "demo/site", "bench/stats", "internal/states"}},
 	{"bench/target", []string{"admin", "admin/v1", "demo/site", "bench/coldcache", "bench/stats"}},
 	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
-	{"systest", []string{".", "internal/oracle", "admin/v1", "demo"}},
+	{"systest", []string{".", "internal/base/loopback", "internal/oracle", "admin/v1", "demo"}},
 	{"scripts/apicheck", nil},
 	{"scripts/testrun", nil},
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
@@ -215,7 +216,7 @@ func TestNoContact(t *testing.T) {
 	other := t.TempDir()
 	must(t, pki.InitCA(filepath.Join(other, "ca"), "other", time.Hour))
 	must(t, pki.Issue(filepath.Join(other, "ca"), filepath.Join(other, "op"), pki.Identity{Role: pki.RoleOperator, Name: "x"}, nil, time.Hour))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	free, err := net.Listen("tcp", loopback.NewAddr())
 	must(t, err)
 	free.Close()
 	plain, err := net.Listen("tcp", "127.0.0.1:0")

@@ -18,6 +18,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
@@ -28,7 +29,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redoubt-dr/redoubt/cluster.await.func1"))
 }
 
-// site is three nodes on 127.0.0.1 that talk over TLS, as in production, all in this process.
+// site is three nodes on loopback that talk over TLS, as in production, all in this process.
 type site struct {
 	t     testing.TB
 	ca    string
@@ -87,7 +88,7 @@ func newFounders(t testing.TB, n int, times Timeouts) *site {
 	noErr(t, pki.InitCA(s.ca, "test", time.Hour))
 	for i := range n {
 		h := s.host(nodeName(i))
-		h.listen("127.0.0.1:0")
+		h.listen(loopback.NewAddr())
 		s.peers = append(s.peers, Peer{ID: h.id, Addr: h.addr})
 		s.nodes = append(s.nodes, h)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 )
 
 // inPlaceOf makes a host with a new name, and an empty folder, at the address of a lost one.
@@ -101,7 +102,7 @@ func TestCopyOfANode(t *testing.T) {
 	f.start()
 	s.eventually(func() bool { return s.leader().node.Alive(f.id) }, "the original is back")
 	twin.founders = f.founders
-	twin.listen("127.0.0.1:0")
+	twin.listen(loopback.NewAddr())
 	s.mu.Lock()
 	s.nodes = append(s.nodes, twin)
 	s.mu.Unlock()

@@ -12,13 +12,14 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 )
 
 // newcomer makes a host that shall join, and does not start it.
 func (s *site) newcomer(id redoubt.NodeID) *host {
 	s.t.Helper()
 	h := s.host(id)
-	h.listen("127.0.0.1:0")
+	h.listen(loopback.NewAddr())
 	for _, n := range s.nodes {
 		h.join = append(h.join, n.addr)
 	}
@@ -213,8 +214,8 @@ func TestNodeMoves(t *testing.T) {
 	s.propose(s.nodes[0], createG("g"))
 	for _, h := range []*host{s.follower(), s.leader()} {
 		h.kill()
-		h.listen("127.0.0.1:0") // another port
-		h.founders = nil        // its list is of the time of the founding
+		h.listen(loopback.NewAddr()) // another address
+		h.founders = nil             // its list is of the time of the founding
 		h.join = []string{s.leader().addr}
 		h.open()
 		s.eventually(func() bool { n, _ := s.leader().node.Catalog().Node(h.id); return n.Addr == h.addr }, "the new address")
@@ -245,7 +246,7 @@ func TestSiteMoves(t *testing.T) {
 				h.kill()
 			}
 			for _, h := range s.nodes {
-				h.listen("127.0.0.1:0")
+				h.listen(loopback.NewAddr())
 				peers = append(peers, Peer{ID: h.id, Addr: h.addr})
 			}
 			for _, h := range s.nodes {

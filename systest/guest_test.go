@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -13,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 	"github.com/redoubt-dr/redoubt/systest/guest"
 	"github.com/redoubt-dr/redoubt/systest/once"
 )
@@ -73,10 +73,9 @@ type guestBed struct {
 
 func newGuestBed(t *testing.T) *guestBed {
 	b := bootGuest(t)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := loopback.LocalhostPort()
 	b.must(err)
-	_, b.port, err = net.SplitHostPort(l.Addr().String())
-	b.must(errors.Join(err, l.Close()))
+	b.port = strconv.Itoa(port)
 	var disks []site.Disk
 	for _, name := range []string{"a", "b"} {
 		img := filepath.Join(b.dir, name+".img")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/redoubt-dr/redoubt/cluster.await.func1"))
 }
 
-// site is a secondary site of nodes on 127.0.0.1 that talk over TLS, as in
+// site is a secondary site of nodes on loopback that talk over TLS, as in
 // production, all in this process.
 type site struct {
 	t       testing.TB
@@ -127,7 +128,7 @@ func (s *site) host(id redoubt.NodeID) *host {
 	h := &host{site: s, id: id, founders: &[]cluster.Peer{}, dir: filepath.Join(s.t.TempDir(), string(id))}
 	noErr(s.t, os.MkdirAll(h.dir, 0o700))
 	h.cred = s.issue(pki.Identity{Role: pki.RoleTarget, Name: string(id)})
-	h.listen("127.0.0.1:0")
+	h.listen(loopback.NewAddr())
 	h.addr = h.mux.Addr().String()
 	s.nodes = append(s.nodes, h)
 	s.mu.Lock()

@@ -1,23 +1,15 @@
 package site
 
 import (
-	"errors"
-	"fmt"
-	"math/rand/v2"
 	"net"
 	"strconv"
-	"syscall"
+
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 )
 
-// firstPort lies below the range from which the kernel assigns ports, so no
-// connection takes the port of a node that is stopped.
-const firstPort = 21000
-
-// NewLoopback returns one of 16 million loopback addresses, at random. Sites that
-// run at the same time each have their own, and so never compete for a port.
-func NewLoopback() string {
-	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
-}
+// NewLoopback returns a random loopback address. Sites that run at the same time each
+// have their own, and so never compete for a port.
+func NewLoopback() string { return loopback.NewHost() }
 
 // NewAddr returns a HOST:PORT on the site's loopback address that nothing else uses.
 func (s *Site) NewAddr() (string, error) {
@@ -37,22 +29,15 @@ func (s *Site) newPorts(n int) ([]int, error) {
 	return ports, err
 }
 
-// freePorts returns n ports of host, counting up from first. It leaves out those
-// on which another program listens.
+// freePorts returns n free ports of host, counting up from first.
 func freePorts(host string, first, n int) ([]int, error) {
 	var ports []int
-	for port := first; len(ports) < n; port++ {
-		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-		if errors.Is(err, syscall.EADDRINUSE) {
-			continue
-		}
+	for range n {
+		port, err := loopback.FreePort(host, first)
 		if err != nil {
 			return nil, err
 		}
-		if err := l.Close(); err != nil {
-			return nil, err
-		}
-		ports = append(ports, port)
+		ports, first = append(ports, port), port+1
 	}
 	return ports, nil
 }

@@ -1,19 +1,20 @@
 package site
 
-import "net"
+import (
+	"strconv"
+
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
+)
 
 // ServeConsole has a target on loopback serve the console from its next start, at n.Console.
 // The console is on 127.0.0.1, where browsers and forwarded ports expect it.
 func (s *Site) ServeConsole(n *Node) error {
 	if n.Console == "" {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		port, err := loopback.LocalhostPort()
 		if err != nil {
 			return err
 		}
-		n.Console = l.Addr().String()
-		if err := l.Close(); err != nil {
-			return err
-		}
+		n.Console = "127.0.0.1:" + strconv.Itoa(port)
 	}
 	return s.config(n)
 }

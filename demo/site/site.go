@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 )
 
 // Disk is a protected disk of the source.
@@ -90,7 +92,7 @@ type Node struct {
 // New makes folders, certificates and configurations. It starts nothing.
 func New(ctx context.Context, o Options) (*Site, error) {
 	o.defaults()
-	ports, err := freePorts(o.Loopback, firstPort, o.Targets+2)
+	ports, err := freePorts(o.Loopback, loopback.FirstPort, o.Targets+2)
 	if err != nil {
 		return nil, err
 	}
