@@ -48,7 +48,7 @@ func fileOf(n uint64) string {
 
 // headerOf is the length of a record's header: see docs/internals/formats/shardlog.md.
 func headerOf(i segment.Info) int64 {
-	return 80 + int64(len(i.Group)) + int64(len(i.UUID)) + 4*((int64(i.ShardLen)+65535)/65536) + 4
+	return 80 + int64(len(i.Group)) + int64(len(i.UUID)) + 4*((int64(i.ShardLen)+4095)/4096) + 4
 }
 
 // A rotten shard is never served, neither to a View nor to the decoder; reads

@@ -4,7 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"slices"
+	"hash/crc32"
+	"sync"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -38,7 +39,7 @@ const (
 
 	fixedLen  = 80
 	sector    = 512
-	chunkSize = 64 << 10
+	chunkSize = 4 << 10 // of new records; earlier versions wrote 64 KiB
 	maxUUID   = 64
 
 	// MaxShard and MaxHead bound what a record may claim, in bytes.
@@ -63,6 +64,8 @@ type header struct {
 	HeadCRC   uint32
 	Chunks    []uint32
 	Len       uint32 // of the header itself
+
+	sum func() uint32 // returns the CRC32C of the shard; only in headers that decodeHeader returned
 }
 
 func chunks(shardLen, size uint32) int {
@@ -93,6 +96,18 @@ func newHeader(s *Shard) *header {
 func newTombstone(id ID) *header {
 	return &header{ID: id, Type: typeTombstone, ChunkSize: chunkSize, Len: uint32(fixedLen + len(id.Group) + len(id.UUID) + 4)}
 }
+
+// chunkSeed returns the checksum state with which chunk n begins: bind, followed by n.
+func chunkSeed(bind uint32, n int) uint32 {
+	// By hand, because a slice that is passed to package crc32 is allocated on the heap.
+	crc := ^bind ^ uint32(n)
+	for range 4 {
+		crc = castagnoli[byte(crc)] ^ crc>>8
+	}
+	return ^crc
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func headSum(bind uint32, head []byte) uint32 { return chunkSum(bind, -1, head) }
 
@@ -179,14 +194,15 @@ func decodeHeader(b []byte) (*header, error) {
 	for i := range h.Chunks {
 		h.Chunks[i] = le.Uint32(b[fixedLen+g+u+4*i:])
 	}
+	h.sum = sync.OnceValue(h.joinChunks)
 	return h, nil
 }
 
-// same reports whether h and o hold the same content.
+// same reports whether h and o hold the same content, whatever their chunk sizes.
 func (h *header) same(o *header) bool {
 	sameCode := h.K == o.K && h.M == o.M
 	sameLengths := h.Size == o.Size && h.HeadLen == o.HeadLen && h.ShardLen == o.ShardLen
-	sameSums := h.HeadCRC == o.HeadCRC && slices.Equal(h.Chunks, o.Chunks)
+	sameSums := h.HeadCRC == o.HeadCRC && h.joinChunks() == o.joinChunks()
 	return h.ID == o.ID && sameCode && sameLengths && sameSums
 }
 

@@ -51,9 +51,7 @@ func (id ID) bind() uint32 {
 func ChunkSum(id ID, n int, chunk []byte) uint32 { return chunkSum(id.bind(), n, chunk) }
 
 func chunkSum(bind uint32, n int, chunk []byte) uint32 {
-	var b [4]byte
-	binary.LittleEndian.PutUint32(b[:], uint32(n))
-	return redoubt.ChecksumUpdate(redoubt.ChecksumUpdate(bind, b[:]), chunk)
+	return redoubt.ChecksumUpdate(chunkSeed(bind, n), chunk)
 }
 
 // Shard is what Put stores.

@@ -19,8 +19,13 @@ func (l *Log) ReadRange(id ID, off, n uint32) ([]byte, error) {
 
 // ReadPart is ReadRange into recycled memory, which the caller frees.
 func (l *Log) ReadPart(id ID, off, n uint32) (out slab.Part, err error) {
+	return l.readPart(id, nil, off, n)
+}
+
+// readPart reads a range of the shard, which must have the checksum sum unless that is nil.
+func (l *Log) readPart(id ID, sum *uint32, off, n uint32) (out slab.Part, err error) {
 	_, err = l.stable("read shard", id, func(p place) (_ []byte, err error) {
-		out, err = l.readRange(id, p, off, n)
+		out, err = l.readRange(id, p, sum, off, n)
 		return nil, err
 	})
 	if err != nil {
@@ -49,7 +54,7 @@ func (l *Log) stable(op string, id ID, read func(p place) ([]byte, error)) ([]by
 	}
 }
 
-func (l *Log) readRange(id ID, p place, off, n uint32) (slab.Part, error) {
+func (l *Log) readRange(id ID, p place, sum *uint32, off, n uint32) (slab.Part, error) {
 	fail := func(err error) (slab.Part, error) {
 		return slab.Part{}, &redoubt.Error{Op: "read shard", Object: id.String(), Err: err}
 	}
@@ -59,12 +64,12 @@ func (l *Log) readRange(id ID, p place, off, n uint32) (slab.Part, error) {
 	if n == 0 {
 		return slab.Part{}, nil
 	}
-	h, err := l.header(p)
+	h, err := l.headerOf(id, p)
+	if err == nil {
+		err = h.checkSum(sum)
+	}
 	if err != nil {
 		return fail(err)
-	}
-	if h.ID != id {
-		return fail(corrupt("the record belongs to a different shard, " + h.ID.String()))
 	}
 	cs := h.ChunkSize
 	first, last := off/cs, (off+n-1)/cs
@@ -107,10 +112,7 @@ func (l *Log) ReadHead(id ID) ([]byte, error) {
 }
 
 func (l *Log) readHead(id ID, p place) ([]byte, error) {
-	h, err := l.header(p)
-	if err == nil && h.ID != id {
-		err = corrupt("the record belongs to a different shard, " + h.ID.String())
-	}
+	h, err := l.headerOf(id, p)
 	var b []byte
 	if err == nil {
 		b = make([]byte, h.HeadLen)
@@ -138,6 +140,15 @@ func (l *Log) Check(id ID) error {
 	return err
 }
 
+// headerOf is header for a record that must hold the shard id.
+func (l *Log) headerOf(id ID, p place) (*header, error) {
+	h, err := l.header(p)
+	if err == nil && h.ID != id {
+		return nil, corrupt("the record belongs to a different shard, " + h.ID.String())
+	}
+	return h, err
+}
+
 // header returns the verified header of the record at p.
 func (l *Log) header(p place) (*header, error) {
 	return l.headers.Load(p, func() (*header, int64, error) {
@@ -152,7 +163,7 @@ func (l *Log) header(p place) (*header, error) {
 		if h.File != p.file || h.Offset != p.off || h.ShardLen != p.shardLen || h.HeadLen != p.headLen {
 			return nil, 0, corrupt("a record is misplaced: it was written for a different file or offset")
 		}
-		return h, int64(200 + 4*len(h.Chunks)), nil
+		return h, int64(300 + 4*len(h.Chunks)), nil
 	})
 }
 

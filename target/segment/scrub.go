@@ -19,7 +19,8 @@ func (l *Log) Numbers() []uint64 {
 	return slices.Sorted(maps.Keys(l.files))
 }
 
-// Length returns the bytes that the shard's record takes on disk.
+// Length returns the bytes that the shard's record takes on disk. It is up to 0.1% too
+// high for a record with the larger chunks of earlier versions.
 func (i *Info) Length() int64 {
 	h := int64(fixedLen+len(i.Group)+len(i.UUID)+4) + 4*int64(chunks(i.ShardLen, chunkSize))
 	return roundUp(h + int64(i.HeadLen) + int64(i.ShardLen))

@@ -29,7 +29,7 @@ type Options struct {
 	Catalog   *catalog.Catalog
 	Cluster   Cluster
 	Logger    *slog.Logger
-	HeadBytes int64 // bound on parsed heads in memory
+	HeadBytes int64 // bound on parsed heads and the checksums of shards in memory
 
 	// Rotten is told of a shard of this node that was found rotten. It calls
 	// forget, and has the shard built again unless that fails.
@@ -45,6 +45,7 @@ type Site struct {
 	o       Options
 	layouts layouts
 	heads   *cache.Cache[headKey, *ship.Delta]
+	sums    *cache.Cache[headKey, shardSums]
 
 	deafUntil atomic.Int64 // Unix nanoseconds; see Outdated
 
@@ -60,7 +61,7 @@ type headKey struct {
 
 // New returns the site as the node sees it. Nothing is served before Serve.
 func New(o Options) *Site {
-	return &Site{Coders: NewCoders(), o: o, heads: cache.New[headKey, *ship.Delta](o.HeadBytes)}
+	return &Site{Coders: NewCoders(), o: o, heads: cache.New[headKey, *ship.Delta](o.HeadBytes - o.HeadBytes/8), sums: cache.New[headKey, shardSums](o.HeadBytes / 8)}
 }
 
 // Stats are figures since the site was made.

@@ -1,6 +1,7 @@
 package view
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -10,7 +11,8 @@ func TestAheadNoticesSequences(t *testing.T) {
 	const size, window = 1 << 30, 8 << 20
 	a := &ahead{}
 	at := func(off uint64) redoubt.Extent {
-		return a.note(1, redoubt.Extent{Off: off, Len: 64 << 10}, window, size)
+		e, _ := a.note(1, redoubt.Extent{Off: off, Len: 64 << 10}, window, size)
+		return e
 	}
 	var covered uint64
 	for i := range uint64(512) { // two readers in turns, each going on
@@ -32,8 +34,14 @@ func TestAheadNoticesSequences(t *testing.T) {
 	}
 	b := &ahead{}
 	for i := range uint64(200) { // far jumps are no sequence
-		if e := b.note(1, redoubt.Extent{Off: i * 7919 % 199 * (5 << 20), Len: 4096}, window, size); !e.Empty() {
+		if e, _ := b.note(1, redoubt.Extent{Off: i * 7919 % 199 * (5 << 20), Len: 4096}, window, size); !e.Empty() {
 			t.Fatalf("random reads have %v brought", e)
+		}
+	}
+	c, rng := &ahead{}, rand.New(rand.NewPCG(1, 2))
+	for range 2000 { // nor are small reads that happen to be a megabyte apart
+		if _, sequential := c.note(1, redoubt.Extent{Off: rng.Uint64N(size/4) &^ 4095, Len: 4096}, window, size); sequential {
+			t.Fatal("random reads count as a sequence")
 		}
 	}
 	if n := len(b.readers); n > aheadReaders {

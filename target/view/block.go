@@ -13,11 +13,25 @@ import (
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
-// rawBlock is an inflated block and which of its entries were checked.
+// rawBlock is an inflated block and which of its entries were checked. A range of
+// a block, which is verified before it is cached, has only data.
 type rawBlock struct {
+	ref     ship.BlockRef // the stored bytes were checked against it
 	data    []byte
 	mu      sync.Mutex
 	checked map[uint64]bool
+}
+
+func newRawBlock(ref ship.BlockRef, data []byte) *rawBlock {
+	return &rawBlock{ref: ref, data: data, checked: map[uint64]bool{}}
+}
+
+// inflate is ship.InflateBlock, but allocates nothing for a block that is not compressed.
+func inflate(ref ship.BlockRef, stored, dst []byte) ([]byte, error) {
+	if ref.Codec == ship.CodecNone {
+		dst = stored
+	}
+	return ship.InflateBlock(ref, stored, dst)
 }
 
 // entry returns the data of an entry after checking it against the checksum
@@ -27,6 +41,9 @@ func (b *rawBlock) entry(r index.Ref) ([]byte, error) {
 		return nil, fmt.Errorf("the write's byte range %d+%d lies outside its stored block of %d bytes: %w", r.BlockOff, r.Len, len(b.data), redoubt.ErrCorrupt)
 	}
 	data := b.data[r.BlockOff : r.BlockOff+r.Len]
+	if isWrite(b.ref, r) {
+		return data, nil
+	}
 	key := uint64(r.BlockOff)<<32 | uint64(r.Len)
 	b.mu.Lock()
 	ok := b.checked[key]
@@ -57,20 +74,19 @@ func (b *rawBlock) copyPiece(q *index.Piece, dst []byte) error {
 }
 
 // block returns an inflated block of a segment, shared with all Views.
-func (r *Reader) block(ctx context.Context, sr index.Series, ordinal uint64, block uint32) (*rawBlock, error) {
-	k := blockKey{segmentKey{sr, ordinal}, block}
-	return r.blocks.Load(k, func() (*rawBlock, int64, error) {
-		raw, err := r.loadBlock(ctx, sr, ordinal, block)
+func (r *Reader) block(ctx context.Context, k blockKey) (*rawBlock, error) {
+	return r.blocks.Load(cacheKey{blockKey: k}, func() (*rawBlock, int64, error) {
+		b, err := r.loadBlock(ctx, k.Series, k.ordinal, k.block)
 		if err != nil {
 			return nil, 0, err
 		}
-		return &rawBlock{data: raw, checked: map[uint64]bool{}}, int64(len(raw)) + 256, nil
+		return b, int64(len(b.data)) + cacheOverhead, nil
 	})
 }
 
 // loadBlock reads a block. If that fails and the segment was thinned meanwhile,
 // it is read again from what is left.
-func (r *Reader) loadBlock(ctx context.Context, sr index.Series, ordinal uint64, block uint32) ([]byte, error) {
+func (r *Reader) loadBlock(ctx context.Context, sr index.Series, ordinal uint64, block uint32) (*rawBlock, error) {
 	for {
 		sg, err := r.o.Shards.Segment(sr, ordinal)
 		if err != nil {
@@ -83,7 +99,7 @@ func (r *Reader) loadBlock(ctx context.Context, sr index.Series, ordinal uint64,
 	}
 }
 
-func (r *Reader) loadBlockOf(ctx context.Context, sr index.Series, sg catalog.Segment, block uint32) ([]byte, error) {
+func (r *Reader) loadBlockOf(ctx context.Context, sr index.Series, sg catalog.Segment, block uint32) (*rawBlock, error) {
 	d, err := r.o.Shards.Head(ctx, sr, &sg)
 	if err != nil {
 		return nil, err
@@ -96,11 +112,11 @@ func (r *Reader) loadBlockOf(ctx context.Context, sr index.Series, sg catalog.Se
 	if err != nil {
 		return nil, err
 	}
-	raw, err := ship.InflateBlock(ref, b, nil)
+	raw, err := inflate(ref, b, nil)
 	if errors.Is(err, redoubt.ErrCorrupt) {
-		return r.blockWithout(ctx, sr, &sg, ref, err)
+		raw, err = r.blockWithout(ctx, sr, &sg, ref, err)
 	}
-	return raw, err
+	return newRawBlock(ref, raw), err
 }
 
 // blockWithout computes a block that does not match its checksum although every
@@ -113,7 +129,7 @@ func (r *Reader) blockWithout(ctx context.Context, sr index.Series, sg *catalog.
 		if err != nil {
 			continue
 		}
-		if raw, err := ship.InflateBlock(ref, b, nil); err == nil {
+		if raw, err := inflate(ref, b, nil); err == nil {
 			return raw, nil
 		}
 	}

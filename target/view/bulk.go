@@ -113,7 +113,7 @@ func hasBlock(sr index.Series, sg *catalog.Segment, d *ship.Delta, b uint32) err
 // fetch reads and inflates the stretch's blocks and gives each to use, which must
 // not keep it. If that fails and the segment was thinned meanwhile, they are read
 // again from what is left, and given again.
-func (r *Reader) fetch(ctx context.Context, st *stretch, use func(i int, raw []byte) error) error {
+func (r *Reader) fetch(ctx context.Context, st *stretch, use func(i int, b *rawBlock) error) error {
 	for {
 		err := r.fetchOf(ctx, st, use)
 		if err == nil || !r.o.Shards.Outdated(ctx, st.sr, &st.sg) {
@@ -127,7 +127,7 @@ func (r *Reader) fetch(ctx context.Context, st *stretch, use func(i int, raw []b
 	}
 }
 
-func (r *Reader) fetchOf(ctx context.Context, st *stretch, use func(i int, raw []byte) error) error {
+func (r *Reader) fetchOf(ctx context.Context, st *stretch, use func(i int, b *rawBlock) error) error {
 	off, n := st.span()
 	b, err := r.o.Shards.ReadPart(ctx, st.sr, &st.sg, off, n, nil)
 	if err != nil {
@@ -142,12 +142,12 @@ func (r *Reader) fetchOf(ctx context.Context, st *stretch, use func(i int, raw [
 			slab.Put(dst)
 			dst = slab.Get(int(ref.RawLen))
 		}
-		raw, err := ship.InflateBlock(ref, b.Data[ref.Off-off:][:ref.Len], dst)
+		raw, err := inflate(ref, b.Data[ref.Off-off:][:ref.Len], dst)
 		if errors.Is(err, redoubt.ErrCorrupt) {
 			raw, err = r.blockWithout(ctx, st.sr, &st.sg, ref, err)
 		}
 		if err == nil {
-			err = use(i, raw)
+			err = use(i, newRawBlock(ref, raw))
 		}
 		if err != nil {
 			return err
@@ -214,7 +214,7 @@ func (v *View) loads(ctx context.Context, d redoubt.DiskID, ls []*load, start fu
 				clear(l.p[q.Extent.Off-l.Off:][:q.Extent.Len])
 				continue
 			}
-			k := blockKey{segmentKey{v.series[q.Ref.Epoch], q.Ref.Ordinal}, q.Ref.Block}
+			k := v.blockOf(q)
 			wants[k] = append(wants[k], want{l, q})
 			l.add()
 		}
@@ -244,8 +244,7 @@ func (v *View) loads(ctx context.Context, d redoubt.DiskID, ls []*load, start fu
 	for _, st := range sts {
 		if err == nil {
 			err = start(func(ctx context.Context) {
-				ferr := v.r.fetch(ctx, st, func(i int, raw []byte) error {
-					b := rawBlock{data: raw, checked: map[uint64]bool{}}
+				ferr := v.r.fetch(ctx, st, func(i int, b *rawBlock) error {
 					for _, w := range of(st, st.blocks[i]) {
 						if err := b.copyPiece(w.q, w.p[w.q.Extent.Off-w.Off:][:w.q.Extent.Len]); err != nil {
 							return err
@@ -289,7 +288,7 @@ func (r *Reader) loadAhead(ctx context.Context, st *stretch) {
 	missing := &stretch{sr: st.sr, sg: st.sg, head: st.head}
 	var land []func(*rawBlock, int64, error)
 	for _, b := range st.blocks {
-		if f := r.blocks.Ahead(blockKey{segmentKey{st.sr, st.sg.Ordinal}, b}); f != nil {
+		if f := r.blocks.Ahead(cacheKey{blockKey: blockKey{segmentKey{st.sr, st.sg.Ordinal}, b}}); f != nil {
 			missing.blocks, land = append(missing.blocks, b), append(land, f)
 		}
 	}
@@ -297,12 +296,11 @@ func (r *Reader) loadAhead(ctx context.Context, st *stretch) {
 		return
 	}
 	done := 0
-	err := r.fetch(ctx, missing, func(i int, raw []byte) error {
+	err := r.fetch(ctx, missing, func(i int, b *rawBlock) error {
 		if i < done {
 			return nil // given again
 		}
-		b := &rawBlock{data: bytes.Clone(raw), checked: map[uint64]bool{}}
-		land[i](b, int64(len(b.data))+256, nil)
+		land[i](newRawBlock(b.ref, bytes.Clone(b.data)), int64(len(b.data))+cacheOverhead, nil)
 		done++
 		return nil
 	})

@@ -7,12 +7,15 @@
 // is an error. The lease that keeps retention from taking the point away belongs to the
 // Store.
 //
+//   - Random reads (part.go) fetch and cache only what they need of a block that is not
+//     compressed: a short write whole, and a range of a long one. If that cannot be
+//     verified, they fetch the block.
 //   - Large reads (bulk.go) join the blocks that they want of one segment into ranges of
 //     at most 1 MiB, eight under way, and go past the cache, which a reader that reads
 //     everything once would only empty.
 //   - A scan of a whole disk (scan.go) goes by windows of 32 MiB, two in memory at most,
 //     and delivers extents in the disk's order. A reader that stops holds everything back.
-//   - Sequential readers are served ahead (ahead.go): after three reads in a row the next
+//   - Sequential readers are served ahead (ahead.go): after three reads in a row up to
 //     8 MiB are brought into the cache, with some slack for readers that have many
 //     requests under way.
 //   - Large ranges are read past the page cache, which costs up to twenty times the

@@ -30,7 +30,7 @@ type Options struct {
 type Reader struct {
 	o      Options
 	ctx    context.Context // ends all Views
-	blocks *cache.Cache[blockKey, *rawBlock]
+	blocks *cache.Cache[cacheKey, *rawBlock]
 	room   *semaphore.Weighted // bytes that are being read ahead
 
 	brought atomic.Uint64
@@ -46,9 +46,18 @@ type blockKey struct {
 	block uint32
 }
 
+// cacheKey names a block or, if len is not 0, a range of it within a write that has the checksum crc.
+type cacheKey struct {
+	blockKey
+	off, len, crc uint32
+}
+
+// cacheOverhead is about the bytes that a cached value takes beside its data.
+const cacheOverhead = 384
+
 // New returns the Reader of a node; its Views fail with ErrClosed once ctx is over.
 func New(ctx context.Context, o Options) *Reader {
-	return &Reader{o: o, ctx: ctx, blocks: cache.New[blockKey, *rawBlock](o.CacheBytes), room: semaphore.NewWeighted(aheadTotal)}
+	return &Reader{o: o, ctx: ctx, blocks: cache.New[cacheKey, *rawBlock](o.CacheBytes), room: semaphore.NewWeighted(aheadTotal)}
 }
 
 // Stats are figures since the Reader was made.

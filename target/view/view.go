@@ -1,7 +1,9 @@
 package view
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -31,6 +33,7 @@ type View struct {
 const (
 	readTimeout   = 30 * time.Second // of one ReadAt or NextData
 	parallelReads = 4                // blocks that one ReadAt fetches at the same time
+	partsPerBlock = 2                // a ReadAt that needs more pieces of one block fetches the whole block
 	nextDataMax   = 4 << 20          // longest extent that NextData returns, in bytes
 )
 
@@ -97,8 +100,7 @@ func (v *View) read(d redoubt.DiskID, e redoubt.Extent, fn func(ctx context.Cont
 func (v *View) ReadAt(d redoubt.DiskID, p []byte, off uint64) error {
 	e := redoubt.Extent{Off: off, Len: uint64(len(p))}
 	return v.read(d, e, func(ctx context.Context, disk redoubt.Disk) error {
-		v.prefetch(disk, e)
-		return v.readBlocks(ctx, d, p, off)
+		return v.readCached(ctx, d, p, off, v.prefetch(disk, e))
 	})
 }
 
@@ -110,39 +112,56 @@ func (v *View) ReadThrough(d redoubt.DiskID, p []byte, off uint64) error {
 	})
 }
 
-// readBlocks fills p by way of the cache.
-func (v *View) readBlocks(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
+// readCached fills p by way of the cache. For a sequential reader it fetches whole blocks.
+func (v *View) readCached(ctx context.Context, d redoubt.DiskID, p []byte, off uint64, sequential bool) error {
 	pieces, err := v.prefix.Lookup(ctx, d, redoubt.Extent{Off: off, Len: uint64(len(p))})
 	if err != nil {
 		return err
 	}
-	clear(p)
+	uses := map[blockKey]int{}
+	var last *index.Piece // fetched by this goroutine: most reads have only one piece
+	for i := range pieces {
+		if q := &pieces[i]; q.Kind == index.Data {
+			uses[v.blockOf(q)]++
+			last = q
+		} else {
+			clear(p[q.Extent.Off-off:][:q.Extent.Len])
+		}
+	}
 	var fetches errgroup.Group
 	fetches.SetLimit(parallelReads)
-	var one *index.Piece // fetched here: most reads need one block only
 	for i := range pieces {
 		q := &pieces[i]
 		if q.Kind != index.Data {
 			continue
 		}
-		if one != nil {
-			w := one
-			fetches.Go(func() error { return v.fill(ctx, w, p[w.Extent.Off-off:][:w.Extent.Len]) })
+		dst, whole := p[q.Extent.Off-off:][:q.Extent.Len], sequential || uses[v.blockOf(q)] > partsPerBlock
+		if q == last {
+			err = v.fill(ctx, q, dst, whole)
+		} else {
+			fetches.Go(func() error { return v.fill(ctx, q, dst, whole) })
 		}
-		one = q
 	}
-	if one != nil {
-		err = v.fill(ctx, one, p[one.Extent.Off-off:][:one.Extent.Len])
-	}
-	if ferr := fetches.Wait(); err == nil {
-		err = ferr
-	}
-	return err
+	return cmp.Or(err, fetches.Wait())
 }
 
-// fill copies the bytes of a data piece.
-func (v *View) fill(ctx context.Context, q *index.Piece, dst []byte) error {
-	b, err := v.r.block(ctx, v.series[q.Ref.Epoch], q.Ref.Ordinal, q.Ref.Block)
+// blockOf returns the block that holds a data piece.
+func (v *View) blockOf(q *index.Piece) blockKey {
+	return blockKey{segmentKey{v.series[q.Ref.Epoch], q.Ref.Ordinal}, q.Ref.Block}
+}
+
+// fill copies the bytes of a data piece. Unless whole is set, it avoids fetching the whole block.
+func (v *View) fill(ctx context.Context, q *index.Piece, dst []byte, whole bool) error {
+	k := v.blockOf(q)
+	if !whole {
+		if b, ok := v.r.blocks.Get(cacheKey{blockKey: k}); ok {
+			return b.copyPiece(q, dst)
+		}
+		if err := v.r.readPart(ctx, k, q, dst); !errors.Is(err, errNeedsBlock) {
+			return err
+		}
+	}
+	b, err := v.r.block(ctx, k)
 	if err != nil {
 		return err
 	}
