@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"golang.org/x/sys/unix"
@@ -47,7 +46,7 @@ type allocLog struct {
 }
 
 // openAllocLog opens a log whose first synced bytes are known to have been durable.
-func openAllocLog(path string, create bool, synced int64) (*allocLog, *roaring64.Bitmap, error) {
+func openAllocLog(path string, create bool, synced int64) (*allocLog, []blockRun, error) {
 	flags := os.O_RDWR
 	if create {
 		flags |= os.O_CREATE
@@ -65,7 +64,7 @@ func openAllocLog(path string, create bool, synced int64) (*allocLog, *roaring64
 		if err := l.begin(path); err != nil {
 			return nil, nil, errors.Join(err, f.Close())
 		}
-		return l, roaring64.New(), nil
+		return l, nil, nil
 	}
 	own, end, err := parseAllocLog(b)
 	if err == nil && end < synced {
@@ -95,76 +94,64 @@ func (l *allocLog) begin(path string) error {
 }
 
 // parseAllocLog reads a log and returns where its last whole batch ends.
-func parseAllocLog(b []byte) (own *roaring64.Bitmap, end int64, err error) {
+func parseAllocLog(b []byte) (own []blockRun, end int64, err error) {
 	if len(b) < allocHeader || string(b[:8]) != allocMagic || redoubt.Checksum(b[:12]) != binary.LittleEndian.Uint32(b[12:]) {
 		return nil, 0, fmt.Errorf("%w: the file does not start with a valid allocation log header", redoubt.ErrCorrupt)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v > allocVersion {
 		return nil, 0, fmt.Errorf("%w: the allocation log has format version %d", redoubt.ErrVersion, v)
 	}
-	own = roaring64.New()
 	at := allocHeader
 	for {
-		n := parseBatch(b, at, own)
+		runs, n := parseBatch(b, at)
 		if n == 0 {
 			break
 		}
-		at += n
+		own, at = append(own, runs...), at+n
 	}
 	for i := at + 1; i+batchHeader <= len(b); i++ {
-		if string(b[i:i+4]) == batchMagic && parseBatch(b, i, roaring64.New()) > 0 {
+		if _, n := parseBatch(b, i); n > 0 {
 			return nil, 0, fmt.Errorf("%w: the allocation log has a damaged record at byte %d", redoubt.ErrCorrupt, at)
 		}
 	}
 	return own, int64(at), nil
 }
 
-// parseBatch adds the batch at b[at:] to own and returns its length, or 0 if
+// parseBatch returns the runs of the batch at b[at:] and its length, which is 0 if
 // there is no whole batch.
-func parseBatch(b []byte, at int, own *roaring64.Bitmap) int {
+func parseBatch(b []byte, at int) (runs []blockRun, length int) {
 	if len(b)-at < batchHeader || string(b[at:at+4]) != batchMagic {
-		return 0
+		return nil, 0
 	}
 	h := b[at:]
 	n := int(binary.LittleEndian.Uint32(h[4:]))
 	if n > (len(h)-batchHeader)/batchRun || binary.LittleEndian.Uint64(h[8:]) != uint64(at) {
-		return 0
+		return nil, 0
 	}
 	body := h[batchHeader : batchHeader+n*batchRun]
 	if redoubt.ChecksumUpdate(redoubt.Checksum(h[:16]), body) != binary.LittleEndian.Uint32(h[16:]) {
-		return 0
+		return nil, 0
 	}
 	for r := body; len(r) > 0; r = r[batchRun:] {
 		first, count := binary.LittleEndian.Uint64(r), binary.LittleEndian.Uint64(r[8:])
 		if first > allocMaxBlock || count > allocMaxBlock-first {
-			return 0
+			return nil, 0
 		}
-		own.AddRange(first, first+count)
+		runs = append(runs, blockRun{first, first + count})
 	}
-	return batchHeader + len(body)
+	return runs, batchHeader + len(body)
 }
 
-// append makes the blocks durable in the log.
-func (l *allocLog) append(blocks *roaring64.Bitmap) error {
-	if blocks.IsEmpty() {
+// append makes the blocks durable in the log. It changes the slice.
+func (l *allocLog) append(runs []blockRun) error {
+	if len(runs) == 0 {
 		return nil
 	}
 	b := make([]byte, batchHeader)
-	emit := func(first, count uint64) {
-		b = binary.LittleEndian.AppendUint64(b, first)
-		b = binary.LittleEndian.AppendUint64(b, count)
+	for _, r := range mergeRuns(runs) {
+		b = binary.LittleEndian.AppendUint64(b, r.first)
+		b = binary.LittleEndian.AppendUint64(b, r.end-r.first)
 	}
-	it := blocks.Iterator()
-	first, count := it.Next(), uint64(1)
-	for it.HasNext() {
-		if n := it.Next(); n == first+count {
-			count++
-		} else {
-			emit(first, count)
-			first, count = n, 1
-		}
-	}
-	emit(first, count)
 	copy(b, batchMagic)
 	binary.LittleEndian.PutUint32(b[4:], uint32((len(b)-batchHeader)/batchRun))
 	binary.LittleEndian.PutUint64(b[8:], uint64(l.end))
@@ -177,6 +164,12 @@ func (l *allocLog) append(blocks *roaring64.Bitmap) error {
 	}
 	l.end += int64(len(b))
 	return nil
+}
+
+// clear empties the log. The next append makes that durable.
+func (l *allocLog) clear() error {
+	l.end = allocHeader
+	return l.f.Truncate(allocHeader)
 }
 
 func (l *allocLog) close() error { return l.f.Close() }

@@ -93,7 +93,7 @@ func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time
 	spec := Spec{
 		Version: specVersion, Kind: KindFailover, Group: g.ID, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(g.ID, g.Promoted),
 		ID: ProductionID(g.Epoch), Point: g.Promoted, Epoch: g.Epoch, Time: when, Created: m.o.Now(),
-		Hydrate: hydrate || m.o.Hydrate != HydrateNone,
+		Hydrate: hydrate || m.o.Hydrate == HydrateFailover || m.o.Hydrate == HydrateAll,
 	}
 	dir := m.dir(spec)
 	if err := writeSpec(dir, spec); err != nil {

@@ -2,26 +2,38 @@ package export
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 const (
-	hydrateStep  = 4 << 20   // bytes that are read at a time
-	hydrateZeros = 1 << 30   // bytes of zeros that are taken over at a time
-	hydrateSync  = 128 << 20 // bytes after which progress is made durable
-	hydrateRetry = 2 * time.Second
-	// hydrateReserve is left free on the file system: clients' writes need it more.
-	hydrateReserve = 1 << 30
+	hydrateStep = 4 << 20   // bytes that are read at a time
+	hydrateSync = 128 << 20 // bytes after which progress is made durable
+	// hydrateRest is the pause after an error, and between looks at the free space when nothing is copied.
+	hydrateRest = 2 * time.Second
+	// hydrateDelay lets the failover finish before an automatic copy begins.
+	hydrateDelay = 200 * time.Millisecond
+	// hydrateSlots is how many automatic copies of a node may read at once.
+	hydrateSlots = 2
+
+	// The region around a client's read is copied before the rest of the disks.
+	regionBlocks = 256
+	maxRegions   = 16 << 10 // that wait for that
+
+	// While clients are active, an automatic copy pauses after each step for a multiple of the time
+	// that the step took. So it slows down with the node, but never stops.
+	regionPause = 1
+	sweepPause  = 4
+	maxPause    = time.Second
 )
 
 // HydratePolicy says which instances are hydrated without being asked.
@@ -30,6 +42,7 @@ type HydratePolicy string
 // The policies.
 const (
 	HydrateNone     HydratePolicy = ""
+	HydrateAuto     HydratePolicy = "auto"     // what becomes production, as far as the node has space to spare
 	HydrateFailover HydratePolicy = "failover" // what becomes production
 	HydrateAll      HydratePolicy = "all"      // test failovers, too
 )
@@ -45,30 +58,78 @@ type Hydration struct {
 	Done, Total uint64 // bytes of the disks, zeros and what was written here included
 	Complete    bool   // reads need no other node
 	Err         error  // why it does not go on at present; it is tried again
+	Paused      string // why HydrateAuto is waiting for free space, which is not an error
 }
 
-// hydrator copies what lies under an instance's overlays into them, until
-// reads need the base no more. What is there already is known to the
-// allocation logs, so a crash costs what was copied since the last sync.
+// hydrateOptions say how one instance is hydrated.
+type hydrateOptions struct {
+	rate int64 // bytes a second
+	// automatic: nobody has asked for the copy, so it gives way to clients and to other uses of the space.
+	automatic bool
+	// keepReads: what is read from the base is stored at once, whatever the rate.
+	keepReads  bool
+	journalMax uint64        // bytes
+	slots      chan struct{} // an automatic copy has an element in it while it reads and pauses
+
+	space    func() (free, size uint64, err error) // of the file system
+	requests func() uint64                         // counts the requests of clients
+	readable func() bool                           // reports whether the base could replace the copy
+}
+
+// hydrateOptions returns nil if the instance in dir is not to be hydrated.
+func (m *Manager) hydrateOptions(s Spec, dir string) *hydrateOptions {
+	if !s.Hydrate && (s.Kind != KindFailover || m.o.Hydrate != HydrateAuto) {
+		return nil
+	}
+	return &hydrateOptions{
+		rate: m.o.HydrateRate, automatic: !s.Hydrate, keepReads: s.Kind == KindFailover, slots: m.hydrating,
+		space:    func() (free, size uint64, err error) { return vfs.Space(dir) },
+		readable: func() bool { return m.historyReadable(s.Group) },
+	}
+}
+
+// region is some blocks of one of a hydrator's disks.
+type region struct {
+	disk int
+	blockRun
+}
+
+// hydrator copies what lies under an instance's overlays into them, until reads need the base no
+// more: first the regions that clients have read, then the rest in order. A crash costs what was
+// copied since the last sync.
 type hydrator struct {
+	hydrateOptions
 	overlays []*Overlay
 	bases    []hydrationBase
-	rate     int64 // bytes a second
-	limit    throttle.Limiter
-	free     func(*Overlay) (uint64, error)
 	log      *slog.Logger
 
-	ctx  context.Context
-	end  context.CancelFunc
-	wg   sync.WaitGroup
-	mu   sync.Mutex
-	err  error
-	full bool
+	ctx context.Context
+	end context.CancelFunc
+	wg  sync.WaitGroup
+
+	allowance atomic.Int64 // bytes of reads that may be kept until the next look at the free space
+
+	// These belong to run.
+	limit    throttle.Limiter
+	sweep    region // where the pass over the disks continues
+	seen     uint64 // the last result of requests
+	evicting bool
+
+	mu     sync.Mutex
+	queue  []region // that clients have read, oldest first
+	queued map[region]bool
+	err    error
+	paused string
+	full   bool
 }
 
-func newHydrator(overlays []*Overlay, bases []hydrationBase, rate int64, log *slog.Logger) *hydrator {
-	h := &hydrator{overlays: overlays, bases: bases, rate: rate, free: freeSpace, log: log}
+// newHydrator must be called before the overlays are read.
+func newHydrator(overlays []*Overlay, bases []hydrationBase, o hydrateOptions, log *slog.Logger) *hydrator {
+	h := &hydrator{hydrateOptions: o, overlays: overlays, bases: bases, log: log, queued: map[region]bool{}}
 	h.ctx, h.end = context.WithCancel(context.Background())
+	for i, overlay := range overlays {
+		overlay.onBaseRead = func(p []byte, off uint64) { h.noteRead(i, p, off) }
+	}
 	return h
 }
 
@@ -81,106 +142,219 @@ func (h *hydrator) stop() {
 
 func (h *hydrator) status() Hydration {
 	h.mu.Lock()
-	s := Hydration{Err: h.err, Complete: h.full}
+	s := Hydration{Err: h.err, Complete: h.full, Paused: h.paused}
 	h.mu.Unlock()
 	for _, o := range h.overlays {
 		s.Done, s.Total = s.Done+min(o.Bytes(), o.size), s.Total+o.size
 	}
+	s.Complete = s.Complete && s.Done == s.Total
 	return s
 }
 
-func (h *hydrator) run() {
-	for i, o := range h.overlays {
-		for h.ctx.Err() == nil {
-			err := h.disk(o, h.bases[i])
-			if err == nil {
-				break
-			}
-			if h.ctx.Err() != nil {
-				return
-			}
-			h.note(err)
-			if uptime.Sleep(h.ctx, hydrateRetry) != nil {
-				return
-			}
-		}
+// noteRead is called with what was read from the base of a disk.
+func (h *hydrator) noteRead(disk int, p []byte, off uint64) {
+	if h.keepReads && h.allowance.Add(-int64(len(p))) >= 0 {
+		h.overlays[disk].keep(p, off)
 	}
-	if h.ctx.Err() == nil {
-		h.mu.Lock()
-		h.err, h.full = nil, true
-		h.mu.Unlock()
-		h.log.Info("the disks of the opened recovery point are now fully copied to this node; reads no longer need other nodes")
+	read := blocksOf(off, uint64(len(p)))
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for b := read.first - read.first%regionBlocks; b < read.end && len(h.queue) < maxRegions; b += regionBlocks {
+		if r := (region{disk, blockRun{b, b + regionBlocks}}); !h.queued[r] {
+			h.queue, h.queued[r] = append(h.queue, r), true
+		}
 	}
 }
 
-// note remembers why it does not go on, and says so once.
+// firstWanted returns the region that has waited longest.
+func (h *hydrator) firstWanted() (_ region, ok bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.queue) == 0 {
+		return region{}, false
+	}
+	return h.queue[0], true
+}
+
+func (h *hydrator) dropFirstWanted() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.queued, h.queue[0])
+	if h.queue = h.queue[1:]; len(h.queue) == 0 {
+		h.queue = nil
+	}
+}
+
+// run continues after the copy is complete, because blocks may have to be evicted or copied again.
+func (h *hydrator) run() {
+	var pause time.Duration
+	if h.automatic {
+		pause = hydrateDelay
+	}
+	for h.ctx.Err() == nil && (pause == 0 || uptime.Sleep(h.ctx, pause) == nil) {
+		more, err := h.turn()
+		if h.ctx.Err() == nil {
+			h.note(err)
+		}
+		if pause = 0; err != nil || !more {
+			pause = hydrateRest
+		}
+	}
+}
+
+// note remembers why the copy does not go on, and says so once.
 func (h *hydrator) note(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.err == nil {
+	if err != nil && h.err == nil {
 		h.log.Warn("copying the export's disks to this node is paused by an error; retrying", "err", err, "hint", redoubt.Hint(err))
 	}
 	h.err = err
 }
 
-// disk copies everything that one overlay has not yet.
-func (h *hydrator) disk(o *Overlay, base hydrationBase) error {
-	var unsynced uint64
-	for at := uint64(0); h.ctx.Err() == nil; {
-		gap, ok := o.missing(at, hydrateZeros)
-		if !ok {
-			break
+// turn does one step of the work, and reports whether there is more to do at once.
+func (h *hydrator) turn() (more bool, err error) {
+	room, err := h.checkRoom()
+	if err != nil {
+		return false, err
+	}
+	for _, o := range h.overlays {
+		if err := o.openCopy(room.enough); err != nil {
+			return false, err
 		}
-		n, err := h.step(o, base, gap)
-		if err != nil {
+		if n := o.takeDamage(); n > 0 {
+			h.log.Warn("copied blocks did not match their checksums, and were read from the recovery point instead", "file", o.data.Name(), "blocks", n)
+		}
+	}
+	if evicted, err := h.evict(room); evicted || err != nil {
+		return evicted, err
+	}
+	complete := !h.missing()
+	if room.enough && !complete {
+		if err := h.syncCopies(hydrateSync); err != nil {
+			return false, err
+		}
+		return true, h.copyNext()
+	}
+	if err := h.syncCopies(0); err != nil {
+		return false, err
+	}
+	return false, h.rest(complete, room)
+}
+
+// missing reports whether any block is only in the base.
+func (h *hydrator) missing() bool {
+	return slices.ContainsFunc(h.overlays, func(o *Overlay) bool { return o.bytesAt(inBase) > 0 })
+}
+
+func (h *hydrator) syncCopies(least uint64) error {
+	for _, o := range h.overlays {
+		if err := o.syncCopy(least); err != nil {
+			h.allowance.Store(0)
 			return err
 		}
-		h.mu.Lock()
-		h.err = nil
-		h.mu.Unlock()
-		at = gap.Off + n
-		if unsynced += n; unsynced >= hydrateSync {
-			unsynced = 0
-			if err := o.Sync(); err != nil {
-				return err
+	}
+	return nil
+}
+
+// copyNext does one step in the first region that clients want, or else in the pass over the disks.
+// After an error it moves on, so that one unreadable block does not hold up the others.
+func (h *hydrator) copyNext() error {
+	h.setState(false, "")
+	for r, ok := h.firstWanted(); ok; r, ok = h.firstWanted() {
+		if gap, ok := h.overlays[r.disk].find(inBase, r.blockRun); ok {
+			r.first = gap.first
+			err := h.step(r, regionPause)
+			if err != nil {
+				h.dropFirstWanted()
 			}
+			return err
+		}
+		h.dropFirstWanted()
+	}
+	const search = 64 * pageBlocks // it holds a lock that writes need
+	for s := &h.sweep; h.missing(); {
+		o := h.overlays[s.disk]
+		if gap, ok := o.find(inBase, blockRun{s.first, s.first + search}); ok {
+			s.blockRun = blockRun{gap.first, gap.first + hydrateStep/overlayBlock}
+			err := h.step(*s, sweepPause)
+			if err != nil {
+				s.first = s.end
+			}
+			return err
+		}
+		if s.first += search; s.first*overlayBlock >= o.size {
+			*s = region{disk: (s.disk + 1) % len(h.overlays)}
 		}
 	}
-	return o.Sync()
+	return nil
 }
 
-// step takes over the beginning of gap, either zeros or data, and returns how much.
-func (h *hydrator) step(o *Overlay, base hydrationBase, gap redoubt.Extent) (uint64, error) {
-	data, ok, err := base.NextData(gap.Off)
-	if err != nil {
-		return 0, err
+// step copies the beginning of r, whose first block is in the base: either zeros or data.
+func (h *hydrator) step(r region, pause time.Duration) error {
+	o, base, off := h.overlays[r.disk], h.bases[r.disk], r.first*overlayBlock
+	data, ok, err := base.NextData(off)
+	switch {
+	case err != nil:
+		return err
+	case !ok:
+		o.adoptZeros(blockRun{r.first, allocMaxBlock})
+		return nil
+	case data.Off/overlayBlock > r.first:
+		o.adoptZeros(blockRun{r.first, data.Off / overlayBlock})
+		return nil
 	}
-	from := gap.End()
-	if ok {
-		from = min(data.Off&^(overlayBlock-1), gap.End())
+	r.end = min(r.end, roundUp(data.End())/overlayBlock)
+	end := r.first + 1 // of the last block that is missing
+	for gap, ok := o.find(inBase, r.blockRun); ok; gap, ok = o.find(inBase, blockRun{end, r.end}) {
+		end = gap.end
 	}
-	if from > gap.Off {
-		n := from - gap.Off
-		return n, o.adopt(nil, gap.Off, n)
-	}
-	n := min(roundUp(data.End())-gap.Off, hydrateStep, gap.Len)
+	n := min(end*overlayBlock, o.size) - off
 	if err := h.limit.Wait(h.ctx, int64(n), h.rate); err != nil {
-		return 0, err
+		return err
 	}
-	if free, err := h.free(o); err != nil {
-		return 0, err
-	} else if free < hydrateReserve+n {
-		return 0, &redoubt.Error{Op: "copy the export's data to", Object: o.data.Name(), Err: fmt.Errorf("only %d bytes are free: %w", free, unix.ENOSPC),
-			Hint: "free up space on the node's file system; meanwhile the opened recovery point's disks stay usable, and their data is read from the other nodes"}
-	}
-	p := make([]byte, n)
-	if err := base.ReadThrough(p, gap.Off); err != nil {
-		return 0, err
-	}
-	return n, o.adopt(p, gap.Off, n)
+	return h.giveWay(pause, func() error {
+		p := slab.Get(int(n))
+		defer slab.Put(p)
+		if err := base.ReadThrough(p, off); err != nil {
+			return err
+		}
+		return o.adopt(p, off)
+	})
 }
 
-func freeSpace(o *Overlay) (uint64, error) {
-	free, _, err := vfs.Space(o.data.Name())
-	return free, err
+// giveWay calls work. An automatic copy first waits for a slot, and afterwards pauses for that
+// multiple of the work's duration if clients are active.
+func (h *hydrator) giveWay(multiple time.Duration, work func() error) error {
+	if !h.automatic {
+		return work()
+	}
+	select {
+	case h.slots <- struct{}{}:
+		defer func() { <-h.slots }()
+	case <-h.ctx.Done():
+		return h.ctx.Err()
+	}
+	began := time.Now()
+	if err := work(); err != nil {
+		return err
+	}
+	before := h.seen
+	if h.seen = h.requests(); h.seen == before {
+		return nil
+	}
+	return uptime.Sleep(h.ctx, min(multiple*time.Since(began), maxPause))
+}
+
+// setState records whether the copy is complete or why it is paused, and logs a change.
+func (h *hydrator) setState(full bool, paused string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if full && !h.full {
+		h.log.Info("the disks of the opened recovery point are now fully copied to this node; reads no longer need other nodes")
+	}
+	if paused != "" && h.paused == "" {
+		h.log.Info("copying the export's disks to this node is paused", "why", paused)
+	}
+	h.full, h.paused = full, paused
 }

@@ -5,16 +5,19 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // memBase is a disk in memory whose reads can be made to fail.
@@ -75,10 +78,11 @@ type rig struct {
 	base *memBase
 	o    *Overlay
 	h    *hydrator
+	free uint64 // bytes, without the copy
 }
 
 func newRig(t *testing.T, rng *rand.Rand, size int) *rig {
-	r := &rig{t: t, path: filepath.Join(t.TempDir(), "disk"), base: newMemBase(rng, size)}
+	r := &rig{t: t, path: filepath.Join(t.TempDir(), "disk"), base: newMemBase(rng, size), free: 1 << 40}
 	r.open()
 	t.Cleanup(func() {
 		r.h.stop()
@@ -93,8 +97,39 @@ func (r *rig) open() {
 	if r.o, err = OpenOverlay(r.path, r.base, uint64(len(r.base.b))); err != nil {
 		r.t.Fatal(err)
 	}
-	r.h = newHydrator([]*Overlay{r.o}, []hydrationBase{r.base}, 1<<40, slog.New(slog.DiscardHandler))
-	r.h.free = func(*Overlay) (uint64, error) { return 1 << 40, nil }
+	r.h = newHydrator([]*Overlay{r.o}, []hydrationBase{r.base}, hydrateOptions{
+		rate: 1 << 40, keepReads: true, slots: make(chan struct{}, 1), requests: func() uint64 { return 0 }, readable: func() bool { return !r.base.gone.Load() },
+		space: func() (free, size uint64, err error) { return r.free - r.o.bytesAt(copied), 0, nil },
+	}, slog.New(slog.DiscardHandler))
+	if err := r.o.openCopy(true); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// settle does the hydrator's work until it would rest.
+func (r *rig) settle() Hydration {
+	r.t.Helper()
+	for more := true; more; {
+		more = r.turn()
+	}
+	return r.h.status()
+}
+
+func (r *rig) turn() (more bool) {
+	r.t.Helper()
+	more, err := r.h.turn()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return more
+}
+
+// newFullRig returns an automatic copy of a disk without zeros.
+func newFullRig(t *testing.T, size int) *rig {
+	r := newRig(t, rand.New(rand.NewPCG(1, 1)), size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(r.base.b)
+	r.h.automatic = true
+	return r
 }
 
 func (r *rig) check(want []byte) {
@@ -229,25 +264,188 @@ func TestAdoptLeavesWrites(t *testing.T) {
 	if err := r.o.WriteAt(want[overlayBlock:2*overlayBlock+512], overlayBlock); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.o.adopt(read, 0, uint64(len(read))); err != nil {
+	if err := r.o.adopt(read, 0); err != nil {
 		t.Fatal(err)
 	}
 	r.check(want)
-	if err := r.o.adopt(nil, 0, uint64(len(read))); err != nil {
-		t.Fatal(err)
-	}
+	r.o.adoptZeros(blockRun{0, 4})
 	r.check(want)
 }
 
 func TestHydrationLeavesRoom(t *testing.T) {
 	r := newRig(t, rand.New(rand.NewPCG(7, 8)), 1<<20)
-	r.h.free = func(*Overlay) (uint64, error) { return hydrateReserve, nil }
-	if err := r.h.disk(r.o, r.base); !errors.Is(err, unix.ENOSPC) {
+	r.free = askedReserve
+	if _, err := r.h.turn(); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("hydration of a full file system: %v", err)
 	}
 	r.check(r.base.b)
+	r.free = 1 << 40
 	r.base.gone.Store(true)
-	if err := r.h.disk(r.o, r.base); !errors.Is(err, redoubt.ErrUnavailable) {
+	if _, err := r.h.turn(); !errors.Is(err, redoubt.ErrUnavailable) {
 		t.Fatalf("hydration without nodes: %v", err)
+	}
+}
+
+func TestHydrationBeginsWhereClientsRead(t *testing.T) {
+	const at = 5<<20 + 3*overlayBlock
+	r := newFullRig(t, 8<<20)
+	if _, err := r.h.checkRoom(); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.o.ReadAt(make([]byte, 2*overlayBlock), at+512); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.o.runsAt(copied); len(got) != 1 || got[0] != blocksOf(at+overlayBlock, overlayBlock) {
+		t.Fatalf("the read left %v, want its one whole block", got)
+	}
+	for r.o.bytesAt(copied) < 1<<20 {
+		r.turn()
+	}
+	if got := r.o.runsAt(copied); len(got) != 1 || got[0] != blocksOf(5<<20, 1<<20) {
+		t.Fatalf("copied %v first, want the region of the read", got)
+	}
+	p := make([]byte, 5000)
+	if r.o.TryReadAt(p, 6<<20-100) {
+		t.Error("a read that needs the base did not wait")
+	}
+	// Not every file system can read without waiting.
+	if r.o.data.TryReadAt(p, at+100) && !(r.o.TryReadAt(p, at+1) && bytes.Equal(p, r.base.b[at+1:][:len(p)])) {
+		t.Error("a read of cached blocks had to wait, or is wrong")
+	}
+}
+
+// The clock is synctest's, so only the base's reads and the hydrator's pauses take time.
+func TestHydrationGivesWayAndFinishes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		took := func(load uint64) time.Duration {
+			r, began, requests := newFullRig(t, 1<<20), time.Now(), uint64(0)
+			r.base.stop = func(int64) { time.Sleep(time.Millisecond) }
+			r.h.requests = func() uint64 { requests += load; return requests }
+			if s := r.settle(); !s.Complete {
+				t.Fatalf("status %+v", s)
+			}
+			return time.Since(began)
+		}
+		if idle, busy := took(0), took(1); busy != (1+sweepPause)*idle {
+			t.Errorf("the copy took %v without clients and %v with them", idle, busy)
+		}
+	})
+}
+
+func TestAutomaticHydrationUsesOnlySpareRoom(t *testing.T) {
+	const size = 8 << 20
+	r := newFullRig(t, size)
+	want := bytes.Clone(r.base.b)
+	clear(want[overlayBlock:][:512])
+	if err := r.o.WriteAt(want[overlayBlock:][:512], overlayBlock); err != nil {
+		t.Fatal(err)
+	}
+	expect := func(free uint64, least, most uint64) {
+		t.Helper()
+		r.free = free
+		s := r.settle()
+		if s.Done < least || s.Done > most || s.Complete != (least == size) || s.Complete == (s.Paused != "") {
+			t.Fatalf("with %d bytes free: %+v", free, s)
+		}
+	}
+	expect(leastReserve, overlayBlock, overlayBlock)
+	r.check(want)
+	expect(leastReserve, overlayBlock, overlayBlock) // the reads were not kept
+	expect(leastReserve+hydrateStep+1<<20, 1<<20, 2<<20)
+	expect(1<<40, size, size)
+	expect(leastReserve/2+size, size, size)
+	r.base.gone.Store(true)
+	expect(leastReserve/2, size, size) // it is the only copy
+	r.base.gone.Store(false)
+	expect(leastReserve/2, overlayBlock, overlayBlock)
+	var st unix.Stat_t
+	if err := unix.Stat(r.path+".data", &st); err != nil || st.Blocks*512 > 1<<20 {
+		t.Fatalf("the file still takes %d bytes: %v", st.Blocks*512, err)
+	}
+	r.check(want)
+	if err := errors.Join(r.o.Sync(), r.o.Close()); err != nil {
+		t.Fatal(err)
+	}
+	r.open()
+	if n := r.o.Bytes(); n != overlayBlock {
+		t.Fatalf("after a restart the overlay claims %d bytes", n)
+	}
+	r.check(want)
+}
+
+func TestDamagedCopyIsNeverServed(t *testing.T) {
+	overwrite := func(at int64) func(string) error {
+		return func(path string) error {
+			f, err := os.OpenFile(path, os.O_WRONLY, 0)
+			if err != nil {
+				return err
+			}
+			_, err = f.WriteAt(make([]byte, 8), at)
+			return errors.Join(err, f.Close())
+		}
+	}
+	r := newFullRig(t, 1<<20)
+	for _, c := range []struct {
+		ending string
+		damage func(string) error
+	}{{".data", overwrite(70000)}, {sumsEnding, overwrite(40)}, {sumsEnding, os.Remove}, {copiedEnding, overwrite(0)}, {copiedEnding, os.Remove}} {
+		r.settle()
+		if err := errors.Join(r.o.Close(), c.damage(r.path+c.ending)); err != nil {
+			t.Fatal(err)
+		}
+		r.open()
+		if r.o.TryReadAt(make([]byte, 1<<20), 0) {
+			t.Fatalf("a damaged %s went unnoticed", c.ending)
+		}
+		r.check(r.base.b)
+		r.settle()
+		r.base.gone.Store(true)
+		r.check(r.base.b)
+		r.base.gone.Store(false)
+	}
+}
+
+func TestReadsDuringEviction(t *testing.T) {
+	r := newFullRig(t, 1<<20)
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		for i := 0; i < 200 && err == nil; i++ {
+			if err = r.o.adopt(r.base.b, 0); err == nil {
+				_, err = r.o.evict(1 << 20)
+			}
+		}
+		done <- err
+	}()
+	for got := make([]byte, 1<<20); len(done) == 0; {
+		if err := r.o.ReadAt(got, 0); err != nil || !bytes.Equal(got, r.base.b) {
+			t.Errorf("a read went wrong: %v", err)
+			break
+		}
+	}
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOnlyProductionIsHydratedAutomatically(t *testing.T) {
+	s := newOneNode(t)
+	s.options.Hydrate = HydrateAuto
+	s.stop()
+	s.start()
+	test, err := s.m.Test(s.Context(), "g", timeline.PointSpec{}, false)
+	s.check(err)
+	if _, ok := test.Hydration(); ok {
+		t.Error("a test failover is hydrated")
+	}
+	in := s.failOver()
+	var h Hydration
+	s.until("the copy", func() bool { h, _ = in.Hydration(); return h.Complete || h.Paused != "" })
+	if in.Hydrate || in.overlays[0].hasWritten(0, 1<<20) {
+		t.Error("the copy counts as asked for, or as a change")
+	}
+	s.options.Hydrate = HydrateNone
+	if _, ok := s.restart().Hydration(); ok || hasCopyFiles(overlayPath(in.dir, 1)) {
+		t.Error("the copy was not turned off")
 	}
 }

@@ -44,7 +44,8 @@ type Spec struct {
 	Epoch   redoubt.Epoch    `json:"epoch"` // of the writes made here
 	Time    time.Time        `json:"time"`  // of the last write at Point
 	Created time.Time        `json:"created"`
-	// Hydrate: what lies under the overlays is copied to this node in the background.
+	// Hydrate: an operator or the configuration has asked for a copy of what lies under the overlays on
+	// this node. HydrateAuto does not set it.
 	Hydrate bool `json:"hydrate,omitempty"`
 	// Branch is the tail of an old primary that lies over Point; it is not whole
 	// while Filling.
@@ -71,7 +72,7 @@ type Instance struct {
 	view     *view.View
 	overlays []*Overlay
 	loose    []*Overlay // those that no blockdev.Group owns yet
-	hydrator *hydrator  // nil unless Hydrate
+	hydrator *hydrator  // nil unless the disks are hydrated
 	journal  *journal.Journal
 	disks    *blockdev.Group
 	server   *blockdev.Server
@@ -79,9 +80,9 @@ type Instance struct {
 }
 
 // openInstance opens spec in dir over v, which it owns from then on, and
-// serves its disks on socket. hydrateRate is in bytes a second. vet may refuse it when
+// serves its disks on socket. hydrate is nil if they are not to be hydrated. vet may refuse it when
 // its journal is open.
-func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listener, error), v *view.View, journalMax, hydrateRate int64, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
+func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listener, error), v *view.View, journalMax int64, hydrate *hydrateOptions, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
 	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
 	defer func() {
 		if err != nil {
@@ -98,6 +99,16 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 	if err := vet(in); err != nil {
 		return nil, err
 	}
+	if hydrate != nil {
+		var bases []hydrationBase
+		for _, d := range spec.Disks {
+			bases = append(bases, diskOf(v, d.ID))
+		}
+		hydrate.journalMax, hydrate.requests = uint64(in.journal.Stats().MaxBytes), in.requests
+		in.hydrator = newHydrator(in.overlays, bases, *hydrate, log)
+	} else {
+		discardCopies(in.overlays, log) // hydration may have been turned off since the last start
+	}
 	sums := filepath.Join(dir, "digests")
 	if err := os.RemoveAll(sums); err != nil {
 		return nil, err
@@ -112,15 +123,18 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 	if err := in.serve(listen, log); err != nil {
 		return nil, err
 	}
-	if spec.Hydrate {
-		var bases []hydrationBase
-		for _, d := range spec.Disks {
-			bases = append(bases, diskOf(v, d.ID))
-		}
-		in.hydrator = newHydrator(in.overlays, bases, hydrateRate, log)
+	if in.hydrator != nil {
 		in.hydrator.start()
 	}
 	return in, nil
+}
+
+// requests returns how many reads and writes clients have sent.
+func (in *Instance) requests() (n uint64) {
+	for _, d := range in.disks.Stats().Disks {
+		n += d.Reads + d.Writes
+	}
+	return n
 }
 
 // Hydration says how far the copy to this node is; ok is false if there is none.
@@ -163,7 +177,7 @@ func (in *Instance) serve(listen func(string) (net.Listener, error), log *slog.L
 func (in *Instance) Bytes() uint64 {
 	var n uint64
 	for _, o := range in.overlays {
-		n += o.Bytes()
+		n += o.bytesAt(written) + o.bytesAt(copied)
 	}
 	return n
 }
@@ -201,7 +215,8 @@ func (in *Instance) freeze(ctx context.Context, reason error) (redoubt.LSN, erro
 func (in *Instance) close() error {
 	var err error
 	if in.hydrator != nil {
-		in.hydrator.stop()
+		in.hydrator.end()
+		defer in.hydrator.stop() // closing the view interrupts its read
 	}
 	if in.server != nil {
 		in.server.Shutdown(boundaryWait)

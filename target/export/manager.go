@@ -37,8 +37,8 @@ type Options struct {
 	JournalMax int64  // bytes of journal for each instance; default 4 GiB
 
 	// Hydrate says which instances are copied to this node without being asked:
-	// HydrateNone, HydrateFailover or HydrateAll. HydrateRate bounds the copy of
-	// each, in bytes a second; default 64 MiB.
+	// HydrateNone, HydrateAuto, HydrateFailover or HydrateAll. HydrateRate bounds the
+	// copy of each, in bytes a second; default 64 MiB.
 	Hydrate     HydratePolicy
 	HydrateRate int64
 
@@ -69,6 +69,7 @@ type Manager struct {
 	wg  sync.WaitGroup
 
 	complaints complaint.Causes // of what is tried again every second
+	hydrating  chan struct{}    // see hydrateOptions.slots
 
 	mu    sync.Mutex
 	tests map[string]*Instance
@@ -101,6 +102,7 @@ func Open(o Options) (*Manager, error) {
 		return nil, err
 	}
 	m := &Manager{o: o, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, busy: map[redoubt.GroupID]chan struct{}{}, asking: map[redoubt.GroupID]bool{}, closed: map[string]error{}}
+	m.hydrating = make(chan struct{}, hydrateSlots)
 	m.ctx, m.end = context.WithCancel(context.Background())
 	dirs, err := filepath.Glob(filepath.Join(o.Dir, "*", "*"))
 	if err != nil {
@@ -272,7 +274,7 @@ func (m *Manager) openVetted(ctx context.Context, spec Spec, dir string, again b
 	if spec.Kind == KindTest {
 		name = string(spec.Group) + "." + spec.ID + ".sock"
 	}
-	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), m.o.Listen, view, m.o.JournalMax, m.o.HydrateRate, m.o.Logger.With("group", string(spec.Group)),
+	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), m.o.Listen, view, m.o.JournalMax, m.hydrateOptions(spec, dir), m.o.Logger.With("group", string(spec.Group)),
 		func(in *Instance) error { return m.vet(ctx, in, again) })
 }
 

@@ -6,7 +6,6 @@ import (
 	"os"
 	"sync"
 
-	"github.com/RoaringBitmap/roaring/v2/roaring64"
 	"github.com/redoubt-dr/redoubt"
 	"golang.org/x/sys/unix"
 )
@@ -33,17 +32,23 @@ type Overlay struct {
 	size uint64
 	data *pieces
 	log  *allocLog
+	path string // of the files, without their endings
+
+	// onBaseRead, if not nil, is called with the data of each read of the base. It is set before the first read.
+	onBaseRead func(p []byte, off uint64)
 
 	ledger *ledger // nil if no journal belongs to the overlay
 	syncs  uint64  // guarded by syncing
 
-	writing sync.Mutex // held by who changes the data file
+	// The locks are taken in this order. None is held during a read of the base.
 	syncing sync.Mutex // one Sync at a time: the log has one end
+	writing sync.Mutex // held by who changes the data file
 
-	mu    sync.RWMutex
-	own   *roaring64.Bitmap // blocks that the file holds
-	fresh *roaring64.Bitmap // of these, the ones that the log does not know yet
-	err   error             // latched: after a failed sync nothing succeeds
+	mu     sync.RWMutex
+	blocks *blockMap
+	fresh  []blockRun // written blocks that the log does not know yet
+	copy   *localCopy // nil until hydration opens it; set with all three locks held
+	err    error      // latched: after a failed sync nothing succeeds
 }
 
 // OpenOverlay opens or makes the overlay files path.data and path.alloc. It is an error if one of
@@ -81,9 +86,12 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	o := &Overlay{base: base, size: size, data: data, log: log, ledger: l, syncs: data.newest.syncs, own: own, fresh: roaring64.New()}
+	o := &Overlay{base: base, size: size, data: data, log: log, path: path, ledger: l, syncs: data.newest.syncs, blocks: newBlockMap(roundUp(size) / overlayBlock)}
+	for _, r := range own {
+		o.blocks.set(r, written)
+	}
 	if data.oldest.syncs == 0 { // the files are new, or an older version wrote them
-		if err := o.sync(o.fresh); err != nil {
+		if err := errors.Join(removeCopyFiles(path), o.sync(nil)); err != nil {
 			return nil, errors.Join(err, o.Close())
 		}
 	}
@@ -95,66 +103,49 @@ func roundUp(n uint64) uint64 { return (n + overlayBlock - 1) / overlayBlock * o
 // Size returns the disk's size in bytes.
 func (o *Overlay) Size() uint64 { return o.size }
 
-// ReadAt fills p from off: own blocks from the file, the others from the base.
-func (o *Overlay) ReadAt(p []byte, off uint64) error {
-	if err := o.check("read", redoubt.Extent{Off: off, Len: uint64(len(p))}); err != nil {
-		return err
-	}
-	for len(p) > 0 {
-		n, own := o.run(off, uint64(len(p)))
-		var err error
-		if own {
-			err = o.data.ReadAt(p[:n], off)
-		} else {
-			err = o.base.ReadAt(p[:n], off)
-		}
-		if err != nil {
-			return err
-		}
-		p, off = p[n:], off+n
-	}
-	return nil
+// hasWritten reports whether a client has written to any of n bytes at off.
+func (o *Overlay) hasWritten(off, n uint64) bool {
+	_, ok := o.find(written, blocksOf(off, n))
+	return ok
 }
 
-// run returns how many of the next n bytes at off lie on the same side.
-func (o *Overlay) run(off, n uint64) (uint64, bool) {
+// find returns the first run of blocks at p within r.
+func (o *Overlay) find(p place, r blockRun) (blockRun, bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	block := off / overlayBlock
-	own := o.own.Contains(block)
-	end := (block + 1) * overlayBlock
-	for end < off+n && o.own.Contains(end/overlayBlock) == own {
-		end += overlayBlock
-	}
-	return min(n, end-off), own
+	return o.blocks.find(p, r)
 }
 
 // WriteAt puts p at off.
 func (o *Overlay) WriteAt(p []byte, off uint64) error {
-	e := redoubt.Extent{Off: off, Len: uint64(len(p))}
-	o.writing.Lock()
-	defer o.writing.Unlock()
-	if err := o.prepare("write", e); err != nil {
-		return err
-	}
-	if err := o.data.WriteAt(p, off); err != nil {
-		return o.latch(err)
-	}
-	o.claim(e)
-	return nil
+	return o.change("write", redoubt.Extent{Off: off, Len: uint64(len(p))}, func() error { return o.data.WriteAt(p, off) })
 }
+
+// WritevAt puts bufs, at most 1024 of them, one after the other at off.
+func (o *Overlay) WritevAt(bufs [][]byte, off uint64) error {
+	e := redoubt.Extent{Off: off}
+	for _, b := range bufs {
+		e.Len += uint64(len(b))
+	}
+	return o.change("write", e, func() error { return o.data.WritevAt(bufs, e) })
+}
+
+// StartWriteBack has the system begin to write what the next Sync will wait for.
+func (o *Overlay) StartWriteBack() { o.data.startWriteBack() }
 
 // Zero makes e read as zeros.
 func (o *Overlay) Zero(e redoubt.Extent, _ bool) error {
-	o.writing.Lock()
-	defer o.writing.Unlock()
-	if err := o.prepare("zero", e); err != nil {
+	return o.change("zero", e, func() error { return o.zeroData(e) })
+}
+
+// change has write change e in the data file, and makes its blocks the overlay's own.
+func (o *Overlay) change(op string, e redoubt.Extent, write func() error) error {
+	if err := o.prepare(op, e); err != nil || e.Empty() {
 		return err
 	}
-	if e.Empty() {
-		return nil
-	}
-	if err := o.zeroData(e); err != nil {
+	o.writing.Lock()
+	defer o.writing.Unlock()
+	if err := write(); err != nil {
 		return o.latch(err)
 	}
 	o.claim(e)
@@ -202,16 +193,18 @@ func (o *Overlay) prepare(op string, e redoubt.Extent) error {
 }
 
 func (o *Overlay) copyUp(block uint64) error {
-	o.mu.RLock()
-	own := o.own.Contains(block)
-	o.mu.RUnlock()
-	if own {
+	off := block * overlayBlock
+	if o.hasWritten(off, 1) {
 		return nil
 	}
-	off := block * overlayBlock
 	buf := make([]byte, min(overlayBlock, o.size-off))
-	if err := o.base.ReadAt(buf, off); err != nil {
+	if err := o.ReadAt(buf, off); err != nil {
 		return err
+	}
+	o.writing.Lock()
+	defer o.writing.Unlock()
+	if o.hasWritten(off, 1) { // by a write to other bytes of the block
+		return nil
 	}
 	if err := o.data.WriteAt(buf, off); err != nil {
 		return o.latch(err)
@@ -221,17 +214,11 @@ func (o *Overlay) copyUp(block uint64) error {
 }
 
 func (o *Overlay) claim(e redoubt.Extent) {
-	if e.Empty() {
-		return
-	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	first, last := e.Off/overlayBlock, (e.End()-1)/overlayBlock
-	add := roaring64.New()
-	add.AddRange(first, last+1)
-	add.AndNot(o.own)
-	o.fresh.Or(add)
-	o.own.Or(add)
+	if r := blocksOf(e.Off, e.Len); o.blocks.set(r, written) {
+		o.fresh = append(o.fresh, r)
+	}
 }
 
 // Sync makes everything written so far durable: the data, then the log. After
@@ -241,7 +228,7 @@ func (o *Overlay) Sync() error {
 	defer o.syncing.Unlock()
 	o.mu.Lock()
 	fresh := o.fresh
-	o.fresh = roaring64.New()
+	o.fresh = nil
 	err := o.err
 	o.mu.Unlock()
 	if err != nil {
@@ -256,7 +243,7 @@ func (o *Overlay) Sync() error {
 	return nil
 }
 
-func (o *Overlay) sync(fresh *roaring64.Bitmap) error {
+func (o *Overlay) sync(fresh []blockRun) error {
 	o.syncs++
 	s := stamp{syncs: o.syncs}
 	if o.ledger != nil {
@@ -275,18 +262,33 @@ func (o *Overlay) sync(fresh *roaring64.Bitmap) error {
 }
 
 // Bytes returns how much the overlay holds, in whole blocks.
-func (o *Overlay) Bytes() uint64 {
+func (o *Overlay) Bytes() uint64 { return roundUp(o.size) - o.bytesAt(inBase) }
+
+func (o *Overlay) bytesAt(p place) uint64 {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	return o.own.GetCardinality() * overlayBlock
+	return o.blocks.count[p] * overlayBlock
 }
 
-// Close closes the files without syncing.
-func (o *Overlay) Close() error { return errors.Join(o.data.Close(), o.log.close()) }
+// Close closes the files without syncing. Hydration may still be running: its calls fail from now on.
+func (o *Overlay) Close() error {
+	o.syncing.Lock()
+	defer o.syncing.Unlock()
+	o.writing.Lock()
+	defer o.writing.Unlock()
+	o.mu.Lock()
+	o.err = &redoubt.Error{Op: "use the export's data file", Object: o.data.Name(), Err: redoubt.ErrClosed}
+	o.mu.Unlock()
+	return errors.Join(o.data.Close(), o.log.close(), o.copy.close())
+}
 
 func (o *Overlay) check(op string, e redoubt.Extent) error {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
+	return o.checkLocked(op, e)
+}
+
+func (o *Overlay) checkLocked(op string, e redoubt.Extent) error {
 	if o.err != nil {
 		return o.err
 	}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -62,7 +63,11 @@ func TestOverlayFollowsModel(t *testing.T) {
 			for i := range p {
 				p[i] = byte(rng.Uint32())
 			}
-			if err := o.WriteAt(p, e.Off); err != nil {
+			write := o.WriteAt
+			if step%2 == 0 {
+				write = func(p []byte, off uint64) error { return o.WritevAt([][]byte{p[:100], p[100:]}, off) }
+			}
+			if err := write(p, e.Off); err != nil {
 				t.Fatal(err)
 			}
 			copy(model[e.Off:], p)
@@ -127,8 +132,8 @@ func TestAllocLogStopsAtDamage(t *testing.T) {
 		switch {
 		case i < lastBatch && err == nil:
 			t.Fatalf("a flipped bit in byte %d, below a good batch, goes unnoticed", i)
-		case i >= lastBatch && (err != nil || own.GetCardinality() != 1):
-			t.Fatalf("a flipped bit in byte %d of the last batch: %v, %d blocks; want it cut off", i, err, own.GetCardinality())
+		case i >= lastBatch && (err != nil || !slices.Equal(own, []blockRun{{0, 1}})):
+			t.Fatalf("a flipped bit in byte %d of the last batch: %v, blocks %v; want it cut off", i, err, own)
 		}
 	}
 }
@@ -137,8 +142,8 @@ func FuzzParseAllocLog(f *testing.F) {
 	f.Add([]byte(allocMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		own, end, err := parseAllocLog(b)
-		if err == nil && (end > int64(len(b)) || !own.IsEmpty() && own.Maximum() >= allocMaxBlock) {
-			t.Errorf("end %d of %d, highest block %d", end, len(b), own.Maximum())
+		if err == nil && (end > int64(len(b)) || slices.ContainsFunc(own, func(r blockRun) bool { return r.end > allocMaxBlock })) {
+			t.Errorf("end %d of %d, blocks %v", end, len(b), own)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"golang.org/x/sys/unix"
@@ -130,6 +131,35 @@ func (p *pieces) WriteAt(b []byte, off uint64) error {
 		_, err := f.WriteAt(b[done:done+n], at)
 		return err
 	})
+}
+
+// TryReadAt fills b if the page cache has all of it, and reports whether it did.
+func (p *pieces) TryReadAt(b []byte, off uint64) bool {
+	at := off % p.each
+	return at+uint64(len(b)) <= p.each && tryReadAt(p.files[off/p.each], b, int64(at))
+}
+
+func tryReadAt(f *os.File, b []byte, at int64) bool {
+	n, err := unix.Preadv2(int(f.Fd()), [][]byte{b}, at, unix.RWF_NOWAIT)
+	return err == nil && n == len(b)
+}
+
+// WritevAt writes bufs to e, whose length is theirs.
+func (p *pieces) WritevAt(bufs [][]byte, e redoubt.Extent) error {
+	if at := e.Off % p.each; at+e.Len <= p.each {
+		if n, err := unix.Pwritev(int(p.files[e.Off/p.each].Fd()), bufs, int64(at)); err == nil && uint64(n) == e.Len {
+			return nil
+		}
+	}
+	// This crosses files, continues after a short write, and names the file in an error.
+	return p.WriteAt(slices.Concat(bufs...), e.Off)
+}
+
+// startWriteBack does not wait. A failure is left for the next Sync to report.
+func (p *pieces) startWriteBack() {
+	for _, f := range p.files {
+		_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+	}
 }
 
 // Punch makes e read as zeros and gives its space back; unix.EOPNOTSUPP if the

@@ -82,6 +82,9 @@ func (m *Manager) retire(dir string, s Spec) error {
 	if u.Writes == 0 && u.Problem == "" {
 		return m.drop(dir, s)
 	}
+	if u.Problem == "" { // otherwise an operator may need whatever the files hold
+		discardClosedCopies(dir, s.Disks, m.o.Logger)
+	}
 	kept := filepath.Join(filepath.Dir(dir), fmt.Sprintf("%s%d-%s", unstoredPrefix, s.Epoch, strings.ToLower(rand.Text()[:8])))
 	if err := os.Rename(dir, kept); err != nil {
 		return err

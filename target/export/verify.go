@@ -11,8 +11,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
-// Production is a writer, and is verified as a source is: once in each period, the chunks that it
-// keeps in its own files are compared with the stored history. It reads the others from that history.
+// Production is a writer, and is verified as a source is: once in each period, the chunks that clients
+// have written are compared with the stored history. It reads the others from that history, or from a
+// copy that is verified on every read.
 
 const (
 	// defaultVerifyEvery is the period until the group's source has told its own.
@@ -49,7 +50,10 @@ func (p *production) keepVerified() {
 
 // verifyOwnChunks compares the chunks in production's files, spread over at most the given time.
 func (p *production) verifyOwnChunks(within time.Duration) error {
-	batches := time.Duration(p.Bytes()/(verifyBatch*compare.ChunkSize) + 1)
+	batches := time.Duration(1)
+	for _, o := range p.overlays {
+		batches += time.Duration(o.bytesAt(written) / (verifyBatch * compare.ChunkSize))
+	}
 	for i, d := range p.Disks {
 		for from := uint64(0); ; {
 			var batch []compare.DiskExtent
@@ -71,16 +75,15 @@ func (p *production) verifyOwnChunks(within time.Duration) error {
 	return nil
 }
 
-// ownChunks returns the first n chunks, at or after from, in which the overlay holds a block.
+// ownChunks returns the first n chunks, at or after from, in which a client has written a block.
 func (o *Overlay) ownChunks(from uint64, n int) (chunks []uint64) {
 	const blocksPerChunk = compare.ChunkSize / overlayBlock
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	for blocks := o.own.Iterator(); len(chunks) < n; from++ {
-		if blocks.AdvanceIfNeeded(from * blocksPerChunk); !blocks.HasNext() {
+	for ; len(chunks) < n; from++ {
+		r, ok := o.find(written, blockRun{from * blocksPerChunk, allocMaxBlock})
+		if !ok {
 			break
 		}
-		from = blocks.PeekNext() / blocksPerChunk
+		from = r.first / blocksPerChunk
 		chunks = append(chunks, from)
 	}
 	return chunks
@@ -156,7 +159,7 @@ func (s productionSums) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
 		if k.ID != d.ID {
 			continue
 		}
-		if n, own := s.in.overlays[i].run(off, size); !own && n == size {
+		if !s.in.overlays[i].hasWritten(off, size) {
 			return s.base.Sum(d, chunk)
 		}
 	}

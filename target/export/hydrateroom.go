@@ -1,0 +1,93 @@
+package export
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// A copy that nobody has asked for uses only spare space. It stops when the free space falls to the
+// reserve. If other data then takes half of the reserve, copied blocks are evicted until three
+// quarters of it are free again. Half of the reserve is more than health counts as low space.
+const (
+	// The reserve is a part of the file system, within bounds, plus the size of a full journal.
+	reservePart  = 10
+	leastReserve = 2 << 30
+	mostReserve  = 256 << 30
+	// askedReserve is left free by a copy that was asked for: clients' writes need it more.
+	askedReserve = 1 << 30
+
+	keepAllowance = 256 << 20 // bytes of reads that are kept between two looks at the free space
+	evictStep     = 256 << 20 // bytes that are evicted between two looks
+)
+
+// room is the state of the file system, in bytes.
+type room struct {
+	free, reserve uint64
+	enough        bool // for another step
+}
+
+// checkRoom looks at the free space, and renews the allowance for keeping reads.
+func (h *hydrator) checkRoom() (room, error) {
+	free, size, err := h.space()
+	if err != nil {
+		return room{}, err
+	}
+	r := room{free: free, reserve: min(max(size/reservePart, leastReserve), mostReserve) + h.journalMax}
+	h.allowance.Store(int64(min(free-min(free, r.reserve), keepAllowance)))
+	if !h.automatic {
+		r.reserve = askedReserve
+	}
+	r.enough = free >= r.reserve+hydrateStep
+	return r, nil
+}
+
+// evict gives some space back if the node needs it, and reports whether it did.
+func (h *hydrator) evict(r room) (bool, error) {
+	was := h.evicting
+	h.evicting = h.automatic && (r.free < r.reserve/2 || was && r.free < r.reserve/4*3)
+	if !h.evicting {
+		return false, nil
+	}
+	for _, o := range h.overlays {
+		if o.bytesAt(copied) > 0 && h.readable() {
+			if !was {
+				h.log.Info("the node is short of space; giving up blocks that were copied to it", "free", r.free)
+			}
+			freed, err := o.evict(evictStep)
+			return freed > 0, err
+		}
+	}
+	return false, nil
+}
+
+// rest records why nothing is copied: the copy is complete, or there is no room.
+func (h *hydrator) rest(complete bool, r room) error {
+	switch {
+	case complete:
+		h.setState(true, "")
+	case h.automatic:
+		h.setState(false, fmt.Sprintf("the node has %d MiB free, and keeps %d MiB in reserve; the copy continues when there is more space", r.free>>20, r.reserve>>20))
+	default:
+		return &redoubt.Error{Op: "copy the export's data to", Object: h.overlays[0].data.Name(), Err: fmt.Errorf("only %d bytes are free: %w", r.free, unix.ENOSPC),
+			Hint: "free up space on the node's file system; meanwhile the opened recovery point's disks stay usable, and their data is read from the other nodes"}
+	}
+	return nil
+}
+
+// historyReadable reports whether enough shards of the group's history are within reach. Otherwise
+// the hydrated blocks may be the only copy that is left.
+func (m *Manager) historyReadable(id redoubt.GroupID) bool {
+	c := m.o.Node.Catalog()
+	g, _ := c.Group(id)
+	down := 0
+	for _, n := range c.Nodes() {
+		if n.ID != m.o.ID && !m.o.Node.Alive(n.ID) {
+			down++
+		}
+	}
+	r := c.Redundancy(id)
+	return r.Lost == 0 && (down == 0 || down <= int(g.M) && r.Bare == 0)
+}
