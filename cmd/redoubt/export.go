@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -14,7 +15,7 @@ import (
 func exportCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list [GROUP]", Short: "list the recovery points that are open as disks on this node", Args: args("[GROUP]"),
-		Long: "The column HELD is the node's disk space taken by writes to the open disks and by data that\n--hydrate has copied to the node. LOCAL is the progress of that copy.",
+		Long: "The column HELD is the node's disk space taken by writes to the open disks and by data that\nhas been copied to the node. LOCAL is the progress of that copy.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0)},
 				func(w io.Writer, r *adminv1.ListExportsResponse) { printExports(w, r.Exports) })
@@ -63,8 +64,26 @@ func local(h *adminv1.Hydration) string {
 	s := fmt.Sprintf("%.1f%%", 100*float64(h.DoneBytes)/float64(max(h.TotalBytes, 1)))
 	if h.Error != "" {
 		s += " (" + h.Error + ")"
+	} else if h.Hint != "" {
+		s += " (paused)"
 	}
 	return s
+}
+
+// hydrationLines describes the copies of failed-over disks to this node that are not complete.
+func hydrationLines(xs []*adminv1.Export) (lines []string) {
+	for _, x := range xs {
+		h := x.GetHydration()
+		if x.Kind != "failover" || h == nil || h.Complete {
+			continue
+		}
+		line := fmt.Sprintf("%s: copying the disks to this node, %s of %s done (%s)", x.Group, iec(h.DoneBytes), iec(h.TotalBytes), percent(h.DoneBytes, h.TotalBytes))
+		if why := cmp.Or(h.Error, h.Hint); why != "" {
+			line += "; paused: " + why
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 // printExport tells where the disks of a fresh export are.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -30,7 +31,7 @@ and records per commit, SHIPPED is the compressed replication rate, and LINK the
 link.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if !watch {
-				return askAndShow(c.Context(), a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: optional(args, 0)}, printStatus)
+				return a.showStatus(c.Context(), optional(args, 0))
 			}
 			return a.watchStatus(c.Context(), optional(args, 0), every, count)
 		}),
@@ -41,7 +42,17 @@ link.`,
 	return c
 }
 
-func printStatus(w io.Writer, st *adminv1.GetStatusResponse) {
+func (a *app) showStatus(ctx context.Context, group string) error {
+	return askAndShow(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group}, func(w io.Writer, st *adminv1.GetStatusResponse) {
+		var r *adminv1.ListExportsResponse
+		if slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Writer == "target/"+st.GetNode().GetName() }) {
+			r, _ = ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group}) // the status is useful without it
+		}
+		printStatus(w, st, hydrationLines(r.GetExports())...)
+	})
+}
+
+func printStatus(w io.Writer, st *adminv1.GetStatusResponse, notes ...string) {
 	n := st.GetNode()
 	fmt.Fprintf(w, "%s (%s), version %s, up %s\n", n.GetName(), strings.Join(n.GetRoles(), " and "), n.GetVersion(), age(n.GetNow(), n.GetStarted()))
 	if len(st.Groups) > 0 {
@@ -51,7 +62,7 @@ func printStatus(w io.Writer, st *adminv1.GetStatusResponse) {
 	for _, r := range n.GetHealth().GetReasons() {
 		fmt.Fprintf(w, "%s: %s\n", n.GetName(), worry(r))
 	}
-	printNotes(w, st, runLines(st.GetOperations()))
+	printNotes(w, st, slices.Concat(notes, runLines(st.GetOperations())))
 	if len(st.Cluster) > 0 || slices.Contains(n.GetRoles(), "target") {
 		fmt.Fprintln(w)
 		printNodes(w, st)

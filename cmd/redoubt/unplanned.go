@@ -78,5 +78,5 @@ func changeCommand(a *app) *cobra.Command {
 }
 
 func hydrateFlag(c *cobra.Command, on *bool) {
-	c.Flags().BoolVar(on, "hydrate", false, "copy the disks in the background to the node that serves them, so that reads do not depend on other nodes (see also the configuration key target.hydrate)")
+	c.Flags().BoolVar(on, "hydrate", false, "copy the disks in the background to the node that serves them, so that reads do not depend on other nodes (by default, only a real failover is copied, and only into spare space; see the configuration key target.hydrate)")
 }

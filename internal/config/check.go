@@ -134,8 +134,8 @@ func (k *checker) target(c *Config) {
 	t := c.Target
 	k.duration("target.owner_timeout", t.OwnerTimeout, Duration(500*time.Millisecond), Duration(5*time.Minute))
 	k.size("target.cache", t.Cache, 16*MiB, TiB)
-	if t.Hydrate != "none" && t.Hydrate != "failover" && t.Hydrate != "all" {
-		k.Add("target.hydrate", strconv.Quote(t.Hydrate)+" is not valid", "use none, failover or all")
+	if !slices.Contains([]string{"none", "auto", "failover", "all"}, t.Hydrate) {
+		k.Add("target.hydrate", strconv.Quote(t.Hydrate)+" is not valid", "use none, auto, failover or all")
 	}
 	k.size("target.hydrate_rate", t.HydrateRate, MiB, TiB)
 	if t.Quota != 0 {

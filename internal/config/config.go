@@ -123,7 +123,7 @@ type Target struct {
 	OwnerTimeout Duration `yaml:"owner_timeout"` // Time after which another node takes over the groups of an unreachable node, 500ms to 5m.
 	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Disk blocks get 5/8, their index 1/4, and shard metadata 1/8.
 	Retention    string   `yaml:"retention"`     // Retention policy of groups that have none of their own. Set the same value on all nodes.
-	Hydrate      string   `yaml:"hydrate"`       // Which recovery points this node copies to local storage while serving them: `none`, `failover` or `all`.
+	Hydrate      string   `yaml:"hydrate"`       // Which recovery points this node copies to local storage while serving them: `none`, `auto` (failovers, as far as there is spare space), `failover` or `all` (test failovers too).
 	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each copy that `hydrate` makes, 1MiB to 1TiB.
 	Quota        Size     `yaml:"quota"`         // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
 	Scrub        Scrub    `yaml:"scrub"`

@@ -43,7 +43,7 @@ func (t *Target) preset() {
 	t.Scrub = Scrub{Rate: 16 * MiB, Every: Duration(7 * 24 * time.Hour)}
 	t.Repair = Repair{Rate: 64 * MiB, Lag: Duration(time.Second)}
 	t.Checks = Checks{Time: Duration(10 * time.Minute)}
-	t.Hydrate = "none"
+	t.Hydrate = "auto"
 	t.HydrateRate = 64 * MiB
 	t.CompareRate = 256 * MiB
 }

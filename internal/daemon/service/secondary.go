@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -250,7 +251,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 	}
 	if h, ok := in.Hydration(); ok {
 		x.Hydration = &adminv1.Hydration{DoneBytes: h.Done, TotalBytes: h.Total, Complete: h.Complete}
-		x.Hydration.Error, x.Hydration.Hint = errorText(h.Err), redoubt.Hint(h.Err)
+		x.Hydration.Error, x.Hydration.Hint = errorText(h.Err), cmp.Or(redoubt.Hint(h.Err), h.Paused)
 	}
 	return x
 }
