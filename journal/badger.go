@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	badger "github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -21,7 +22,7 @@ import (
 // bytes: Badger writes through a memory map, and a full disk there is SIGBUS.
 const indexReserve = 64 << 20
 
-// badgerIndex is the index in Badger. Values carry their own length and
+// badgerIndex is an open Badger database with a checkpoint. Values carry their own length and
 // checksum, because Badger may give back an empty or damaged value without an
 // error after a power cut.
 //
@@ -42,7 +43,7 @@ const openingFile = "opening"
 var errNoReserve = errors.New("too little free space for the journal's index")
 
 // openBadger opens the index, and makes it anew if it is damaged.
-func openBadger(dir string, log *slog.Logger) (index, error) {
+func openBadger(dir string, log *slog.Logger) (*badgerIndex, error) {
 	opening := filepath.Join(dir, openingFile)
 	if _, err := os.Stat(opening); err == nil {
 		log.Warn("the journal index could not be opened, recreating it", "dir", dir)
@@ -61,7 +62,7 @@ func openBadger(dir string, log *slog.Logger) (index, error) {
 	}
 	o := badger.DefaultOptions(dir).
 		WithLogger(badgerLog{log.With("dir", dir)}).
-		WithMemTableSize(8 << 20).WithNumMemtables(2).
+		WithMemTableSize(memTableSize(dir)).WithNumMemtables(2).
 		WithValueLogFileSize(16 << 20).WithValueThreshold(64 << 10).
 		WithBaseTableSize(2 << 20).WithBaseLevelSize(8 << 20).WithNumCompactors(2).
 		WithCompression(options.None).WithBlockCacheSize(0).WithIndexCacheSize(0).
@@ -83,6 +84,17 @@ func openBadger(dir string, log *slog.Logger) (index, error) {
 		return nil, errors.Join(err, db.Close())
 	}
 	return &badgerIndex{dir: dir, db: db, saved: map[uint64]int64{}}, nil
+}
+
+// memTableSize returns the size of a memtable, which Badger allocates at once. It is small, unless
+// a crash has left a memtable's log: that may be of an earlier version with large memtables, and
+// Badger ends the program if a log does not fit.
+func memTableSize(dir string) int64 {
+	entries, err := os.ReadDir(dir)
+	if err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".mem" }) {
+		return 8 << 20
+	}
+	return 1 << 20
 }
 
 // checkReserve reports whether the file system has room for Badger's files.
@@ -156,9 +168,6 @@ func (x *badgerIndex) load() (*checkpoint, error) {
 
 func (x *badgerIndex) save(c *checkpoint) error {
 	if err := checkReserve(x.dir); err != nil {
-		if errors.Is(err, errNoReserve) {
-			return nil // an old checkpoint is as good as none; try again with the next
-		}
 		return err
 	}
 	wb := x.db.NewWriteBatch()
@@ -194,11 +203,11 @@ func (x *badgerIndex) save(c *checkpoint) error {
 	return wb.Flush()
 }
 
-// close leaves Badger as it is where there is no room: it would try for ever to write
-// what it has in memory, and nothing of that is needed.
+// close returns errNoReserve and leaves Badger open where there is no room: it would try for
+// ever to write what it has in memory, and nothing of that is needed.
 func (x *badgerIndex) close() error {
 	if errors.Is(checkReserve(x.dir), errNoReserve) {
-		return nil
+		return errNoReserve
 	}
 	return x.db.Close()
 }

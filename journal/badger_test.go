@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -84,7 +85,7 @@ func TestIndexClosesWithoutRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = os.WriteFile(filepath.Join(dir, "ballast"), make([]byte, 128<<20), 0o600) // until it is full
-	if err := x.close(); err != nil {
+	if err := x.close(); !errors.Is(err, errNoReserve) {
 		t.Fatal(err)
 	}
 }

@@ -142,6 +142,7 @@ func (c *Cursor) Ack(l redoubt.LSN) error {
 	c.state.acked = max(c.state.acked, min(l, j.head))
 	trim := j.trimmable() > 0
 	j.mu.Unlock()
+	j.progress.Ring()
 	if trim {
 		j.wake()
 	}

@@ -42,12 +42,13 @@ func (g *Gap) Ends(l redoubt.LSN) bool {
 type gapKeeper struct {
 	work sync.Mutex // one change at a time; taken before factsMu
 
-	mu    sync.Mutex // guards what follows; held for moments
-	fact  *gapFact   // nil: there is no gap; never changed in place
-	dirty blockMap   // what no record of the journal announces
-	taken blockMap   // announced, while the file does not know it
-	mark  redoubt.LSN
-	lost  error
+	mu     sync.Mutex // guards what follows; held for moments
+	fact   *gapFact   // nil: there is no gap; never changed in place
+	dirty  blockMap   // what no record of the journal announces
+	taken  blockMap   // announced, while the file does not know it
+	mark   redoubt.LSN
+	lost   error
+	opened chan struct{} // closed when a gap opens; nil if nobody waits
 
 	file *dirtyFile // guarded by work; nil or unusable: the next change makes a new one
 	next uint32     // number of the next file; guarded by work
@@ -62,6 +63,27 @@ func (j *Journal) Gap() (g Gap, ok bool) {
 		return g, false
 	}
 	return Gap{From: f.From, UpTo: f.UpTo, Since: f.Since, Until: f.Until, Serial: f.Serial, Dirty: j.gap.dirty.count() * DirtyBlock, Lost: j.gap.lost, Marker: j.gap.mark}, true
+}
+
+// WaitForGap returns nil when there is a gap, or the error of ctx.
+func (j *Journal) WaitForGap(ctx context.Context) error {
+	k := &j.gap
+	k.mu.Lock()
+	if k.fact != nil {
+		k.mu.Unlock()
+		return nil
+	}
+	if k.opened == nil {
+		k.opened = make(chan struct{})
+	}
+	opened := k.opened
+	k.mu.Unlock()
+	select {
+	case <-opened:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // GivenUp returns the last LSN that was given up, 0 if there is no gap.
@@ -117,6 +139,10 @@ func (c *Cursor) GiveUp(upTo redoubt.LSN) error {
 	k.dirty.or(fresh)
 	k.taken = k.taken.without(fresh)
 	k.fact, k.mark = &f, 0
+	if k.opened != nil {
+		close(k.opened)
+		k.opened = nil
+	}
 	k.mu.Unlock()
 	j.mu.Lock()
 	j.released = upTo

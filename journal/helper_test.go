@@ -185,6 +185,7 @@ func (m *memIndex) save(c *checkpoint) error {
 	m.old, m.now = m.now, c
 	return nil
 }
+func (m *memIndex) busy() bool   { return false }
 func (m *memIndex) close() error { return nil }
 
 // afterCrash returns an index as a crash may leave it: lost, old or as it was.

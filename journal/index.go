@@ -10,6 +10,8 @@ type index interface {
 	load() (*checkpoint, error)
 	// save replaces the state. It need not survive a power cut.
 	save(c *checkpoint) error
+	// busy reports whether the index holds resources that further saves will release.
+	busy() bool
 	close() error
 }
 
@@ -53,13 +55,13 @@ func (i *segmentInfo) extent() extent {
 }
 
 // checkpoint saves the present state in the index. The index's first error
-// ends its use: the journal goes on without it.
-func (j *Journal) checkpoint() {
-	j.openLate()
+// ends its use: the journal goes on without it. It reports whether another checkpoint
+// is needed even if nothing is appended, applied or acknowledged any more.
+func (j *Journal) checkpoint() (again bool) {
 	j.mu.Lock()
 	if j.index == nil || j.indexErr != nil {
 		j.mu.Unlock()
-		return
+		return false
 	}
 	c := &checkpoint{ID: j.idString(), Resets: j.resets, Watermark: j.Durable(), Applied: j.applied,
 		Cursors: map[uint64]redoubt.LSN{}, Segments: map[uint64]segmentInfo{}}
@@ -71,28 +73,14 @@ func (j *Journal) checkpoint() {
 			c.Segments[s.seq] = infoOf(s.slot, d)
 		}
 	}
-	ix := j.index
+	ix, unsynced := j.index, c.Watermark < j.head
 	j.mu.Unlock()
 	if err := ix.save(c); err != nil {
 		j.log.Warn("cannot save the journal index; continuing without it until the next start", "dir", j.dir, "err", err)
 		j.mu.Lock()
 		j.indexErr = err
 		j.mu.Unlock()
+		return false
 	}
-}
-
-// openLate opens the index of a journal that was just made: nothing is in it, so
-// nobody waits for it.
-func (j *Journal) openLate() {
-	j.mu.Lock()
-	late := j.late
-	j.late = false
-	j.mu.Unlock()
-	if !late {
-		return
-	}
-	ix, _, err := j.openIndex()
-	j.mu.Lock()
-	j.index, j.indexErr = ix, err
-	j.mu.Unlock()
+	return unsynced || ix.busy()
 }

@@ -72,13 +72,13 @@ type Journal struct {
 	count   counters
 	figures figures
 
-	index    index // guarded by mu, like the next two
-	late     bool  // the journal was just made: the first checkpoint opens its index
+	index    index // guarded by mu, like indexErr
 	indexErr error // the first error of the index, which is out of use since
 
-	kick bell.Bell
-	stop chan struct{}
-	done chan struct{}
+	kick     bell.Bell
+	progress bell.Bell // rung when the applied LSN or a cursor may have moved
+	stop     chan struct{}
+	done     chan struct{}
 }
 
 // Head returns the position of the last record: the present epoch and the last LSN.
@@ -131,6 +131,7 @@ func (j *Journal) SetApplied(l redoubt.LSN) error {
 	j.applied = max(j.applied, min(l, j.head))
 	trim := j.trimmable() > 0
 	j.mu.Unlock()
+	j.progress.Ring()
 	if trim {
 		j.wake()
 	}
@@ -172,6 +173,17 @@ func (j *Journal) usable(op string) error {
 		return &redoubt.Error{Op: op, Object: j.dir, Err: redoubt.ErrClosed}
 	}
 	return nil
+}
+
+// NextAppend returns a channel that is closed by the next append, or when the journal fails or
+// is closed. To miss no append, get the channel before looking at the journal's state.
+func (j *Journal) NextAppend() <-chan struct{} {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.news == nil {
+		j.news = make(chan struct{})
+	}
+	return j.news
 }
 
 // tell wakes all that wait for news. It is called with mu held.

@@ -19,18 +19,31 @@ const checkpointEvery = time.Second
 const noSpacePause = time.Second
 
 // keep is the keeper: the one goroutine that prepares, seals and recycles
-// segments and saves the index, behind the writer's back.
+// segments and saves the index, behind the writer's back. It waits either for the
+// time of the next checkpoint or, if the last one is up to date, for a change.
 func (j *Journal) keep() {
 	defer close(j.done)
-	tick := time.NewTicker(checkpointEvery)
-	defer tick.Stop()
+	due := time.NewTimer(checkpointEvery)
+	defer due.Stop()
+	var appended, progress <-chan struct{} // nil while due runs
+	schedule := func() {
+		appended, progress = nil, nil
+		due.Reset(checkpointEvery)
+	}
 	for {
 		select {
 		case <-j.stop:
 			return
 		case <-j.kick:
-		case <-tick.C:
-			j.checkpoint()
+		case <-appended:
+			schedule()
+		case <-progress:
+			schedule()
+		case <-due.C:
+			appended, progress = j.NextAppend(), j.progress
+			if j.checkpoint() {
+				schedule()
+			}
 		}
 		for j.Err() == nil && j.tend() {
 			select {

@@ -40,7 +40,7 @@ func Open(dir string, o Options) (*Journal, error) {
 
 func open(dir string, o Options) (_ *Journal, err error) {
 	j := &Journal{o: o, dir: dir, fs: o.FS, now: o.Now, log: o.Logger,
-		kick: bell.New(), stop: make(chan struct{}), done: make(chan struct{})}
+		kick: bell.New(), progress: bell.New(), stop: make(chan struct{}), done: make(chan struct{})}
 	j.cond.L = &j.mu
 	j.wr.page = make([]byte, pageSize)
 	defer func() {
@@ -63,7 +63,6 @@ func open(dir string, o Options) (_ *Journal, err error) {
 	}
 	if j.facts, j.goodFacts, err = loadFacts(j.fs, dir); isMissing(err) {
 		j.facts, err = j.create()
-		j.late = err == nil && !o.readOnly
 	}
 	if err != nil {
 		return nil, err
@@ -73,9 +72,7 @@ func open(dir string, o Options) (_ *Journal, err error) {
 	}
 	j.o.SegmentSize = j.facts.SegmentSize
 	var saved *checkpoint
-	if !j.late {
-		j.index, saved, j.indexErr = j.openIndex()
-	}
+	j.index, saved, j.indexErr = j.openIndex()
 	if saved != nil && (saved.ID != j.idString() || saved.Resets != j.facts.Resets) {
 		saved = nil
 	}
@@ -146,7 +143,7 @@ func (j *Journal) openIndex() (ix index, saved *checkpoint, err error) {
 	case j.o.index != nil:
 		ix, err = j.o.index()
 	case j.o.IndexDir != "":
-		ix, err = openBadger(j.o.IndexDir, j.log)
+		ix, err = openLazyIndex(j.o.IndexDir, j.log)
 	default:
 		return nil, nil, nil
 	}
