@@ -192,6 +192,7 @@ func (g *Group) insert(w *redoubt.Write, r *record) {
 	g.recent.add(w)
 	if g.since.active == 0 {
 		g.since.active = max(1, g.clock())
+		g.arrival.Ring()
 	}
 	d := g.byID(w.Disk)
 	n := cost(w)

@@ -2,20 +2,9 @@ package blockdev
 
 import (
 	"context"
-	"runtime"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 )
-
-// applier moves writes from memory to the backings, in rounds: after every
-// ApplyInterval, when a quarter of the memory is used (in a burst: burstRound), or
-// when somebody waits.
-func (g *Group) applier() {
-	g.repeat(g.o.ApplyInterval, g.kick, "apply journal to disks", g.turn)
-}
 
 // turn does a round, and then destages what is due of the backlog: a stride at
 // least, and more until it is time for the next round.
@@ -40,40 +29,6 @@ func (g *Group) pauseWrites() {
 			p.writesPaused()
 		}
 	}
-}
-
-// repeat does work after every interval and when now is signalled, until the
-// group stops. The first failure latches; nothing reaches the backings after it.
-func (g *Group) repeat(interval time.Duration, now <-chan struct{}, op string, work func() error) {
-	defer g.ends.Done()
-	giveWay()
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-g.stop:
-			return
-		case <-tick.C:
-		case <-now:
-		}
-		if g.Err() != nil {
-			continue
-		}
-		if err := work(); err != nil {
-			g.fail(op, err)
-		}
-	}
-}
-
-// loopNice is taken from the processor share of the two loops.
-const loopNice = 5
-
-// giveWay makes the calling goroutine's work give way to clients: it gets a
-// thread of its own, which is nicer. On few processors a round would otherwise
-// hold up flushes for some milliseconds.
-func giveWay() {
-	runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
-	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, loopNice)
 }
 
 func (g *Group) kickApplier() { g.kick.Ring() }

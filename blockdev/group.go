@@ -84,6 +84,7 @@ type Group struct {
 	lineup  atomic.Pointer[lineup] // replaced under mu
 	chunks  chunkPool
 	kick    bell.Bell     // asks the applier for a round now
+	arrival bell.Bell     // tells it of the first write after a round
 	syncNow bell.Bell     // asks the syncer
 	stop    chan struct{} // closed when both shall end
 	ends    sync.WaitGroup
@@ -127,7 +128,7 @@ func OpenGroup(j *journal.Journal, members []Member, o GroupOptions) (*Group, er
 	o.setDefaults(j.Stats().MaxBytes)
 	g := &Group{
 		j: j, log: o.Logger, o: o, opened: time.Now(),
-		kick: bell.New(), syncNow: bell.New(), stop: make(chan struct{}),
+		kick: bell.New(), arrival: bell.New(), syncNow: bell.New(), stop: make(chan struct{}),
 		changed: make(chan struct{}), readOnly: asReadOnly(o.ReadOnly), room: roomFor(&o, j.Stats()),
 	}
 	g.chunks.keep = int(o.MemoryLimit / 2 / largeChunk)

@@ -1,22 +1,20 @@
 package blockdev
 
-// syncer makes what the rounds wrote durable in the backings and moves the
-// journal's applied mark: after every SyncInterval, after SyncBytes, or when
-// somebody waits. It runs beside the rounds, so that writers do not wait for the
-// backings' disk, and a block that is written again and again reaches it once.
-func (g *Group) syncer() {
-	g.repeat(g.o.SyncInterval, g.syncNow, "sync disks", g.syncBackings)
-}
-
 func (g *Group) kickSyncer() { g.syncNow.Ring() }
+
+func (g *Group) freeSpareChunks() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.backlog.empty() { // else syncs come too often to tell what is spare
+		g.chunks.shrink()
+	}
+}
 
 // syncBackings makes everything that was written before the call durable. Only
 // one runs at a time.
 func (g *Group) syncBackings() error {
+	g.freeSpareChunks()
 	g.mu.Lock()
-	if g.backlog.empty() { // else syncs come too often to tell what is spare
-		g.chunks.shrink()
-	}
 	upTo := g.written
 	if upTo == g.applied {
 		g.mu.Unlock()

@@ -85,7 +85,7 @@ func TestDaemonIsKnownToServeDisks(t *testing.T) {
 
 // flags returns the kernel's flags in such files as /proc/PID/stat.
 func (b *guestBed) flags(files string) (out []uint64) {
-	for _, line := range strings.Split(strings.TrimSpace(b.guest("cat "+files)), "\n") {
+	for _, line := range strings.Split(strings.TrimSpace(b.guest("cat "+files+" 2>/dev/null || true")), "\n") { // a thread may end meanwhile
 		_, rest, _ := strings.Cut(line, ") ") // a name may have blanks
 		f := strings.Fields(rest)
 		if len(f) < 7 {
