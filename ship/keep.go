@@ -111,6 +111,12 @@ func (k *keeper) status(acked redoubt.LSN) (whole redoubt.LSN, kept int64, gaveU
 func (k *keeper) watch(ctx context.Context, every time.Duration, acked func() redoubt.LSN) {
 	for range uptime.Every(ctx, every) {
 		_ = k.settle(acked()) // a failed journal ends Run elsewhere
+		if appended := k.j.NextAppend(); k.cur == nil || k.cur.Acked() >= k.j.Head().LSN {
+			select {
+			case <-appended:
+			case <-ctx.Done():
+			}
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
@@ -24,9 +25,13 @@ type authority struct {
 
 	standing
 	changed chan struct{} // closed and replaced when the mode is to begin again
+
+	identityChanged bell.Bell // wakes the roster
 }
 
-func newAuthority(c *core) *authority { return &authority{core: c, changed: make(chan struct{})} }
+func newAuthority(c *core) *authority {
+	return &authority{core: c, changed: make(chan struct{}), identityChanged: bell.New()}
+}
 
 // Role returns the group's present role.
 func (a *authority) Role() Role {
@@ -81,6 +86,7 @@ func (a *authority) changeIdentity(fn func(id *identity)) error {
 	a.mu.Lock()
 	a.id = id
 	a.mu.Unlock()
+	a.identityChanged.Ring()
 	return nil
 }
 

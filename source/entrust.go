@@ -42,6 +42,13 @@ func (c *overflow) frees(cur *journal.Cursor, upTo redoubt.LSN) bool {
 func (c *overflow) entrust(ctx context.Context) {
 	whileSet(ctx, c.core, func(s *settings) bool { return s.Relay.Safe && c.host.Relays != nil }, func(ctx context.Context, _ bool) {
 		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, trackEvery) {
+			if appended := c.journal.NextAppend(); c.shipped() >= c.journal.Head().LSN {
+				select {
+				case <-appended:
+				case <-ctx.Done():
+				}
+				continue
+			}
 			cur, upTo := c.secondary(), min(c.custody.Reach().All, c.journal.Oldest(c.journal.Stats().UsedBytes))
 			for name, at := range c.journal.Cursors() {
 				if name != cursorName && name != keepName { // such as that of a comparison

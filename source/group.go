@@ -72,7 +72,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
 	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: bell.New()}
-	g.tuner = &tuner{Group: g}
+	g.tuner = &tuner{Group: g, postponed: bell.New()}
 	return g
 }
 

@@ -35,7 +35,7 @@ type overflow struct {
 }
 
 const (
-	// trackEvery is how often the journal's room is looked at.
+	// trackEvery is how often the journal's room is looked at, while writes arrive or room is short.
 	trackEvery = 50 * time.Millisecond
 	// trackWait is how long a write waits at least that found the journal full:
 	// for a round of giving up, and for the images.
@@ -62,13 +62,22 @@ func (c *GroupConfig) fullWait() time.Duration {
 }
 
 func (c *overflow) keepRoom(ctx context.Context) {
-	t := time.NewTicker(trackEvery)
-	defer t.Stop()
 	var complained time.Time
-	for c.kick.Wait(ctx, t.C) {
+	for c.kick.Wait(ctx, time.After(trackEvery)) {
+		appended := c.journal.NextAppend()
 		if err := c.relieve(); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
 			complained = time.Now()
 			c.log.Error("the journal is full and its unreplicated records cannot be dropped: new writes to the disks wait for space, and fail if none is freed", "err", err, "hint", redoubt.Hint(err))
+		}
+		if st := c.journal.Stats(); st.Acked < st.Head && (st.NoSpace != nil || st.UsedBytes+wantedRoom(st, st.MaxBytes) > st.MaxBytes) {
+			continue // an acknowledgement or an applied write may call for another round
+		}
+		c.sparedAt = time.Time{}
+		select {
+		case <-appended:
+		case <-c.kick:
+			c.kick.Ring() // for the wait above
+		case <-ctx.Done():
 		}
 	}
 }
@@ -119,7 +128,7 @@ func giveUpTo(st journal.Stats, oldest func(int64) redoubt.LSN) redoubt.LSN {
 }
 
 const (
-	// catchUpPoll is how often it looks for a gap, a stream, acknowledgements.
+	// catchUpPoll is how often it looks for a stream and acknowledgements while there is a gap.
 	catchUpPoll = 20 * time.Millisecond
 	// announceBytes and announceMost bound the copy records of one append: a
 	// page of the journal holds about so many.
@@ -143,15 +152,22 @@ func (c *overflow) run(ctx context.Context) {
 		if !busy || err != nil {
 			_ = uptime.Sleep(ctx, catchUpPoll)
 		}
+		if c.journal.GivenUp() == 0 {
+			c.forget()
+			_ = c.journal.WaitForGap(ctx)
+		}
 	}
 }
+
+// forget drops what is known of a gap that has ended.
+func (c *overflow) forget() { c.ahead, c.pending, c.unsaved, c.stream = nil, 0, 0, 0 }
 
 // step does one piece of work and reports whether there may be more at once.
 func (c *overflow) step() (busy bool, err error) {
 	j := c.journal
 	gap, ok := c.custody.Gap()
 	if !ok {
-		c.ahead, c.pending, c.unsaved, c.stream = nil, 0, 0, 0
+		c.forget()
 		return false, nil
 	}
 	stream, cur := c.connected(), c.secondary()

@@ -136,6 +136,8 @@ func (ro *roster) run(ctx context.Context) {
 		_, stopped := ro.authority.stopped()
 		var err error
 		switch {
+		case len(id.Leaving)+len(id.Joining) == 0:
+			ro.authority.identityChanged.Wait(ctx, nil)
 		case stopped: // its last write stays the last, or it could not be promoted there
 		case len(id.Leaving) > 0: // first: its name may be another disk's
 			err = ro.leave(ctx)
@@ -150,7 +152,7 @@ func (ro *roster) run(ctx context.Context) {
 	}
 }
 
-// settlePoll is how often it is looked whether disks join or leave.
+// settlePoll is the pause before each step of a disk that joins or leaves.
 const settlePoll = 100 * time.Millisecond
 
 // confirm waits until everything up to an LSN is safe, and asks the secondary

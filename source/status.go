@@ -201,11 +201,19 @@ func (o *outlook) lasts(free int64) (d time.Duration, ok bool) {
 // watch keeps the outlook until ctx is done.
 func (o *outlook) watch(ctx context.Context) {
 	for ctx.Err() == nil {
+		appended := o.journal.NextAppend()
 		var bytes uint64
 		for _, d := range o.disks.Stats().Disks {
 			bytes += d.WriteBytes
 		}
 		o.note(o.host.Now(), bytes)
+		if _, writing := o.lasts(0); !writing {
+			select {
+			case <-appended:
+			case <-ctx.Done():
+			}
+			o.note(o.host.Now(), bytes) // the next rate must not include the idle time
+		}
 		_ = uptime.Sleep(ctx, outlookEvery)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
@@ -24,6 +25,7 @@ import (
 // their disks is put off, also across a restart, and tried again.
 type tuner struct {
 	*Group
+	postponed bell.Bell // rung whenever a change leaves something to retry
 
 	mu        sync.Mutex // held over a change; taken before step
 	wanted    GroupConfig
@@ -109,7 +111,7 @@ func (t *tuner) begin() error {
 
 // retry tries again what was put off, until ctx is done.
 func (t *tuner) retry(ctx context.Context) {
-	for uptime.Sleep(ctx, reopenAfter) == nil {
+	for t.postponed.Wait(ctx, nil) && uptime.Sleep(ctx, reopenAfter) == nil {
 		t.mu.Lock()
 		if len(t.unapplied) > 0 {
 			t.tune()
@@ -147,7 +149,9 @@ func (t *tuner) tune() {
 		t.lease.resize(c.now.Lease, c.next.Lease)
 	}
 	t.enforce(c.next)
-	t.unapplied = c.unapplied
+	if t.unapplied = c.unapplied; len(t.unapplied) > 0 {
+		t.postponed.Ring()
+	}
 	if c.kept == t.kept {
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +21,8 @@ import (
 
 // Many small groups of one source, on three targets: all get their initial copy,
 // keep up with writes all over them, and hold the right bytes. What memory and
-// how many descriptors that takes is measured. `make groups GROUPS=1000`.
+// how many descriptors that takes is measured, and the source's threads are bounded.
+// `make groups GROUPS=1000`.
 func TestManyGroups(t *testing.T) {
 	b := newGroupBed(t, rounds(sized(40, 10)))
 	defer func() { verdict(t, "%d groups: %s", b.n, b.text()) }()
@@ -37,6 +39,9 @@ const (
 	smallDisk = 256 << 10
 	// catchUp bounds the wait for all groups, whatever else the machine does.
 	catchUp = 15 * time.Minute
+	// mostThreads bounds the threads of the source, however many groups it has. It is for four
+	// processors or fewer; each further one may add a thread for goroutines and one for a system call.
+	mostThreads = 100
 )
 
 // groupBed is a site with many groups of one small disk.
@@ -199,18 +204,32 @@ func (b *groupBed) watchLag(done <-chan struct{}) {
 	}
 }
 
-// weigh notes memory, descriptors and threads of each daemon.
+// weigh notes memory, descriptors and threads of each daemon. The memory of a group is its share
+// of the anonymous memory, which leaves out the program's code.
 func (b *groupBed) weigh(when string) {
 	b.Helper()
 	for _, n := range b.site.Nodes() {
 		fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Pid()))
 		b.must(err)
-		threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", n.Pid()))
-		b.must(err)
-		rss := resident(n.Pid())
+		rss, anonymous, threads := resident(n.Pid()), b.procStatus(n.Pid(), "RssAnon"), b.procStatus(n.Pid(), "Threads")
 		b.rows = append(b.rows, fmt.Sprintf("%s, %s: %d MiB (%d KiB a group), %d descriptors (%.1f a group), %d threads",
-			when, n.Name, rss>>20, rss>>10/int64(b.n), len(fds), float64(len(fds))/float64(b.n), len(threads)))
+			when, n.Name, rss>>20, anonymous/b.n, len(fds), float64(len(fds))/float64(b.n), threads))
+		// With few groups the bound is lower, so that two threads for each would be noticed.
+		if most := min(mostThreads, 40+b.n/2) + 2*max(0, runtime.NumCPU()-4); n == b.site.Source && threads > most {
+			b.Errorf("%s, the source has %d threads for %d groups, want at most %d", when, threads, b.n, most)
+		}
 	}
+}
+
+// procStatus returns a number from /proc/PID/status. Sizes are in KiB.
+func (b *groupBed) procStatus(pid int, key string) (n int) {
+	b.Helper()
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	b.must(err)
+	_, value, _ := strings.Cut(string(status), "\n"+key+":")
+	_, err = fmt.Sscan(value, &n)
+	b.must(err)
+	return n
 }
 
 // judgeGroup opens the newest point of a group and compares its disk.

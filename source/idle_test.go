@@ -1,0 +1,45 @@
+package source
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+)
+
+// The tasks that handle an overflow sleep while the journal is idle. No write finds the journal
+// full here, so only the appends can wake the task that opens the gap.
+func TestOverflowWakesAfterIdling(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	cfg.Groups[0].Track = true
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	opened := make(chan error, 1)
+	wg.Go(func() { g.overflow.track(ctx) })
+	wg.Go(func() { opened <- g.journal.WaitForGap(ctx) })
+	time.Sleep(3 * trackEvery)
+	if len(opened) > 0 {
+		t.Fatal("an empty journal has a gap")
+	}
+
+	v, _ := g.disks.Volume("d1")
+	for st := g.journal.Stats(); st.UsedBytes+wantedRoom(st, st.MaxBytes) <= st.MaxBytes; st = g.journal.Stats() {
+		if err := v.Write(make([]byte, 128<<10), 0, false); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.disks.Drain(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if g.journal.GivenUp() != 0 {
+			break
+		}
+	}
+	eventually(t, "the gap opens", func() bool { return len(opened) > 0 })
+	if err := <-opened; err != nil {
+		t.Fatal(err)
+	}
+}
