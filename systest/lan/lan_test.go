@@ -68,3 +68,19 @@ func TestWays(t *testing.T) {
 		t.Error("the way is still cut")
 	}
 }
+
+// A long way could not reach its rate if the frames in flight filled its queue.
+func TestLongWayHoldsFramesInFlight(t *testing.T) {
+	const frame, seconds, rate = 1 << 10, 1 << 10, 1 << 10
+	w := newWay(func([]byte) {})
+	defer w.close()
+	w.set(Way{Rate: rate, Delay: seconds * time.Second})
+	for range 2 * seconds {
+		w.pass(make([]byte, frame))
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if want := queueBytes + rate*seconds; w.queued != want {
+		t.Errorf("the way holds %d bytes, want %d", w.queued, want)
+	}
+}

@@ -41,6 +41,9 @@ func (l *LAN) addressee(frame []byte) (int, bool) {
 // comes on top is dropped.
 const queueBytes = 256 << 10
 
+// inFlight returns the bytes that a busy way carries, which do not count as waiting.
+func (s Way) inFlight() int { return int(float64(s.Rate) * s.Delay.Seconds()) }
+
 // way is one direction between two hosts.
 type way struct {
 	mu     sync.Mutex
@@ -90,7 +93,7 @@ func (w *way) pass(frame []byte) {
 	case s.Delay == 0 && s.Rate == 0 && len(w.queue) == 0:
 		w.send(frame)
 		return
-	case w.queued+len(frame) > queueBytes:
+	case w.queued+len(frame) > queueBytes+s.inFlight():
 		return
 	}
 	t := time.Now()
