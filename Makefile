@@ -155,8 +155,8 @@ lint: ## run all linters, and check generated code, the console and API compatib
 	bash scripts/lint.sh $(STATICCHECK)
 
 .PHONY: bench
-bench: deps build ## compare with loop devices and NBD servers using fio, into bench/results (90 minutes; 20 with BENCH=-quick)
-	@bash scripts/deps.sh nbd-server=nbd-server || echo "bench: continuing without nbd-server"
+bench: build ## measure speed with replication on, after a failover and when idle, into bench/results (root, 15 minutes; 5 with BENCH=-quick)
+	@bash scripts/deps.sh --system nbd-server=nbd-server || echo "bench: continuing without the missing tools"
 	$(GO) run ./bench $(BENCH)
 
 .PHONY: bench-compare

@@ -10,53 +10,83 @@ import (
 
 // The chart's measures in pixels.
 const (
-	chartLeft, chartPlot, chartRight = 150, 600, 50
-	chartTop, chartRow, chartGap     = 50, 14, 24
+	chartLeft, chartPlot, chartRight = 440, 400, 50
+	chartTop, chartRow, chartGap     = 44, 16, 24
 )
 
 // palette has a colour for each rival that reads on white and on black.
 var palette = []string{"#d1495b", "#2e8bc0", "#3a9d5d", "#c77d0a", "#8e6bbf", "#6b7c8c"}
 
-// chart draws the ratios of all jobs: a dot is the ratio of medians, its bar
-// reaches over the ratios of the single rounds, a tick is the target.
-func (r *results) chart() string {
-	rivals := r.chartRivals()
-	lo, hi := r.chartRange()
+// chart draws every ratio of the report. A dot is the ratio of the medians, its bar
+// covers the ratios of the single rounds, and a tick is the target.
+func (rep *report) chart() string {
+	var all []*row
+	for _, r := range rep.Sections {
+		all = append(all, r.ratios()...)
+	}
+	lo, hi := chartRange(all)
 	x := func(v float64) float64 {
 		v = min(max(v, lo), hi)
 		return chartLeft + chartPlot*math.Log(v/lo)/math.Log(hi/lo)
 	}
-	var rows strings.Builder
+	var b strings.Builder
+	var rivals []string
 	y := chartTop
-	for _, j := range r.jobNames() {
-		fmt.Fprintf(&rows, `<text x="8" y="%d" class="job">%s</text>`+"\n", y+chartRow, html.EscapeString(j))
-		y += chartRow
-		for i, name := range rivals {
-			if c := r.cell(j, name); c != nil && c.Ratio > 0 {
-				y += chartRow
-				rows.WriteString(bar(c, r.goal(j, name), x, y, palette[i%len(palette)]))
-			}
+	for _, r := range rep.Sections {
+		rows := r.ratios()
+		if len(rows) == 0 {
+			continue
 		}
 		y += chartGap - chartRow
+		fmt.Fprintf(&b, `<text x="8" y="%d" class="job">%s</text>`+"\n", y+4, html.EscapeString(r.Title))
+		for i, w := range rows {
+			y += chartRow
+			if i == 0 || rows[i-1].Name != w.Name {
+				fmt.Fprintf(&b, `<text x="16" y="%d">%s</text>`, y+4, html.EscapeString(shorten(w.Name)))
+			}
+			if !slices.Contains(rivals, w.Rival) {
+				rivals = append(rivals, w.Rival)
+			}
+			b.WriteString(bar(w, x, y, palette[slices.Index(rivals, w.Rival)%len(palette)]))
+		}
+		y += chartRow
 	}
-	end := r.courseCharts(&rows, y)
-	return r.frame(lo, hi, x, y, end) + rows.String() + "</svg>\n"
+	end := y
+	for _, r := range rep.Sections {
+		end = r.courseCharts(&b, end)
+	}
+	return frame(lo, hi, x, y, end) + b.String() + "</svg>\n"
 }
 
-func bar(c *cell, goal float64, x func(float64) float64, y int, colour string) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, chartLeft-8, y+4, html.EscapeString(c.Rival))
-	fmt.Fprintf(&b, `<g stroke="%s" fill="%s"><title>%s: %.2f (%.2f to %.2f)</title><path d="M%.1f %dH%.1f" stroke-width="2"/><circle cx="%.1f" cy="%d" r="4"/></g>`,
-		colour, colour, html.EscapeString(c.Job+", "+c.Rival), c.Ratio, c.Low, c.High, x(c.Low), y, x(c.High), x(c.Ratio), y)
-	if goal > 0 {
-		fmt.Fprintf(&b, `<path d="M%.1f %dv10" class="goal"/>`, x(goal), y-5)
+// ratios returns the rows that were measured against a rival.
+func (r *results) ratios() []*row {
+	return slices.DeleteFunc(slices.Clone(r.Rows), func(w *row) bool { return w.Rival == "" || !w.measured() })
+}
+
+// shorten cuts a label to the room that the rival's name leaves.
+func shorten(label string) string {
+	const most = 60
+	if runes := []rune(label); len(runes) > most {
+		return string(runes[:most-1]) + "…"
 	}
-	fmt.Fprintf(&b, `<text x="%d" y="%d">%.2f</text>`+"\n", chartLeft+chartPlot+8, y+4, c.Ratio)
+	return label
+}
+
+func bar(w *row, x func(float64) float64, y int, colour string) string {
+	var b strings.Builder
+	mid, low, high := w.result()
+	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, chartLeft-8, y+4, html.EscapeString(w.Rival))
+	fmt.Fprintf(&b, `<g stroke="%s" fill="%s"><title>%s: %.2f (%.2f to %.2f)</title><path d="M%.1f %dH%.1f" stroke-width="2"/><circle cx="%.1f" cy="%d" r="4"/></g>`,
+		colour, colour, html.EscapeString(w.Name+", "+w.Rival), mid, low, high, x(low), y, x(high), x(mid), y)
+	if w.Min > 0 {
+		fmt.Fprintf(&b, `<path d="M%.1f %dv10" class="goal"/>`, x(w.Min), y-5)
+	}
+	fmt.Fprintf(&b, `<text x="%d" y="%d">%.2f</text>`+"\n", chartLeft+chartPlot+8, y+4, mid)
 	return b.String()
 }
 
 // frame is the head of the file: colours for light and dark, title, grid.
-func (r *results) frame(lo, hi float64, x func(float64) float64, bottom, end int) string {
+func frame(lo, hi float64, x func(float64) float64, bottom, end int) string {
 	var b strings.Builder
 	width := chartLeft + chartPlot + chartRight
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" font-family="sans-serif" font-size="11">
@@ -65,8 +95,8 @@ text{fill:#222}.back{fill:#fff}.grid{stroke:#ddd}.one{stroke:#777}.goal{stroke:#
 @media (prefers-color-scheme:dark){text{fill:#ddd}.back{fill:#14181d}.grid{stroke:#343b43}.one{stroke:#999}.goal{stroke:#eee}}
 </style>
 <rect width="100%%" height="100%%" class="back"/>
-<text x="8" y="18" font-size="13">IOPS of %s / IOPS of the rival: dot median, bar single rounds, upright tick target; right of 1: faster</text>
-`, width, end+8, width, end+8, html.EscapeString(r.Subject))
+<text x="8" y="18" font-size="13">Redoubt's speed relative to a rival (above 1 is faster). Dot: median. Bar: range of the rounds. Tick: target.</text>
+`, width, end+8, width, end+8)
 	for v := lo; v <= hi*1.001; v *= 2 {
 		class := "grid"
 		if v == 1 {
@@ -78,7 +108,7 @@ text{fill:#222}.back{fill:#fff}.grid{stroke:#ddd}.one{stroke:#777}.goal{stroke:#
 }
 
 // chartRange returns powers of two around all that is drawn, and around 1.
-func (r *results) chartRange() (lo, hi float64) {
+func chartRange(rows []*row) (lo, hi float64) {
 	lo, hi = 0.5, 2
 	see := func(v float64) {
 		for ; v > 0 && v < lo && lo > 1.0/64; lo /= 2 {
@@ -86,44 +116,11 @@ func (r *results) chartRange() (lo, hi float64) {
 		for ; v > hi && hi < 64; hi *= 2 {
 		}
 	}
-	for _, c := range r.Cells {
-		see(c.Low)
-		see(c.High)
-	}
-	for _, v := range r.Verdicts {
-		see(v.Min)
+	for _, w := range rows {
+		_, low, high := w.result()
+		see(low)
+		see(high)
+		see(w.Min)
 	}
 	return lo, hi
-}
-
-// chartRivals returns all but the subject and the ceiling, sorted.
-func (r *results) chartRivals() []string {
-	var out []string
-	for _, c := range r.Cells {
-		if c.Rival != r.Subject && c.Rival != ceiling && !slices.Contains(out, c.Rival) {
-			out = append(out, c.Rival)
-		}
-	}
-	slices.Sort(out)
-	return out
-}
-
-func (r *results) jobNames() []string {
-	var out []string
-	for _, c := range r.Cells {
-		if !slices.Contains(out, c.Job) {
-			out = append(out, c.Job)
-		}
-	}
-	return out
-}
-
-// goal returns the target of a job against a rival, or 0.
-func (r *results) goal(job, rival string) float64 {
-	for _, v := range r.Verdicts {
-		if v.Job == job && v.Rival == rival {
-			return v.Min
-		}
-	}
-	return 0
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestChartIsXMLWithABarForEachRival(t *testing.T) {
-	svg := sample().chart()
+	svg := reportOf(sample()).chart()
 	d := xml.NewDecoder(strings.NewReader(svg))
 	for {
 		if _, err := d.Token(); errors.Is(err, io.EOF) {
@@ -37,8 +37,7 @@ func TestChartIsXMLWithABarForEachRival(t *testing.T) {
 // Any figure, also a senseless one, ends in a chart of finite size.
 func TestChartRangeIsFinite(t *testing.T) {
 	for _, v := range []float64{0, 1e-9, 1, 1e9, math.Inf(1), math.NaN()} {
-		r := &results{Cells: []*cell{{Low: v, High: v}}}
-		if lo, hi := r.chartRange(); lo < 1.0/64 || hi > 64 || lo > 0.5 || hi < 2 {
+		if lo, hi := chartRange([]*row{{Values: []float64{v}}}); lo < 1.0/64 || hi > 64 || lo > 0.5 || hi < 2 {
 			t.Errorf("%v: %v to %v", v, lo, hi)
 		}
 	}

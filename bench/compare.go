@@ -17,7 +17,7 @@ import (
 // compare measures redoubt of a revision ("old") and of the working tree
 // ("new") in turns, and prints what differs.
 func compare(ctx context.Context, o options) error {
-	jobs, done, err := prepare(&o)
+	done, err := o.makeDir()
 	if err != nil {
 		return err
 	}
@@ -30,11 +30,12 @@ func compare(ctx context.Context, o options) error {
 	if err := build(ctx, ".", newBin); err != nil {
 		return err
 	}
-	r := newResults(ctx, o, jobs)
-	if err := r.rounds(ctx, o, []rival{version(o, "old", oldBin), version(o, "new", newBin)}); err != nil {
+	m := machine(ctx, o.dir, o.journalDir)
+	r := &results{machine: &m}
+	if err := r.matrix(ctx, o, []rival{version(o, "old", oldBin), version(o, "new", newBin)}); err != nil {
 		return err
 	}
-	fmt.Printf("\n%sold: %s, new: working tree (%s)\n\n%s", r.Machine.markdown(), o.base, r.Machine.Commit, r.comparison())
+	fmt.Printf("\n%sold: %s, new: working tree (%s)\n\n%s", m.markdown(), o.base, m.Commit, r.comparison())
 	return nil
 }
 
@@ -91,7 +92,7 @@ func (r *results) comparison() string {
 			if old == nil || cur == nil {
 				continue
 			}
-			a, c := values(old.Runs, unit.of), values(cur.Runs, unit.of)
+			a, c := old.values(unit.of), cur.values(unit.of)
 			p, delta := stats.MannWhitney(a, c), "~"
 			if p < significant {
 				delta = fmt.Sprintf("%+.1f%%", 100*(stats.Median(c)/stats.Median(a)-1))

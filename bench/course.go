@@ -60,10 +60,10 @@ const coursePlot = 120
 
 // courseCharts draws rate and p99 over time from y on, and returns where they end.
 func (r *results) courseCharts(b *strings.Builder, y int) int {
-	for _, j := range r.jobNames() {
-		if cs := r.courses(j); len(cs) > 0 {
-			y = r.plot(b, y, j+": MiB/s over time", cs, func(c *course) []float64 { return c.MiBps })
-			y = r.plot(b, y, j+": p99 in µs over time", cs, func(c *course) []float64 { return c.P99us })
+	for _, j := range r.jobs {
+		if cs := r.courses(j.name); len(cs) > 0 {
+			y = r.plot(b, y, j.name+": MiB/s over time", cs, func(c *course) []float64 { return c.MiBps })
+			y = r.plot(b, y, j.name+": p99 in µs over time", cs, func(c *course) []float64 { return c.P99us })
 		}
 	}
 	return y
@@ -81,7 +81,7 @@ func (r *results) plot(b *strings.Builder, y int, title string, cs map[string]*c
 		chartLeft-4, top+4, most, bottom, chartLeft+chartPlot, bottom+chartRow, float64(steps*courseStep)/1000)
 	for k, name := range slices.Sorted(maps.Keys(cs)) {
 		pen := `class="goal"`
-		if i := slices.Index(r.chartRivals(), name); i >= 0 {
+		if i := slices.Index(r.rivalNames(), name); i >= 0 {
 			pen = fmt.Sprintf(`stroke="%s"`, palette[i%len(palette)])
 		}
 		var points []string

@@ -12,13 +12,13 @@ func TestAStallShowsInTheCourse(t *testing.T) {
 	if err != nil || !slices.Equal(c.MiBps, []float64{4, 0, 2}) || !slices.Equal(c.P99us, []float64{2, 0, 700000}) {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	r := &results{Subject: unreplicated}
-	r.add("j", unreplicated, measurement{IOPS: 1, Course: c, Restart: &restart{4096, 2.5}})
-	r.summarise()
-	if svg := r.chart(); strings.Count(svg, "<polyline") != 2 || xml.Unmarshal([]byte(svg), new(struct{})) != nil {
+	r := &results{Subject: product, jobs: []job{{name: "j"}}}
+	r.add("j", product, measurement{IOPS: 1, Course: c, Restart: &restart{4096, 2.5}})
+	rep := reportOf(r)
+	if svg := rep.chart(); strings.Count(svg, "<polyline") != 2 || xml.Unmarshal([]byte(svg), new(struct{})) != nil {
 		t.Errorf("chart:\n%s", svg)
 	}
-	if md := r.markdown(""); !strings.Contains(md, "| 4096 | 2.50 | 2.50 | **missed** |") {
+	if md := rep.markdown(""); !strings.Contains(md, "| 2.50 s | ≤ 2 s | **missed** |") {
 		t.Errorf("report:\n%s", md)
 	}
 }

@@ -3,12 +3,9 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/bench/stats"
+	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
@@ -40,29 +37,8 @@ func crash(ctx context.Context, s *site.Site) (*restart, error) {
 			r := &restart{float64(g.GetFigures().GetUnsyncedBytes() >> 20), time.Since(began).Seconds()}
 			return r, errors.Join(err, c.Close())
 		}
-		if over := errors.Join(s.Source.Check(), ctx.Err()); over != nil || time.Since(began) > patience {
+		if over := errors.Join(s.Source.Check(), ctx.Err()); over != nil || time.Since(began) > rig.Timeout {
 			return nil, errors.Join(err, over)
 		}
 	}
-}
-
-// restartTable is the Markdown of the starts after kill -9.
-func (r *results) restartTable() string {
-	var b strings.Builder
-	for _, c := range r.Cells {
-		if c.Runs[0].Restart == nil {
-			continue
-		}
-		seconds, word := values(c.Runs, func(m measurement) float64 { return m.Restart.Seconds }), "met"
-		if stats.Median(seconds) > restartGoal {
-			word = "**missed**"
-		}
-		fmt.Fprintf(&b, "| %s | %s | %.0f | %.2f | %.2f | %s |\n", c.Job, c.Rival,
-			stats.Median(values(c.Runs, func(m measurement) float64 { return m.Restart.UnappliedMiB })), stats.Median(seconds), slices.Max(seconds), word)
-	}
-	if b.Len() == 0 {
-		return ""
-	}
-	return fmt.Sprintf("\n## First answer after kill -9\n\nSeconds; target: %.0f at most.\n\n"+
-		"| job | rival | unapplied MiB | median | max | verdict |\n|---|---|---:|---:|---:|---|\n%s", restartGoal, &b)
 }

@@ -1,5 +1,5 @@
-// Command bench compares a protected disk with what a user would have without
-// Redoubt: a loop device on the same file system, and other NBD servers on the
-// same kind of file, with and without replication; it also compares two
-// revisions. Run it with `make bench`; see DESIGN.md for what the numbers mean.
+// Command bench measures Redoubt in the states that users run it in: with
+// replication on, after a failover, and when idle. It compares each with what a user
+// would have without Redoubt, and can also compare two revisions. Run it with
+// `make bench`; DESIGN.md explains what the figures mean.
 package main

@@ -9,6 +9,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/bench/rig"
 )
 
 // measurement is one run of one job. Latencies are fio's completion latencies;
@@ -21,8 +24,10 @@ type measurement struct {
 	FlushP50us float64 `json:"flush_p50_us,omitempty"`
 	FlushP99us float64 `json:"flush_p99_us,omitempty"`
 
-	Course  *course  `json:"course,omitempty"` // of a sustained job
-	Restart *restart `json:"restart,omitempty"`
+	WrittenBytes float64      `json:"written_bytes,omitempty"`
+	Replication  *replication `json:"replication,omitempty"`
+	Course       *course      `json:"course,omitempty"` // of a sustained job
+	Restart      *restart     `json:"restart,omitempty"`
 }
 
 // load says how to run a job.
@@ -45,6 +50,8 @@ func fioFile(o options, l load, t *target) string {
 		b.WriteString("write_lat_log=course\n")
 	case l.job.disk != diskLong:
 		fmt.Fprintf(&b, "time_based=1\nruntime=%d\n", l.secs)
+	case l.limit > 0:
+		fmt.Fprintf(&b, "runtime=%d\n", l.secs)
 	}
 	b.WriteString(l.job.text)
 	jobs := option(l.job.text, "numjobs", 1)
@@ -89,6 +96,11 @@ func measure(ctx context.Context, o options, l load, t *target) (measurement, er
 	if err := os.WriteFile(path, []byte(fioFile(o, l, t)), 0o600); err != nil {
 		return measurement{}, err
 	}
+	if l.job.shape == "" { // a server that hangs must not stop the other sections
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(l.secs)*time.Second+2*rig.Timeout)
+		defer cancel()
+	}
 	cmd := exec.CommandContext(ctx, "fio", "--output-format=json", path)
 	cmd.Dir = o.dir
 	var stderr bytes.Buffer
@@ -112,6 +124,7 @@ func measure(ctx context.Context, o options, l load, t *target) (measurement, er
 type fioSide struct {
 	IOPS  float64 `json:"iops"`
 	BW    float64 `json:"bw_bytes"`
+	Bytes float64 `json:"io_bytes"`
 	Total uint64  `json:"total_ios"`
 	Clat  fioLat  `json:"clat_ns"`
 	Lat   fioLat  `json:"lat_ns"` // of flushes
@@ -148,5 +161,5 @@ func parseFIO(out []byte) (measurement, error) {
 	}
 	return measurement{IOPS: j.Read.IOPS + j.Write.IOPS, MiBps: (j.Read.BW + j.Write.BW) / (1 << 20),
 		P50us: max(j.Read.Clat.us(p50), j.Write.Clat.us(p50)), P99us: max(j.Read.Clat.us(p99), j.Write.Clat.us(p99)),
-		FlushP50us: j.Sync.Lat.us(p50), FlushP99us: j.Sync.Lat.us(p99)}, nil
+		FlushP50us: j.Sync.Lat.us(p50), FlushP99us: j.Sync.Lat.us(p99), WrittenBytes: j.Write.Bytes}, nil
 }

@@ -2,12 +2,13 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"syscall"
 
+	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -22,7 +23,10 @@ func (o options) diskSize(d disk) int64 {
 	return o.size
 }
 
-func (o options) master(d disk) string { return filepath.Join(o.dir, string(d)) }
+// master returns the path of an image that rivals share. Kinds of equal size share one.
+func (o options) master(d disk) string {
+	return filepath.Join(o.dir, fmt.Sprint("master", o.diskSize(d)))
+}
 
 // makeMasters makes the images that the jobs need, but for the sparse one,
 // which is new for each measurement.
@@ -32,24 +36,11 @@ func makeMasters(o options, jobs []job) error {
 		if _, err := os.Stat(path); j.disk == diskSparse || err == nil {
 			continue
 		}
-		if err := fill(path, o.diskSize(j.disk)); err != nil {
+		if err := rig.RandomImage(path, o.diskSize(j.disk)); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// fill makes an image of random data, so that nothing is a hole.
-func fill(path string, size int64) error {
-	f, err := os.Create(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if _, err := io.CopyN(f, rand.NewChaCha8([32]byte{1}), size); err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // workplace makes a new folder with the image for one measurement: a link to
@@ -61,7 +52,7 @@ func workplace(o options, d disk) (dir, img string, err error) {
 	}
 	img = filepath.Join(dir, "disk")
 	if d == diskSparse {
-		err = errors.Join(os.WriteFile(img, nil, 0o600), os.Truncate(img, o.diskSize(d)))
+		err = rig.SparseImage(img, o.diskSize(d))
 	} else {
 		err = os.Link(o.master(d), img)
 	}

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -16,33 +19,44 @@ type options struct {
 	rounds, seconds, rpoSeconds         int
 	size, long, vast                    int64 // bytes of the disks
 	rivals, match                       *regexp.Regexp
-	replicate                           bool
+	sections                            []section
+	groups, pgbenchSeconds              int
+	replicate, unplanned                bool
 	cold                                bool   // images begin outside of the page cache
 	base                                string // revision to compare with; empty: bench
 	with                                string // revision that is a further rival
 }
 
-// parse reads the command line. -quick and -replicate change defaults only:
-// what is given beside them holds.
+// defaultMiB is the default size of a disk, which is several times a node's cache.
+const defaultMiB = 1024
+
+// matrixFlags apply only to the section matrix, and select it.
+var matrixFlags = []string{"match", "only", "replicate", "with", "compare", "cold", "jobs", "journal-dir", "long-mib", "vast-mib"}
+
+// parse reads the command line. -quick and the matrix change only the defaults.
 func parse(args []string) (options, error) {
 	var o options
 	var quick bool
-	var only, match string
+	var only, match, names string
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
+	fs.StringVar(&names, "sections", "", "comma-separated sections to run, out of "+sectionNames()+" (default: all but matrix)")
+	fs.BoolVar(&o.unplanned, "unplanned", false, "kill the source and use an unplanned failover, instead of a planned one")
+	fs.IntVar(&o.groups, "groups", 1000, "number of groups in the section groups")
+	fs.IntVar(&o.pgbenchSeconds, "pgbench-seconds", 60, "length of pgbench's run after the failover; its other runs take a twentieth")
 	fs.StringVar(&o.bin, "bin", "bin", "folder of redoubt and redoubtd")
 	fs.StringVar(&o.dir, "dir", "", "folder for disks on the file system to measure (default: a new one under the temporary folder)")
 	fs.StringVar(&o.journalDir, "journal-dir", "", "folder on a second disk for redoubt's journal (default: beside the image, the hard case)")
 	fs.StringVar(&o.jobs, "jobs", "bench/jobs", "folder of fio job files")
 	fs.StringVar(&o.results, "results", "bench/results", "folder for the results")
 	fs.IntVar(&o.rounds, "rounds", 5, "rounds; rivals take turns in each")
-	fs.IntVar(&o.seconds, "seconds", 3, "length of one measurement")
-	fs.IntVar(&o.rpoSeconds, "rpo-seconds", 15, "with -replicate: length of a run at half rate")
-	fs.Int64Var(&o.size, "mib", 512, "size of the disk in MiB")
+	fs.IntVar(&o.seconds, "seconds", 2, "length of one measurement (matrix: 3)")
+	fs.IntVar(&o.rpoSeconds, "rpo-seconds", 2, "length of a run at half rate, which measures the lag (matrix: 15)")
+	fs.Int64Var(&o.size, "mib", defaultMiB, "size of the disk in MiB (matrix: 512)")
 	fs.Int64Var(&o.long, "long-mib", 4096, "size in MiB of the disk that the sequential rows write once from end to end")
 	fs.Int64Var(&o.vast, "vast-mib", 0, "size in MiB of the disk that the sustained rows write once (default: twice the long one)")
 	fs.StringVar(&o.with, "with", "", "redoubt of this revision of git as a further rival")
 	fs.BoolVar(&o.cold, "cold", false, "each measurement begins with none of its image in the page cache, instead of all")
-	fs.BoolVar(&quick, "quick", false, "3 rounds of 2 s, long disk of 1 GiB")
+	fs.BoolVar(&quick, "quick", false, "3 shorter rounds on smaller disks, without the section unreplicated")
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")
 	fs.StringVar(&match, "match", "", "only jobs whose name matches this expression")
 	fs.BoolVar(&o.replicate, "replicate", false, "measure with replication to three targets on this machine, and the RPO")
@@ -52,14 +66,18 @@ func parse(args []string) (options, error) {
 	}
 	given := map[string]bool{}
 	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
-	if quick {
-		preset(given, "rounds", &o.rounds, 3)
-		preset(given, "seconds", &o.seconds, 2)
+	matrixFlag := slices.IndexFunc(matrixFlags, func(name string) bool { return given[name] })
+	if matrixFlag >= 0 {
+		if names != "" && names != sectionMatrix {
+			return o, fmt.Errorf("-%s applies only to the section matrix", matrixFlags[matrixFlag])
+		}
+		names = sectionMatrix
 	}
-	if quick || o.replicate {
-		preset(given, "long-mib", &o.long, 1024)
+	if err := o.selectSections(names, quick); err != nil {
+		return o, err
 	}
-	if o.rounds < 1 || o.seconds < 1 || o.rpoSeconds < 1 || o.size < 1 || o.long < 1 || o.vast < 0 || fs.NArg() > 0 {
+	o.presets(given, quick, names == sectionMatrix)
+	if min(o.rounds, o.seconds, o.rpoSeconds, o.groups, o.pgbenchSeconds) < 1 || o.size < 1 || o.long < 1 || o.vast < 0 || fs.NArg() > 0 {
 		return o, fmt.Errorf("rounds, seconds and sizes must be positive, and nothing may follow the flags: %q", fs.Args())
 	}
 	o.size, o.long, o.vast = o.size<<20, o.long<<20, cmp.Or(o.vast, 2*o.long)<<20
@@ -69,10 +87,89 @@ func parse(args []string) (options, error) {
 	return o, errors.Join(err1, err2)
 }
 
+func sectionNames() string {
+	var names []string
+	for _, s := range sections {
+		names = append(names, s.name)
+	}
+	return strings.Join(names, ",")
+}
+
+func (o *options) selectSections(names string, quick bool) error {
+	if names == "" {
+		o.sections = slices.DeleteFunc(slices.Clone(sections), func(s section) bool {
+			return s.name == sectionMatrix || quick && s.name == sectionUnreplicated
+		})
+		return nil
+	}
+	for name := range strings.SplitSeq(names, ",") {
+		i := slices.IndexFunc(sections, func(s section) bool { return s.name == name })
+		if i < 0 {
+			return fmt.Errorf("unknown section %q: use one of %s", name, sectionNames())
+		}
+		if name == sectionMatrix && names != name {
+			return errors.New("the section matrix has its own defaults, and must run alone")
+		}
+		o.sections = append(o.sections, sections[i])
+	}
+	return nil
+}
+
+// presets sets the defaults that depend on other flags.
+func (o *options) presets(given map[string]bool, quick, matrix bool) {
+	if quick {
+		preset(given, "rounds", &o.rounds, 3)
+	}
+	if matrix {
+		preset(given, "mib", &o.size, 512)
+		preset(given, "rpo-seconds", &o.rpoSeconds, 15)
+		if !quick {
+			preset(given, "seconds", &o.seconds, 3)
+		}
+		if quick || o.replicate {
+			preset(given, "long-mib", &o.long, 1024)
+		}
+		return
+	}
+	if quick {
+		preset(given, "mib", &o.size, 256)
+		preset(given, "seconds", &o.seconds, 1)
+		preset(given, "rpo-seconds", &o.rpoSeconds, 1)
+		preset(given, "groups", &o.groups, 200)
+		preset(given, "pgbench-seconds", &o.pgbenchSeconds, 10)
+	}
+	o.long = o.size
+}
+
 func preset[T any](given map[string]bool, name string, p *T, v T) {
 	if !given[name] {
 		*p = v
 	}
+}
+
+func (o options) failoverKind() string {
+	if o.unplanned {
+		return "unplanned"
+	}
+	return "planned"
+}
+
+// failoverText describes the failover for the report.
+func (o options) failoverText() string {
+	if o.unplanned {
+		return "an unplanned failover"
+	}
+	return "a planned failover with reverse replication"
+}
+
+// makeDir replaces o.dir with a new directory in it, which remove deletes.
+func (o *options) makeDir() (remove func(), err error) {
+	if err := o.absolute(); err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(o.dir, "rb") // a short name, because socket paths are limited
+	o.dir = dir
+	return func() { os.RemoveAll(dir) }, err
 }
 
 // absolute makes the folders absolute: daemons get them.

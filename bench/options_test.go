@@ -1,17 +1,34 @@
 package main
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
-func TestQuickLeavesWhatIsGiven(t *testing.T) {
-	o, err := parse([]string{"-quick", "-seconds", "7"})
-	if err != nil || o.rounds != 3 || o.seconds != 7 || o.long != 1<<30 {
-		t.Errorf("%+v, %v", o, err)
+func TestFlagsSelectSectionsAndDefaults(t *testing.T) {
+	const standard = "replicated unhydrated failover pgbench copy link idle groups"
+	for args, want := range map[string]string{
+		"":                    standard + " unreplicated: 5 x 2 s, 1 GiB, long 1 GiB",
+		"-quick -seconds 7":   standard + ": 3 x 7 s, 256 MiB, long 256 MiB",
+		"-sections idle,copy": "idle copy: 5 x 2 s, 1 GiB, long 1 GiB",
+		"-sections matrix":    "matrix: 5 x 3 s, 512 MiB, long 4 GiB",
+		"-quick -match fsync": "matrix: 3 x 2 s, 512 MiB, long 1 GiB",
+		"-replicate -mib 128": "matrix: 5 x 3 s, 128 MiB, long 1 GiB",
+		"-compare main":       "matrix: 5 x 3 s, 512 MiB, long 4 GiB",
+	} {
+		o, err := parse(strings.Fields(args))
+		var names []string
+		for _, s := range o.sections {
+			names = append(names, s.name)
+		}
+		got := fmt.Sprintf("%s: %d x %d s, %s, long %s", strings.Join(names, " "), o.rounds, o.seconds, size(o.size), size(o.long))
+		if err != nil || got != want {
+			t.Errorf("%q: got %q, %v; want %q", args, got, err, want)
+		}
 	}
-	if o, err := parse(nil); err != nil || o.rounds != 5 || o.size != 512<<20 || o.long != 4<<30 {
-		t.Errorf("%+v, %v", o, err)
-	}
-	for _, bad := range [][]string{{"-rounds", "0"}, {"extra"}, {"-match", "("}} {
-		if _, err := parse(bad); err == nil {
+	for _, bad := range []string{"-rounds 0", "extra", "-match (", "-sections nap", "-sections idle,matrix", "-sections idle -cold"} {
+		if _, err := parse(strings.Fields(bad)); err == nil {
 			t.Errorf("%q is accepted", bad)
 		}
 	}

@@ -8,12 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
-
-// patience is how long daemons may take to do what they must.
-const patience = 5 * time.Minute
 
 // journalMax is the journal that a job can fill. Without replication nothing
 // of it is trimmed, and with it the sender may fall behind.
@@ -53,58 +49,28 @@ func startRedoubt(ctx context.Context, o options, j job, replicate bool) (*targe
 		}
 		return os.RemoveAll(dir)
 	}
-	if err := site.Reuse(img); err != nil {
-		return nil, errors.Join(err, clean())
-	}
-	s, err := site.New(ctx, site.Options{BinDir: o.bin, Dir: dir, Group: "bench", JournalMax: fmt.Sprintf("%dMiB", o.journalMax(j)>>20),
-		JournalDir: journal, Preallocate: true, Disks: []site.Disk{{Name: "disk", Path: img}}})
+	p, err := newProtected(ctx, o, img, site.Options{JournalMax: fmt.Sprintf("%dMiB", o.journalMax(j)>>20), JournalDir: journal, Preallocate: true})
 	if err != nil {
 		return nil, errors.Join(err, clean())
 	}
-	t := &target{stop: func() error { return errors.Join(stopSite(s), clean()) }}
-	if replicate {
-		err = startTargets(ctx, s)
-	}
-	if err == nil {
-		err = s.Source.Start()
-	}
-	if err == nil {
-		err = t.connect(ctx, s, replicate)
-	}
-	if err != nil {
+	t := &target{stop: func() error { return errors.Join(stopSource(p.Site), p.remove(), clean()) }}
+	if err := p.start(ctx, replicate); err != nil {
 		return nil, errors.Join(err, t.stop())
+	}
+	t.engine = nbdEngine(p.disk.Socket, p.disk.Export)
+	t.crash = func(ctx context.Context) (*restart, error) { return crash(ctx, p.Site) }
+	if replicate {
+		t.replicated = p
 	}
 	return t, nil
 }
 
-// connect waits until the disk is served and, with replication, copied.
-func (t *target) connect(ctx context.Context, s *site.Site, replicate bool) error {
-	g, err := s.Wait(ctx, s.Source, patience, "the disk's socket", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if g == nil || len(g.Disks) != 1 || g.Disks[0].Socket == "" {
-			return fmt.Errorf("not served yet: %v", g.GetHealth())
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	t.engine = nbdEngine(g.Disks[0].Socket, g.Disks[0].Export)
-	t.crash = func(ctx context.Context) (*restart, error) { return crash(ctx, s) }
-	if !replicate {
-		return nil
-	}
-	t.lag = func(ctx context.Context) (float64, error) { return lag(ctx, s) }
-	t.drain = func(ctx context.Context) error { return drain(ctx, s) }
-	return t.drain(ctx)
-}
-
-// stopSite ends the source in order, so that its image is whole, and the targets.
-func stopSite(s *site.Site) error {
+// stopSource stops the source cleanly, so that its image is complete.
+func stopSource(s *site.Site) error {
 	var err error
 	if s.Source.Alive() {
 		err = s.Source.Stop(time.Minute)
 	}
-	s.Close()
 	if err != nil {
 		return fmt.Errorf("%w; log of %s:\n%s", err, filepath.Base(s.Source.Dir), s.Source.LogTail(10))
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -12,31 +13,47 @@ import (
 	"github.com/redoubt-dr/redoubt/bench/stats"
 )
 
-// results is all of a run: raw measurements, and medians with their spread.
-type results struct {
-	Machine  facts             `json:"machine"`
-	Options  map[string]any    `json:"options"`
-	Subject  string            `json:"subject"`   // the rival that ratios are about
-	TwoDisks bool              `json:"two_disks"` // the journal has its own device
-	Skipped  map[string]string `json:"skipped,omitempty"`
-	Cells    []*cell           `json:"cells"`
-	RPO      []*rpo            `json:"rpo,omitempty"`
-	Verdicts []verdict         `json:"verdicts"`
-	// Incomplete is the error that ended the run early; it has rows of fewer rounds.
-	Incomplete string `json:"incomplete,omitempty"`
-	jobs       []job
+// report is everything that a run has measured.
+type report struct {
+	Machine  facts          `json:"machine"`
+	Options  map[string]any `json:"options"`
+	Sections []*results     `json:"sections"`
+	name     string         // of its files
 }
 
-// cell is one job on one rival.
+func newReport(ctx context.Context, o options) *report {
+	name := time.Now().UTC().Format("2006-01-02T150405Z")
+	if o.replicate {
+		name += "-replicated"
+	}
+	return &report{name: name, Machine: machine(ctx, o.dir, o.journalDir), Options: map[string]any{"rounds": o.rounds, "seconds": o.seconds,
+		"disk_bytes": o.size, "long_disk_bytes": o.long, "vast_disk_bytes": o.vast, "journal_dir": o.journalDir, "cold": o.cold}}
+}
+
+// results is what one section has measured.
+type results struct {
+	Name       string            `json:"name"`
+	Title      string            `json:"title"`
+	Conditions string            `json:"conditions"`
+	Seconds    float64           `json:"seconds"`
+	Subject    string            `json:"subject"`   // the rival that ratios are about
+	TwoDisks   bool              `json:"two_disks"` // the journal has its own device
+	Skipped    map[string]string `json:"skipped,omitempty"`
+	Rows       []*row            `json:"rows"`
+	Cells      []*cell           `json:"cells,omitempty"`
+	// Incomplete is the error that ended the section early; its rows have fewer rounds.
+	Incomplete string `json:"incomplete,omitempty"`
+	jobs       []job
+	machine    *facts
+}
+
+// cell is one fio job on one rival.
 type cell struct {
 	Job    string        `json:"job"`
 	Rival  string        `json:"rival"`
 	Runs   []measurement `json:"runs"` // by round
 	Median measurement   `json:"median"`
-	Spread float64       `json:"spread"`     // (max-min)/median of IOPS
-	Ratio  float64       `json:"ratio"`      // the subject's median IOPS divided by this one's
-	Low    float64       `json:"ratio_low"`  // the smallest and
-	High   float64       `json:"ratio_high"` // the largest ratio within one round
+	Spread float64       `json:"spread"` // (max-min)/median of IOPS
 }
 
 func (r *results) skip(rival, why string) {
@@ -67,65 +84,64 @@ func (r *results) add(job, rival string, m measurement) {
 	c.Runs = append(c.Runs, m)
 }
 
-// summarise computes medians, ratios and verdicts from the runs.
+// rivalNames returns the rivals of the fio jobs, sorted, without the subject and the ceiling.
+func (r *results) rivalNames() []string {
+	var out []string
+	for _, c := range r.Cells {
+		if c.Rival != r.Subject && c.Rival != ceiling && !slices.Contains(out, c.Rival) {
+			out = append(out, c.Rival)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// summarise computes the medians and rows of the fio jobs. It is called once.
 func (r *results) summarise() {
 	for _, c := range r.Cells {
-		by := func(f func(measurement) float64) float64 { return stats.Median(values(c.Runs, f)) }
+		by := func(f func(measurement) float64) float64 { return stats.Median(c.values(f)) }
 		c.Median = measurement{IOPS: by(iops),
 			MiBps:      by(func(m measurement) float64 { return m.MiBps }),
 			P50us:      by(func(m measurement) float64 { return m.P50us }),
 			P99us:      by(func(m measurement) float64 { return m.P99us }),
 			FlushP50us: by(func(m measurement) float64 { return m.FlushP50us }),
 			FlushP99us: by(func(m measurement) float64 { return m.FlushP99us })}
-		c.Spread = stats.Spread(values(c.Runs, iops))
+		c.Spread = stats.Spread(c.values(iops))
 	}
-	for _, c := range r.Cells {
-		if own := r.cell(c.Job, r.Subject); own != nil {
-			c.compare(own)
-		}
-	}
-	slices.SortStableFunc(r.Cells, func(a, b *cell) int { return cmp.Compare(a.Job, b.Job) })
-	r.Verdicts = r.judge()
-}
-
-func (c *cell) compare(own *cell) {
-	c.Ratio = own.Median.IOPS / c.Median.IOPS
-	c.Low, c.High = c.Ratio, c.Ratio
-	for i := range min(len(own.Runs), len(c.Runs)) {
-		v := own.Runs[i].IOPS / c.Runs[i].IOPS
-		c.Low, c.High = min(c.Low, v), max(c.High, v)
+	slices.SortFunc(r.Cells, func(a, b *cell) int { return cmp.Or(cmp.Compare(a.Job, b.Job), cmp.Compare(a.Rival, b.Rival)) })
+	slices.SortFunc(r.jobs, func(a, b job) int { return cmp.Compare(a.name, b.name) })
+	for _, j := range r.jobs {
+		r.Rows = append(r.Rows, r.jobRows(j)...)
 	}
 }
 
 func iops(m measurement) float64 { return m.IOPS }
 
-func values(ms []measurement, f func(measurement) float64) []float64 {
-	var vs []float64
-	for _, m := range ms {
+// values returns one figure of each round. A nil cell has none.
+func (c *cell) values(f func(measurement) float64) (vs []float64) {
+	if c == nil {
+		return nil
+	}
+	for _, m := range c.Runs {
 		vs = append(vs, f(m))
 	}
 	return vs
 }
 
-// save writes the JSON, the tables and the chart side by side.
-func (r *results) save(dir string, now time.Time) error {
+// save writes the tables, the chart and the JSON side by side.
+func (rep *report) save(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	b, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
-	name := now.UTC().Format("2006-01-02T150405Z")
-	if r.Subject == replicated {
-		name += "-replicated"
-	}
-	base := filepath.Join(dir, name)
-	for ext, text := range map[string]string{".json": string(b) + "\n", ".md": r.markdown("![ratios](" + name + ".svg)\n\n"), ".svg": r.chart()} {
+	base := filepath.Join(dir, rep.name)
+	for ext, text := range map[string]string{".md": rep.markdown("![Ratios to the rivals](" + rep.name + ".svg)\n\n"), ".svg": rep.chart()} {
 		if err := os.WriteFile(base+ext, []byte(text), 0o644); err != nil {
 			return err
 		}
 	}
-	fmt.Printf("\nsaved %s.json, .md and .svg\n", base)
-	return nil
+	b, err := json.MarshalIndent(rep, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(base+".json", append(b, '\n'), 0o644)
 }

@@ -1,6 +1,11 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -8,96 +13,105 @@ import (
 // sample is a run of one job with made-up figures: redoubt 10, 20, 30 IOPS,
 // a loop device half of it, nbdkit-file the same but for one round.
 func sample() *results {
-	r := &results{Options: map[string]any{}, Subject: unreplicated, jobs: []job{{name: "j", targets: []goal{{"loop-direct", 1.3}, {"nbdkit-file", 1.2}, {"nbd-server", 1}}}}}
+	r := &results{Name: "s", Subject: product, jobs: []job{{name: "j", title: "j", targets: []goal{{loopDirect, 1.3}, {nbdkit, 1.2}, {"nbd-server", 1}}}}}
 	for i, v := range []float64{30, 10, 20} {
-		r.add("j", "redoubt", measurement{IOPS: v, P50us: 5, P99us: 7})
-		r.add("j", "loop-direct", measurement{IOPS: v / 2})
-		r.add("j", "nbdkit-file", measurement{IOPS: []float64{30, 5, 20}[i]})
+		r.add("j", product, measurement{IOPS: v, P50us: 5, P99us: 7})
+		r.add("j", loopDirect, measurement{IOPS: v / 2})
+		r.add("j", nbdkit, measurement{IOPS: []float64{30, 5, 20}[i]})
 	}
-	r.summarise()
 	return r
 }
 
-func TestSummaryIsMedianSpreadAndRatio(t *testing.T) {
-	r := sample()
-	own, loop, kit := r.cell("j", "redoubt"), r.cell("j", "loop-direct"), r.cell("j", "nbdkit-file")
-	if own.Median.IOPS != 20 || own.Spread != 1 || own.Ratio != 1 {
-		t.Errorf("redoubt: %+v", own)
-	}
-	if loop.Median.IOPS != 10 || loop.Ratio != 2 || loop.Low != 2 || loop.High != 2 {
-		t.Errorf("loop: %+v", loop)
-	}
-	if kit.Ratio != 1 || kit.Low != 1 || kit.High != 2 {
-		t.Errorf("nbdkit: %+v", kit)
-	}
-	if md := r.markdown(""); !strings.Contains(md, "| j | redoubt | 20 | 0.0 | 5 | 7 | - | - | 100 % | 1.00 | 1.00 to 1.00 |") {
-		t.Errorf("table:\n%s", md)
+func reportOf(r *results) *report {
+	r.summarise()
+	return &report{Sections: []*results{r}}
+}
+
+func wantText(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, w := range want {
+		if !strings.Contains(got, w) {
+			t.Errorf("no %q in\n%s", w, got)
+		}
 	}
 }
 
-func TestVerdicts(t *testing.T) {
-	r := sample()
-	md := r.markdown("")
-	for _, want := range []string{
-		"## Targets: 1 met, 1 missed, 1 not measured",
-		"| j | loop-direct | >= 1.3 | 2.00 | 2.00 to 2.00 | - | met |",
-		"| j | nbdkit-file | >= 1.2 | 1.00 | 1.00 to 2.00 | - | **missed** (rounds disagree) |",
-		"| j | nbd-server | >= 1.0 | - | - | - | not measured |",
-	} {
-		if !strings.Contains(md, want) {
-			t.Errorf("no %q in\n%s", want, md)
-		}
-	}
+func TestRatiosAndVerdicts(t *testing.T) {
+	wantText(t, reportOf(sample()).markdown(""),
+		"1 of 3 targets were met",
+		"| j | 20 IOPS | loop-direct: 10 | 2.00 | ≥ 1.3 | met |",
+		"|  |  | nbdkit-file: 20 | 1.00 (1.00 to 2.00) | ≥ 1.2 | **missed** (rounds disagree) |",
+		"| nbd-server |  | ≥ 1 | **not measured** |",
+		"| s | j | redoubt | 20 | 0.0 | 5 | 7 | - | - | 100 % |")
+}
+
+func TestUpperLimits(t *testing.T) {
+	wantText(t, (&results{Rows: []*row{
+		{Name: "a", Unit: "%", Max: 1, Values: []float64{0.5, 0.7, 1.5}},
+		{Name: "b", Max: 100, Values: []float64{2014}},
+	}}).table(),
+		"| Measurement | Redoubt | Target | Result |\n",
+		"| a | 0.70 % (0.50 to 1.50) | ≤ 1 % | met (rounds disagree) |",
+		"| b | 2,014 | ≤ 100 | **missed** |")
 }
 
 // What a server that does nothing cannot reach is missed in another way.
 func TestVerdictAboveTheCeiling(t *testing.T) {
 	r := sample()
-	for range 3 {
-		r.add("j", ceiling, measurement{IOPS: 22}) // 1.1 of nbdkit-file's 20
-	}
-	r.summarise()
-	md := r.markdown("")
-	for _, want := range []string{
-		"| j | loop-direct | >= 1.3 | 2.00 | 2.00 to 2.00 | 2.20 | met |",
-		"| j | nbdkit-file | >= 1.2 | 1.00 | 1.00 to 2.00 | 1.10 | missed (above the ceiling) (rounds disagree) |",
-		"1 of the missed ones are above the ceiling",
-	} {
-		if !strings.Contains(md, want) {
-			t.Errorf("no %q in\n%s", want, md)
-		}
-	}
+	r.add("j", ceiling, measurement{IOPS: 22}) // 1.1 of nbdkit-file's 20
+	wantText(t, reportOf(r).markdown(""), "| ≥ 1.2 | missed, like nbdkit-null (1.10) (rounds disagree) |")
 }
 
-// With replication on, the figure is held against the disk's own without.
+// With -replicate, the figure is compared with the disk's own without replication.
+// The worst round decides about the lag.
 func TestVerdictsOfReplication(t *testing.T) {
-	r := &results{Options: map[string]any{}, Subject: replicated, jobs: []job{{name: "j", targets: []goal{{"loop-direct", 9}}}}}
-	r.add("j", replicated, measurement{IOPS: 40})
-	r.add("j", unreplicated, measurement{IOPS: 100})
-	r.RPO = []*rpo{{Job: "j", LimitIOPS: 20, IOPS: 20, Lags: []float64{0.1, 2.5}}, {Job: "j", LimitIOPS: 20, IOPS: 5, Lags: []float64{0}}}
-	r.summarise()
-	md := r.markdown("")
-	for _, want := range []string{
-		"| j | redoubt | >= 0.5 | 0.40 | 0.40 to 0.40 | - | **missed** |",
-		"| j | 20 | 20 | 2 | 2.50 | 2.50 | **missed** |",
-		"| j | 20 | 5 | 1 | 0.00 | 0.00 | **rate not reached** |",
-	} {
-		if !strings.Contains(md, want) {
-			t.Errorf("no %q in\n%s", want, md)
-		}
+	r := &results{Subject: replicated, jobs: []job{{name: "j", targets: []goal{{loopDirect, 9}}}, {name: "slow"}}}
+	for _, lag := range []float64{0.2, 2.5, 0.3} {
+		r.add("j", replicated, measurement{IOPS: 40, Replication: &replication{SourceCPU: 3, RPO: &rpo{20, 20, []float64{0.1, lag}}}})
+		r.add("j", product, measurement{IOPS: 100})
 	}
-	if strings.Contains(md, ">= 9") {
+	r.add("slow", replicated, measurement{IOPS: 40, Replication: &replication{RPO: &rpo{20, 5, []float64{0}}}})
+	md := reportOf(r).markdown("")
+	wantText(t, md, "| redoubt: 100 | 0.40 | ≥ 0.5 | **missed** |", "| 3.00 s/GB |", "| 0.30 s (0.20 to 2.50) |  |  | ≤ 2 s | **missed** |", "**rate not reached**")
+	if strings.Contains(md, "≥ 9") {
 		t.Error("targets of the table without replication are held against replication")
 	}
 }
 
-// What was measured before an error is kept, and the report says what it is.
-func TestAnIncompleteRunIsNamed(t *testing.T) {
-	r := sample()
-	r.Incomplete = "fio: no space\nand a long log"
-	md := r.markdown("")
-	if !strings.Contains(md, "**The run ended early: fio: no space**") || strings.Contains(md, "long log") {
-		t.Errorf("table:\n%s", md)
+func TestFailedSectionKeepsTheOthers(t *testing.T) {
+	o := options{dir: t.TempDir(), results: t.TempDir(), sections: []section{
+		{"broken", "Broken", func(_ context.Context, _ options, r *results) error {
+			r.addRow(row{Name: "early"}).add(1)
+			r.addRow(row{Name: "late", Max: 1})
+			return errors.New("no space\nand a long log")
+		}},
+		{"rootless", "Rootless", func(_ context.Context, _ options, r *results) error {
+			r.skip(loopDirect, "it needs root")
+			return nil
+		}},
+	}}
+	if err := bench(t.Context(), o); err == nil {
+		t.Error("the run succeeded")
+	}
+	files, err := filepath.Glob(filepath.Join(o.results, "*"))
+	if err != nil || len(files) != 3 {
+		t.Fatalf("saved %q, %v", files, err)
+	}
+	md, err := os.ReadFile(files[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantText(t, string(md), "**The section broken failed: no space**", "| early | 1.00 |", "| late |  | ≤ 1 | **not measured** |",
+		"**The section rootless failed", "loop-direct was skipped: it needs root")
+}
+
+func TestParsePgbench(t *testing.T) {
+	tps, progress, err := parsePgbench("progress: 1.0 s, 900.0 tps, lat 4.4 ms\nprogress: 3.0 s, 50.5 tps, lat 80 ms\ntps = 333.6 (without initial connection time)\n")
+	if err != nil || tps != 333.6 || !slices.Equal(progress, []float64{900, 50.5, 50.5}) {
+		t.Errorf("got %v, %v, %v", tps, progress, err)
+	}
+	if _, _, err := parsePgbench("tps = 0.0\n"); err == nil {
+		t.Error("a run without transactions is accepted")
 	}
 }
 
@@ -114,7 +128,7 @@ func TestMemoryIsNoDisk(t *testing.T) {
 }
 
 func TestABusyMachineIsNamed(t *testing.T) {
-	r := sample()
+	r := reportOf(sample())
 	r.Machine.Busy = []string{"before round 2: 90 % of the processors in use"}
 	if md := r.markdown(""); !strings.Contains(md, "**The machine was busy before round 2: 90 %") {
 		t.Errorf("table:\n%s", md)

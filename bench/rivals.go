@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // rival is a way to serve a disk.
@@ -13,12 +14,12 @@ type rival struct {
 
 // target is a served disk: fio's engine lines and how to end it.
 type target struct {
-	engine []string
-	loop   bool // a block device of the kernel
-	stop   func() error
-	lag    func(ctx context.Context) (seconds float64, err error) // nil: not replicated
-	drain  func(ctx context.Context) error                        // waits until nothing is on its way
-	crash  func(ctx context.Context) (*restart, error)            // nil: not redoubt
+	engine     []string
+	loop       bool // a block device of the kernel
+	stop       func() error
+	socket     string                                      // of a rival NBD server
+	replicated *protected                                  // nil: not replicated
+	crash      func(ctx context.Context) (*restart, error) // nil: not redoubt
 }
 
 // skipError says that a rival cannot run here.
@@ -27,7 +28,10 @@ type skipError struct{ why string }
 func (e *skipError) Error() string { return "skipped: " + e.why }
 
 const (
-	unreplicated = "redoubt"
+	product      = "redoubt"
+	nbdkit       = "nbdkit-file"
+	loopDirect   = "loop-direct"
+	loopBuffered = "loop-buffered"
 	replicated   = "redoubt-replicated"
 	ceiling      = "nbdkit-null"
 )
@@ -37,7 +41,7 @@ func (o options) subject() string {
 	if o.replicate {
 		return replicated
 	}
-	return unreplicated
+	return product
 }
 
 // rivalsOf returns those that the flags ask for. The subject always takes part.
@@ -49,10 +53,10 @@ func rivalsOf(o options) []rival {
 		return func(ctx context.Context, j job) (*target, error) { return startLoop(ctx, o, j, direct) }
 	}
 	all := []rival{
-		{unreplicated, func(ctx context.Context, j job) (*target, error) { return startRedoubt(ctx, o, j, false) }},
-		{"loop-buffered", loop(false)},
-		{"loop-direct", loop(true)},
-		{"nbdkit-file", server(nbdkitFile)},
+		{product, func(ctx context.Context, j job) (*target, error) { return startRedoubt(ctx, o, j, false) }},
+		{loopBuffered, loop(false)},
+		{loopDirect, loop(true)},
+		{nbdkit, server(nbdkitFile)},
 		{"qemu-nbd", server(qemuNBD)},
 		{"nbd-server", server(nbdServer)},
 		{ceiling, server(nbdkitNull)},
@@ -67,6 +71,10 @@ func rivalsOf(o options) []rival {
 		}
 	}
 	return out
+}
+
+func rivalsNamed(o options, names ...string) []rival {
+	return slices.DeleteFunc(rivalsOf(o), func(r rival) bool { return !slices.Contains(names, r.name) })
 }
 
 func nbdEngine(sock, export string) []string {

@@ -83,7 +83,7 @@ func startServer(ctx context.Context, o options, j job, argv serverArgs) (*targe
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(20 * time.Millisecond) {
 		c, err := oracle.Dial(ctx, sock, "disk")
 		if err == nil {
-			return &target{engine: nbdEngine(sock, "disk"), stop: stop}, c.Close()
+			return &target{engine: nbdEngine(sock, "disk"), socket: sock, stop: stop}, c.Close()
 		}
 		if time.Now().After(deadline) {
 			return nil, errors.Join(fmt.Errorf("%s does not answer: %w", args[0], err), stop())

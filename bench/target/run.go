@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/bench/stats"
 )
 
@@ -61,7 +62,7 @@ func run(ctx context.Context, o options, w io.Writer) (err error) {
 					return nil
 				},
 				func() error {
-					t, err := nbdcopyIn(ctx, dir, j.images)
+					t, err := rig.Nbdcopy(ctx, dir, j.images...)
 					theirs = append(theirs, t)
 					return err
 				},
@@ -70,7 +71,7 @@ func run(ctx context.Context, o options, w io.Writer) (err error) {
 				slices.Reverse(sides)
 			}
 			for _, side := range sides {
-				if err := levelMemory(dir, j.bytes); err != nil {
+				if err := rig.LevelMemory(dir, j.bytes); err != nil {
 					return err
 				}
 				if err := side(); err != nil {
@@ -120,7 +121,7 @@ func randomJob(dir, name string, groups int, size int64) (job, error) {
 	for i := range groups {
 		p := filepath.Join(dir, fmt.Sprintf("random%d-%d", groups, i))
 		n := size / int64(groups)
-		if err := randomImage(p, n); err != nil {
+		if err := rig.RandomImage(p, n); err != nil {
 			return j, err
 		}
 		j.images, j.bytes = append(j.images, p), j.bytes+n

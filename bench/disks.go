@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+)
+
+// This file has the sections that run fio.
+
+// Names of job files.
+const (
+	flushedWrite = "01-randwrite-4k-fsync1"
+	randomWrite  = "06-randwrite-4k-qd16"
+	seqWrite     = "10-seqwrite-128k"
+	singleRead   = "12-randread-4k-qd1"
+	randomRead   = "13-randread-4k-qd16"
+	seqRead      = "14-seqread-128k"
+)
+
+// goals maps the name of a job to its target ratio to nbdkit; 0 means no target.
+type goals map[string]float64
+
+func measureReplicated(ctx context.Context, o options, r *results) error {
+	r.Conditions = fmt.Sprintf("A disk of %s, replicated to three nodes. The lag is measured at half of the rate reached.", size(o.size))
+	p, err := protectRandom(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	rivals := append(rivalsNamed(o, nbdkit, loopDirect), p.rival())
+	if err := r.runJobs(ctx, o, rivals, goals{seqRead: 1}); err != nil {
+		return err
+	}
+	return r.runJobs(ctx, o, rivals, goals{flushedWrite: 1, randomWrite: 0.75, seqWrite: 0.7})
+}
+
+func measureUnhydrated(ctx context.Context, o options, r *results) error {
+	r.Conditions = fmt.Sprintf("A disk of %s of random data that had only its first copy, after %s, with `target.hydrate: none`.", size(o.size), o.failoverText())
+	settings := []string{"hydrate: none"}
+	if o.size < defaultMiB<<20 { // the default cache would hold most of a small disk
+		cache := fmt.Sprintf("cache: %dMiB", max(16, o.size/4>>20))
+		settings = append(settings, cache)
+		r.Conditions += " The nodes have `target." + cache + "`."
+	}
+	p, err := protectRandom(ctx, o, settings...)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	if err := p.failOver(ctx, o); err != nil {
+		return err
+	}
+	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), p.rival()), goals{singleRead: 0.3, randomRead: 0.4, seqRead: 0.6})
+}
+
+func measureFailover(ctx context.Context, o options, r *results) error {
+	p, err := protectRandom(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	if err := p.failOver(ctx, o); err != nil {
+		return err
+	}
+	readAll := job{name: "read-all", disk: diskLong, text: "[read-all]\nrw=read\nbs=128k\niodepth=8\n"}
+	if _, err := measure(ctx, o, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
+		return err
+	}
+	hydrated, err := p.hydrated(ctx)
+	if err != nil {
+		return err
+	}
+	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. When the rounds began, %.0f %% of it was hydrated.", size(o.size), o.failoverText(), hydrated)
+	rivals := append(rivalsNamed(o, nbdkit), p.rival())
+	if err := r.runJobs(ctx, o, rivals, goals{singleRead: 1, randomRead: 1, seqRead: 1}); err != nil {
+		return err
+	}
+	return r.runJobs(ctx, o, rivals, goals{randomWrite: 0.6, seqWrite: 0.6})
+}
+
+func measureUnreplicated(ctx context.Context, o options, r *results) error {
+	// Without replication no work is deferred, so half of the time and size is enough.
+	o.seconds, o.size, o.long = half(o.seconds), o.size/2, o.long/2
+	r.Conditions = fmt.Sprintf("The cost of the journal and NBD alone, on a disk of %s with a preallocated journal.", size(o.size))
+	return r.runJobs(ctx, o, rivalsNamed(o, product, nbdkit, loopDirect, loopBuffered), goals{flushedWrite: 0, randomWrite: 0, seqWrite: 0, randomRead: 0})
+}
+
+// runJobs runs all rounds of the given jobs. Reads defer no work, and get half of the time.
+func (r *results) runJobs(ctx context.Context, o options, rivals []rival, goals goals) error {
+	jobs, err := readJobs(o.jobs, regexp.MustCompile(""))
+	if err != nil {
+		return err
+	}
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { _, wanted := goals[j.name]; return !wanted })
+	for i, j := range jobs {
+		jobs[i].targets = []goal{{nbdkit, goals[j.name]}}
+	}
+	if !slices.ContainsFunc(jobs, job.writes) {
+		o.seconds = half(o.seconds)
+	}
+	if err := makeMasters(o, jobs); err != nil {
+		return err
+	}
+	r.jobs = append(r.jobs, jobs...)
+	for round := range o.rounds {
+		if err := r.round(ctx, o, round, jobs, rivals); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func half(seconds int) int { return (seconds + 1) / 2 }
+
+// measureMatrix runs the jobs and rivals that the flags select, against the targets in the job files.
+func measureMatrix(ctx context.Context, o options, r *results) error {
+	rivals := rivalsOf(o)
+	if o.with != "" {
+		bin, err := buildRevision(ctx, o, o.with)
+		if err != nil {
+			return err
+		}
+		rivals = append(rivals, version(o, o.subject()+"@"+o.with, bin))
+	}
+	return r.matrix(ctx, o, rivals)
+}
+
+func (r *results) matrix(ctx context.Context, o options, rivals []rival) (err error) {
+	r.Conditions = fmt.Sprintf("A disk of %s and a long disk of %s.", size(o.size), size(o.long))
+	if r.TwoDisks {
+		r.Conditions += " The journal is on another disk than the image."
+	}
+	if o.cold {
+		r.Conditions += " The images are not in the page cache at the start."
+	}
+	if r.jobs, err = readJobs(o.jobs, o.match); err != nil {
+		return err
+	}
+	if err := makeMasters(o, r.jobs); err != nil {
+		return err
+	}
+	for round := range o.rounds {
+		if err := r.round(ctx, o, round, r.jobs, rivals); err != nil {
+			return err
+		}
+		r.machine.look(fmt.Sprintf("after round %d", round+1))
+	}
+	return nil
+}

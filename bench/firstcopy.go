@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/bench/rig"
+	"github.com/redoubt-dr/redoubt/demo/site"
+)
+
+// measureFirstCopy times a new site from the start of its source until the disk is committed.
+func measureFirstCopy(ctx context.Context, o options, r *results) error {
+	r.Conditions = fmt.Sprintf("%s of incompressible data, stored as 2+1 shards over TLS. nbdcopy writes one copy to `nbdkit file`.", size(o.size))
+	rate := r.addRow(row{Name: "First copy", Unit: "MB/s", Rival: "nbdcopy", Min: 0.6})
+	allCPU := r.addRow(row{Name: "CPU of all daemons", Unit: "s/GB", Max: 4.5})
+	sourceCPU := r.addRow(row{Name: "CPU of the source alone", Unit: "s/GB"})
+	image, mb := filepath.Join(o.dir, "image"), float64(o.size)/1e6
+	if err := rig.RandomImage(image, o.size); err != nil {
+		return err
+	}
+	ours := func() (err error) {
+		p, err := newProtected(ctx, o, image, site.Options{})
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, p.remove()) }()
+		if err := rig.StartNodes(ctx, p.Site); err != nil {
+			return err
+		}
+		syscall.Sync()
+		if err := rig.LevelMemory(o.dir, o.size); err != nil {
+			return err
+		}
+		start, before := time.Now(), cpuSeconds(p.Targets...)
+		if err := p.Source.Start(); err != nil {
+			return err
+		}
+		if _, err := rig.AwaitReplicated(ctx, p.Site); err != nil {
+			return err
+		}
+		rate.add(mb / time.Since(start).Seconds())
+		allCPU.add((cpuSeconds(p.Nodes()...) - before) / mb * 1e3)
+		sourceCPU.add(cpuSeconds(p.Source) / mb * 1e3)
+		return nil
+	}
+	theirs := func() error {
+		if err := rig.LevelMemory(o.dir, o.size); err != nil {
+			return err
+		}
+		seconds, err := rig.Nbdcopy(ctx, o.dir, image)
+		if err == nil {
+			rate.addRival(mb / seconds)
+		}
+		return err
+	}
+	for round := range o.rounds {
+		if err := interleave(round, ours, theirs); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/bench/coldcache"
+	"github.com/redoubt-dr/redoubt/bench/rig"
+	"github.com/redoubt-dr/redoubt/demo/site"
+)
+
+const groupName, diskName = "bench", "disk"
+
+// protected is a source with a protected disk, and three nodes.
+type protected struct {
+	*site.Site
+	server *site.Node    // serves the disk: the source, or a node after a failover
+	disk   *adminv1.Disk // as the server reports it
+}
+
+// newProtected prepares a site for an image, with default settings except for those
+// in so. It starts nothing.
+func newProtected(ctx context.Context, o options, image string, so site.Options) (*protected, error) {
+	so.BinDir, so.Group, so.Disks = o.bin, groupName, []site.Disk{{Name: diskName, Path: image}}
+	so.Dir = filepath.Join(o.dir, "s") // a section has one site at a time
+	if err := errors.Join(os.Mkdir(so.Dir, 0o700), site.Reuse(image)); err != nil {
+		return nil, err
+	}
+	s, err := site.New(ctx, so)
+	if err != nil {
+		return nil, err
+	}
+	return &protected{Site: s, server: s.Source}, nil
+}
+
+// protect starts a site for an image and waits for its first copy. Each of
+// nodeSettings is a line for the target section of the nodes' configuration.
+func protect(ctx context.Context, o options, image string, so site.Options, nodeSettings ...string) (*protected, error) {
+	p, err := newProtected(ctx, o, image, so)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range p.Targets {
+		config, err := os.ReadFile(n.Config())
+		for _, line := range nodeSettings {
+			config = fmt.Appendf(config, "  %s\n", line) // the target section is the last
+		}
+		if err := errors.Join(err, os.WriteFile(n.Config(), config, 0o600)); err != nil {
+			return nil, err
+		}
+	}
+	if err := p.start(ctx, true); err != nil {
+		p.Close()
+		return nil, err
+	}
+	return p, nil
+}
+
+// protectRandom protects a new image of random data.
+func protectRandom(ctx context.Context, o options, nodeSettings ...string) (*protected, error) {
+	image := filepath.Join(o.dir, "protected")
+	if err := rig.RandomImage(image, o.size); err != nil {
+		return nil, err
+	}
+	return protect(ctx, o, image, site.Options{}, nodeSettings...)
+}
+
+// start waits until the disk is served and, with replication, copied. Without
+// replication the nodes are never started.
+func (p *protected) start(ctx context.Context, replicate bool) error {
+	if replicate {
+		if err := rig.StartNodes(ctx, p.Site); err != nil {
+			return err
+		}
+	}
+	if err := p.Source.Start(); err != nil {
+		return err
+	}
+	if replicate {
+		if _, err := rig.AwaitReplicated(ctx, p.Site); err != nil {
+			return err
+		}
+	}
+	return p.findDisk(ctx)
+}
+
+func (p *protected) findDisk(ctx context.Context) error {
+	_, err := p.Wait(ctx, p.server, rig.Timeout, "the disk's socket", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if len(g.GetDisks()) != 1 || g.Disks[0].Socket == "" {
+			return fmt.Errorf("not served yet: %v", g.GetHealth())
+		}
+		p.disk = g.Disks[0]
+		return nil
+	})
+	return err
+}
+
+// failOver moves the disk to the first node and commits the failover. After a planned
+// failover the source keeps running, and receives the writes by reverse replication.
+func (p *protected) failOver(ctx context.Context, o options) error {
+	p.server = p.Targets[0]
+	if o.unplanned {
+		p.Source.Kill()
+	}
+	if err := p.Call(ctx, p.server, nil, "failover", o.failoverKind(), groupName, "--node", p.server.Name); err != nil {
+		return err
+	}
+	if err := p.Call(ctx, p.server, nil, "failover", "commit", groupName); err != nil {
+		return err
+	}
+	return p.findDisk(ctx)
+}
+
+// hydrated returns the percentage of the disk that has been copied to its server.
+func (p *protected) hydrated(ctx context.Context) (float64, error) {
+	var list adminv1.ListExportsResponse
+	if err := p.Call(ctx, p.server, &list, "disk", "list", groupName); err != nil {
+		return 0, err
+	}
+	for _, e := range list.Exports {
+		if h := e.GetHydration(); h.GetTotalBytes() > 0 {
+			return 100 * float64(h.DoneBytes) / float64(h.TotalBytes), nil
+		}
+	}
+	return 0, nil
+}
+
+// drain waits until all writes are committed at the secondary site.
+func (p *protected) drain(ctx context.Context) error {
+	if p.server == p.Source {
+		_, err := rig.AwaitReplicated(ctx, p.Site)
+		return err
+	}
+	_, err := p.Wait(ctx, p.server, rig.Timeout, "the last writes to be committed", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g == nil || g.GetCommitted().GetLsn() < g.GetHead().GetLsn() {
+			return fmt.Errorf("committed %v of %v", g.GetCommitted(), g.GetHead())
+		}
+		return nil
+	})
+	return err
+}
+
+// settle waits for the work that writes have left to the daemons, so that a rival
+// does not pay for it. It then evicts the shards: otherwise each round would need
+// new page cache, while the rivals overwrite theirs (see rig.LevelMemory).
+func (p *protected) settle(ctx context.Context) error {
+	if err := p.drain(ctx); err != nil {
+		return err
+	}
+	const step, quietShare, maxSteps = 100 * time.Millisecond, 0.3, 30
+	for range maxSteps {
+		before := cpuSeconds(p.Nodes()...)
+		time.Sleep(step)
+		if cpuSeconds(p.Nodes()...)-before < quietShare*step.Seconds() {
+			break
+		}
+	}
+	for _, n := range p.Targets {
+		if err := coldcache.Drop(filepath.Join(n.Dir, "data", "target", "shards")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rival returns the running site as a rival that is not restarted between measurements.
+func (p *protected) rival() rival {
+	return rival{product, func(context.Context, job) (*target, error) {
+		syscall.Sync()
+		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), replicated: p, stop: func() error { return nil }}, nil
+	}}
+}
+
+// remove kills the daemons and deletes their files.
+func (p *protected) remove() error {
+	p.Close()
+	return os.RemoveAll(p.Dir)
+}
+
+// cpuSeconds returns the processor time of the daemons that are running. It reads the
+// counter that schedstat shows, in nanoseconds, but includes threads that have exited.
+func cpuSeconds(daemons ...*site.Node) (sum float64) {
+	const cpuClockSched = 2 // see clock_getcpuclockid(3)
+	for _, n := range daemons {
+		var t unix.Timespec
+		if pid := n.Pid(); pid != 0 && unix.ClockGettime(int32(^pid<<3|cpuClockSched), &t) == nil {
+			sum += time.Duration(t.Nano()).Seconds()
+		}
+	}
+	return sum
+}
