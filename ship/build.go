@@ -161,7 +161,7 @@ func (b *Builder) place(data []byte, crc uint32) (samePlace, error) {
 }
 
 // joinFrom is the length from which joining checksums is cheaper than summing.
-const joinFrom = 16 << 10
+const joinFrom = 4 << 10
 
 // Baseline adds a baseline entry: the disks are whole from the position whole on.
 func (b *Builder) Baseline(lsn redoubt.LSN, time int64, whole redoubt.LSN) error {

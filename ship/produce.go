@@ -19,8 +19,19 @@ type parcel struct {
 	b      *Builder // has the parts' memory
 }
 
-// settle is how long produce lets small writes gather before it looks again.
-const settle = 2 * time.Millisecond
+// While a delta is open, the producer pauses between two looks at the journal. Each look costs the
+// writers a wake-up, so the pause grows until it yields about lookBytes. It must not grow further:
+// the writers' memory is soon reused, and the records would have to be read back from the journal.
+const (
+	minPause  = 2 * time.Millisecond
+	maxPause  = 32 * time.Millisecond
+	lookBytes = 512 << 10
+)
+
+// nextPause returns the pause that follows one during which n bytes were written.
+func nextPause(pause time.Duration, n int) time.Duration {
+	return min(max(pause*lookBytes/time.Duration(max(n, lookBytes/2)), minPause), maxPause)
+}
 
 // produce makes deltas from start on, as the window allows.
 func (x *session) produce(start redoubt.LSN, made chan<- parcel) error {
@@ -57,11 +68,12 @@ type producer struct {
 	done    func()          // gives the memory of pending back
 	hot     bool            // that memory is a writer's, who may wait for it
 	last    time.Time       // when the last delta was made
+	pause   time.Duration   // between the last two looks at the journal
 }
 
 // delta waits for a record and returns a delta that begins with it. It is closed
-// when it is full, or when MaxDelay has passed since the delta before: so an
-// idle group's write leaves at once, and a busy group's writes leave together.
+// when it is full, when it ends a copy, or when MaxDelay has passed since the delta
+// before: so an idle group's write leaves at once, and a busy group's writes leave together.
 func (p *producer) delta() (parcel, error) {
 	s := p.x.s
 	codec, most := s.nextDelta()
@@ -72,7 +84,10 @@ func (p *producer) delta() (parcel, error) {
 	}
 	var syncTo redoubt.LSN
 	due := p.last.Add(s.o.MaxDelay)
+	// A backlog fills the delta without pauses, even if the delta is overdue.
+	backlog, backlogDue := s.o.Journal.Head().LSN, time.Now().Add(s.o.MaxDelay)
 	for {
+		before := b.RawLen()
 		if err := p.leap(b); err != nil {
 			return parcel{}, err
 		}
@@ -107,9 +122,17 @@ func (p *producer) delta() (parcel, error) {
 		if !more || p.hot {
 			p.letGo()
 		}
-		if more || b.weight() >= most || !time.Now().Before(due) {
+		if endsCopy := b.d.Baseline != 0; more || endsCopy || b.weight() >= most {
 			break
 		}
+		now := time.Now()
+		if p.next <= backlog && now.Before(backlogDue) {
+			continue
+		}
+		if !now.Before(due) {
+			break
+		}
+		p.pause = nextPause(p.pause, b.RawLen()-before)
 		if err := p.gather(due); err != nil {
 			return parcel{}, err
 		}
@@ -192,11 +215,14 @@ func (p *producer) letGo() {
 
 // gather waits for more records, until due.
 func (p *producer) gather(due time.Time) error {
-	wait := min(settle, time.Until(due))
+	wait := min(p.pause, time.Until(due))
 	if wait > 0 {
 		if err := uptime.Sleep(p.x.ctx, wait); err != nil {
 			return err
 		}
+	}
+	if p.x.s.o.Journal.Head().LSN >= p.next {
+		return nil
 	}
 	ctx, cancel := context.WithDeadline(p.x.ctx, due)
 	defer cancel()
