@@ -17,7 +17,7 @@ import (
 // logs.
 func (n *Node) duty() {
 	checkpoint := n.o.Now()
-	for range uptime.Every(n.ctx, n.o.Timeouts.Ping) {
+	for range uptime.Aligned(n.ctx, n.o.Timeouts.Ping) {
 		if !n.IsLeader() {
 			checkpoint = n.o.Now()
 			continue

@@ -108,7 +108,7 @@ func readPong(b []byte) (role string, applied uint64, ok bool) {
 // pingAll calls every other registered node in turn, until Close. A node that
 // does not answer holds nobody else up.
 func (n *Node) pingAll() {
-	for range uptime.NowAndEvery(n.ctx, n.o.Timeouts.Ping) {
+	for range uptime.NowAndAligned(n.ctx, n.o.Timeouts.Ping) {
 		if _, ok := n.Leader(); ok {
 			n.health.led()
 		}

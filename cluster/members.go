@@ -113,7 +113,7 @@ func majority(servers []raft.Server, without redoubt.NodeID, there func(redoubt.
 
 // memberDuty keeps Raft's membership as the catalog says, while this node leads.
 func (n *Node) memberDuty() {
-	for range uptime.Every(n.ctx, n.o.Timeouts.Ping) {
+	for range uptime.Aligned(n.ctx, n.o.Timeouts.Ping) {
 		if me, ok := n.catalog.Node(n.o.ID); ok && me.State == catalog.NodeRemoved && me.Instance == n.self.Instance && !n.IsLeader() {
 			n.fatal(fail("run cluster node", string(n.o.ID), fmt.Errorf("this node was removed from the cluster: %w", redoubt.ErrState),
 				rejoinHint))

@@ -11,7 +11,7 @@ import (
 // much more than others, while this node leads. The plan is in the catalog, so
 // the next leader goes on with it.
 func (n *Node) moveDuty() {
-	for range uptime.Every(n.ctx, n.o.Timeouts.Ping) {
+	for range uptime.Aligned(n.ctx, n.o.Timeouts.Ping) {
 		if !n.IsLeader() {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // When a whole site gets new addresses, nobody hears a leader any more who could tell them to
@@ -51,7 +52,7 @@ func (n *Node) seek() {
 			}
 			wg.Wait()
 		}
-		n.sleep(4 * n.o.Timeouts.Ping)
+		n.sleep(uptime.UntilTick(4 * n.o.Timeouts.Ping))
 	}
 }
 

@@ -74,10 +74,10 @@ func (t *tasks) beginClose() (first bool) {
 	return first
 }
 
-// every starts a task that calls fn after each interval.
+// every starts a task that calls fn at each aligned tick.
 func (t *tasks) every(interval time.Duration, fn func(context.Context)) {
 	t.Go(func() {
-		for range uptime.Every(t.ctx, interval) {
+		for range uptime.Aligned(t.ctx, interval) {
 			fn(t.ctx)
 		}
 	})

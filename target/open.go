@@ -99,7 +99,7 @@ func (o *pointOpener) Unreadable(id redoubt.GroupID) error {
 
 // trialLoop tests the newest point of one group after another until ctx is cancelled.
 func (o *pointOpener) trialLoop(ctx context.Context) {
-	for range uptime.NowAndEvery(ctx, o.tick) {
+	for range uptime.NowAndAligned(ctx, o.tick) {
 		of := map[redoubt.GroupID]trial{}
 		for _, g := range o.catalog.Groups() {
 			t := o.trials[g.ID]

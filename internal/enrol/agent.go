@@ -11,9 +11,11 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Agent keeps a daemon's credentials as the site wants them.
@@ -24,6 +26,21 @@ type Agent struct {
 	Direct      netmux.Way // to Targets; nil means netmux.Direct
 	Logger      *slog.Logger
 	Route       Route // in place of Targets, if the site may be behind relays
+
+	// These wake listen and keepRenewed when the agent has changed the credentials. Run makes them.
+	relisten, recheck bell.Bell
+}
+
+// hostPace is how often an agent without a Registrar checks for changes that it did not make itself.
+const hostPace = time.Second
+
+// await waits for a ring of b or for the next periodic check. It reports false if ctx is done.
+func (a *Agent) await(ctx context.Context, b bell.Bell) bool {
+	interval := hostPace
+	if a.Registrar != nil {
+		interval = pace
+	}
+	return b.Wait(ctx, time.After(uptime.UntilTick(interval)))
 }
 
 // Route leads to the site.
@@ -82,6 +99,7 @@ func (a *Agent) Run(ctx context.Context) {
 	if err := a.Credentials.Trust().Lost; err != nil {
 		a.Logger.Error("the list of revoked certificates cannot be read; only secondary nodes may connect until it is restored", "err", err, "hint", redoubt.Hint(err))
 	}
+	a.relisten, a.recheck = bell.New(), bell.New()
 	wg.Go(func() { a.keepRenewed(ctx) })
 	for ctx.Err() == nil {
 		a.listen(ctx)
@@ -105,7 +123,7 @@ func (a *Agent) listen(ctx context.Context) {
 	for _, addr := range nodes {
 		wg.Go(func() { a.listenTo(ctx, pool, addr, serial) })
 	}
-	for sleep(ctx, pace) && serial == cred.Trust().Serial && cert == cred.Certificate().Leaf && slices.Equal(nodes, a.route().Nodes()) {
+	for a.await(ctx, a.relisten) && serial == cred.Trust().Serial && cert == cred.Certificate().Leaf && slices.Equal(nodes, a.route().Nodes()) {
 		if a.Registrar != nil {
 			a.learn(a.Registrar.view().trust)
 		}
@@ -131,8 +149,13 @@ func (a *Agent) listenTo(ctx context.Context, pool *rpc.Pool, addr string, seria
 // learn puts revocations into force. If the folder does not take them, keepRenewed tries
 // again, and says so.
 func (a *Agent) learn(t pki.Trust) {
-	if t.Serial > a.Credentials.Trust().Serial {
-		_ = a.Credentials.Install(t, nil)
+	if t.Serial <= a.Credentials.Trust().Serial {
+		return
+	}
+	_ = a.Credentials.Install(t, nil)
+	if a.Credentials.Trust().Serial >= t.Serial { // otherwise listen would be woken in a loop
+		a.relisten.Ring()
+		a.recheck.Ring()
 	}
 }
 
@@ -150,6 +173,8 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 			early = time.Hour - patience
 		}
 		if left := next.Sub(cred.Now().Round(0)); t.Serial == 0 && t.Lost == nil || t.Serial == done && left > early && left <= time.Hour {
+			a.await(ctx, a.recheck)
+			pause = 0
 			continue
 		}
 		// The hour counts from here: refresh may have judged by a clock that has jumped since.
@@ -157,6 +182,7 @@ func (a *Agent) keepRenewed(ctx context.Context) {
 		err := a.refresh(ctx)
 		if now := cred.Certificate().Leaf; !now.Equal(before) {
 			a.Logger.Info("certificate renewed", "expires", now.NotAfter)
+			a.relisten.Ring()
 		}
 		if err == nil {
 			done, next, pause, said = t.Serial, began.Add(time.Hour), pace, ""

@@ -82,7 +82,7 @@ func (r *Registrar) catchUp(b *book) {
 // Run does the leader's part until ctx is done: it keeps the site's document up to date,
 // and takes a rotation from step to step.
 func (r *Registrar) Run(ctx context.Context, log *slog.Logger) {
-	for sleep(ctx, pace) {
+	for range uptime.Aligned(ctx, pace) {
 		if !r.node.IsLeader() || r.cred.Trust().Serial == 0 {
 			continue
 		}
@@ -137,7 +137,7 @@ func (r *Registrar) awaitTrust(ctx context.Context, _ pki.Identity, serial uint6
 		if t := r.view().trust; t.Serial > serial {
 			return t, nil
 		}
-		if !sleep(ctx, pace) {
+		if !sleep(ctx, uptime.UntilTick(pace)) {
 			return pki.Trust{}, ctx.Err()
 		}
 	}

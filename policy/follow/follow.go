@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/policy"
 )
@@ -143,7 +144,7 @@ func (f *Follower) Run(ctx context.Context) {
 			pause = min(pause+time.Second, whileAway)
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(uptime.UntilTick(pause)):
 		case <-f.wake:
 		case <-ctx.Done():
 		}

@@ -62,7 +62,7 @@ func (s *Store) Run(ctx context.Context) {
 
 func (s *Store) repeat(ctx context.Context, what string, round func(context.Context) error) {
 	failing := false
-	for range uptime.Every(ctx, tick) {
+	for range uptime.Aligned(ctx, tick) {
 		err := round(ctx)
 		if err != nil && !failing && ctx.Err() == nil {
 			s.o.Logger.Warn("cannot apply the site policies; will retry", "what", what, "err", err, "hint", redoubt.Hint(err))

@@ -107,7 +107,7 @@ func (c *Checker) Close() error {
 const sweepEvery = time.Second
 
 func (c *Checker) sweep() {
-	for range uptime.NowAndEvery(c.ctx, sweepEvery) {
+	for range uptime.NowAndAligned(c.ctx, sweepEvery) {
 		for _, in := range c.o.Exports.Instances() {
 			if in.Check == "" || c.isActive(in.Check) {
 				continue

@@ -117,7 +117,7 @@ func (m *Manager) connect(ctx context.Context, p *production, g catalog.Group, j
 // reverseByItself begins reverse replication after a planned failover that was
 // committed, as soon as the old primary answers, until Close.
 func (m *Manager) reverseByItself() {
-	for uptime.Sleep(m.ctx, askEvery) == nil {
+	for uptime.Sleep(m.ctx, uptime.UntilTick(askEvery)) == nil {
 		m.reverseReady()
 	}
 }

@@ -19,7 +19,7 @@ const (
 // tidy closes productions that another node has taken over while this one was running, and
 // publishes the writes that they leave behind. It returns when the manager is closed.
 func (m *Manager) tidy() {
-	for uptime.Sleep(m.ctx, tidyEvery) == nil {
+	for uptime.Sleep(m.ctx, uptime.UntilTick(tidyEvery)) == nil {
 		ctx, cancel := context.WithTimeout(m.ctx, tidyTimeout)
 		var err error
 		for _, in := range m.Instances() {

@@ -75,7 +75,7 @@ func (c *Collector) Loop() {
 		return
 	}
 	seen := map[redoubt.GroupID]look{}
-	for n := range uptime.NowAndEvery(c.ctx, c.o.Tick) {
+	for n := range uptime.NowAndAligned(c.ctx, c.o.Tick) {
 		c.round(seen, n == 1)
 	}
 }

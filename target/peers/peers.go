@@ -127,7 +127,7 @@ func (p *Peers) Down() []redoubt.NodeID {
 // is known to all within a second or so.
 func (p *Peers) Probe() {
 	ctx := p.ctx
-	for range uptime.Every(ctx, p.o.Tick) {
+	for range uptime.Aligned(ctx, p.o.Tick) {
 		var wg sync.WaitGroup
 		for _, n := range p.o.Catalog.Nodes() {
 			if n.ID != p.o.Self {

@@ -27,7 +27,7 @@ const (
 
 func (m *mover) loop() {
 	r := m.r
-	for range uptime.Every(r.ctx, r.o.Tick) {
+	for range uptime.Aligned(r.ctx, r.o.Tick) {
 		if r.o.Log.Err() != nil {
 			continue // it takes no shards, and no deletes either
 		}

@@ -44,7 +44,7 @@ func (r *Repairer) Stats() Stats {
 // measure looks at the load at every Tick and sets the pace.
 func (r *Repairer) measure() {
 	var in, out uint64
-	for range uptime.NowAndEvery(r.ctx, r.o.Tick) {
+	for range uptime.NowAndAligned(r.ctx, r.o.Tick) {
 		now := time.Now()
 		i, o := r.o.Shards.Stats().Ingested, r.repairedBytes.Load()
 		r.in.Tick(now, int64(i-in))

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -138,9 +139,10 @@ func (r *Repairer) SweepSoon() {
 }
 
 func (r *Repairer) loop() {
-	t := time.NewTicker(r.o.Tick)
+	t := time.NewTimer(uptime.UntilTick(r.o.Tick))
 	defer t.Stop()
 	for r.kick.Wait(r.ctx, t.C) {
+		t.Reset(uptime.UntilTick(r.o.Tick)) // before the work, so that a long round is followed by the next at once
 		r.look()
 		if !r.hopeless() {
 			r.work()

@@ -16,7 +16,7 @@ import (
 // say, until the context of New is over.
 func (th *Thinner) Loop() {
 	tried := map[redoubt.GroupID]time.Time{}
-	for range uptime.Every(th.ctx, th.o.Tick) {
+	for range uptime.Aligned(th.ctx, th.o.Tick) {
 		for _, g := range th.o.Catalog.Groups() {
 			if g.Owner != th.o.Self || g.Baseline == 0 {
 				continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
@@ -131,13 +132,14 @@ func (c *clientConn) fail(err error) {
 
 // ping asks for a sign of life while calls wait.
 func (c *clientConn) ping() {
-	t := time.NewTicker(pingEvery)
+	t := time.NewTimer(uptime.UntilTick(pingEvery))
 	defer t.Stop()
 	for {
 		select {
 		case <-c.done:
 			return
 		case <-t.C:
+			t.Reset(uptime.UntilTick(pingEvery))
 		}
 		c.mu.Lock()
 		busy, silent := len(c.waiting) > 0, time.Since(c.heard)

@@ -50,8 +50,12 @@ func NowAndEvery(ctx context.Context, interval time.Duration) iter.Seq[int] {
 
 // Every is like NowAndEvery, but waits for a tick before it yields the first number.
 func Every(ctx context.Context, interval time.Duration) iter.Seq[int] {
+	return skipFirst(NowAndEvery(ctx, interval))
+}
+
+func skipFirst(ticks iter.Seq[int]) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		for n := range NowAndEvery(ctx, interval) {
+		for n := range ticks {
 			if n > 1 && !yield(n-1) {
 				return
 			}

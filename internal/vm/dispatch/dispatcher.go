@@ -83,7 +83,7 @@ func (d *Dispatcher) Run(ctx context.Context) {
 			d.complain(ctx, "", d.sweep(ctx))
 		}
 	})
-	for uptime.Sleep(ctx, fastPoll) == nil {
+	for range uptime.Aligned(ctx, fastPoll) {
 		for _, p := range d.placed() {
 			if in := d.instance(p); in != nil {
 				t := &tender{Dispatcher: d, in: in, heard: d.o.Now()}

@@ -145,7 +145,7 @@ func (d *Dispatcher) Unfit(id redoubt.GroupID) string {
 // survey checks the machines that this node owns: now and then, and when the site changes.
 func (d *Dispatcher) survey(ctx context.Context) {
 	checked, site := map[string]time.Time{}, ""
-	for uptime.Sleep(ctx, slowPoll) == nil {
+	for uptime.Sleep(ctx, uptime.UntilTick(slowPoll)) == nil {
 		groups := slices.DeleteFunc(d.catalog.Groups(), func(g catalog.Group) bool { return g.Owner != d.o.Node.ID() || g.Baseline == 0 || !protected(g) })
 		if len(groups) == 0 {
 			continue
