@@ -120,17 +120,11 @@ func subject(o *catalog.OperationRecord) string { return cmp.Or(o.Plan, string(o
 
 // look compares what is carried out here with what should be, until the end.
 func (d *Driver) look() {
-	t := time.NewTicker(d.o.Look)
+	t := time.NewTimer(uptime.UntilTick(d.o.Look))
 	defer t.Stop()
 	for {
 		changed := d.o.Cluster.Catalog().Changed()
-		now := map[string]*catalog.OperationRecord{}
-		list := d.o.Cluster.Catalog().Operations(catalog.OperationFilter{UnderWay: true})
-		for i := range list {
-			if o := &list[i]; o.Driven && d.o.Kind.Is(o) {
-				now[o.ID()] = o
-			}
-		}
+		now := d.underWay()
 		d.stopStale(now)
 		for _, o := range now {
 			d.consider(o)
@@ -140,8 +134,21 @@ func (d *Driver) look() {
 			return
 		case <-changed:
 		case <-t.C:
+			t.Reset(uptime.UntilTick(d.o.Look))
 		}
 	}
+}
+
+// underWay returns the unfinished operations of the driver's kind, by ID.
+func (d *Driver) underWay() map[string]*catalog.OperationRecord {
+	found := map[string]*catalog.OperationRecord{}
+	list := d.o.Cluster.Catalog().Operations(catalog.OperationFilter{UnderWay: true})
+	for i := range list {
+		if o := &list[i]; o.Driven && d.o.Kind.Is(o) {
+			found[o.ID()] = o
+		}
+	}
+	return found
 }
 
 // stopStale ends what is over, what has another holder, and what is in another phase.
@@ -236,11 +243,27 @@ func (d *Driver) quiet(o *catalog.OperationRecord) time.Duration {
 	return d.o.Now().Sub(d.silent[id])
 }
 
+// idleRounds is after how many rounds of keepContact an idle leader writes a barrier anyway. The
+// cluster's watchdog notices a hung disk only while something is written to it.
+const idleRounds = 4
+
 // keepContact asks for a majority again and again. Without one, another node may claim
 // what is carried out here: it is given up before that.
+//
+// Each barrier costs every node an fsync, so none is needed while no operation is under way. The
+// time without contact then counts from the last such check, as it does from a start. That is safe
+// because a drive passes a barrier of its own before its first step.
 func (d *Driver) keepContact() {
 	gone := d.o.Kind.Gone
-	for uptime.Sleep(d.ctx, gone/8) == nil {
+	for round := 1; uptime.Sleep(d.ctx, gone/8) == nil; round++ {
+		if checked := d.o.Now(); len(d.underWay()) == 0 {
+			d.mu.Lock()
+			d.contact = checked
+			d.mu.Unlock()
+			if round%idleRounds != 0 || !d.o.Cluster.IsLeader() {
+				continue
+			}
+		}
 		ctx, cancel := context.WithTimeout(d.ctx, gone/4)
 		err := d.o.Cluster.Barrier(ctx)
 		cancel()
