@@ -35,15 +35,15 @@ func fingerprint(e *raft.Log) []byte {
 	return binary.BigEndian.AppendUint32([]byte(fingerprintPrefix), redoubt.Checksum(e.Data[:min(len(e.Data), 256)]))
 }
 
-// AppendEntries adds the fingerprint of the entry that precedes the new ones.
-func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+// withFingerprint adds the fingerprint of the entry that precedes the new ones.
+func (t transport) withFingerprint(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	var previous raft.Log
 	if req.PrevLogEntry > 0 && t.log.GetLog(req.PrevLogEntry, &previous) == nil && previous.Term == req.PrevLogTerm {
 		marked := *req
 		*fingerprintField(&marked) = fingerprint(&previous)
-		req = &marked
+		return &marked
 	}
-	return t.NetworkTransport.AppendEntries(id, to, req, resp)
+	return req
 }
 
 // Consumer returns the requests that Node.screenRequests has let pass.

@@ -116,6 +116,7 @@ func (n *Node) startRaft() error {
 	cfg.ShutdownOnRemove = false // a removed node ends by itself, with a reason
 
 	n.trans = newTransport(n)
+	n.store.log = wakingLog{n.store.log, n.trans.followers}
 	f := &fsm{machine: n.machine, fatal: n.fatal, applied: n.applied}
 	r, err := n.store.start(cfg, f, n.trans, n.o.Logger)
 	if err != nil {

@@ -96,12 +96,22 @@ type transport struct {
 	advertise raft.ServerAddress
 	log       raft.LogStore // see divergence.go
 	screened  chan raft.RPC
+	followers *idleFollowers
 }
 
 var (
 	_ raft.WithPreVote = transport{}
 	_ raft.WithClose   = transport{}
 )
+
+// AppendEntries implements raft.Transport. See idle.go and divergence.go for what it adds.
+func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	t.followers.delay(id, req)
+	due := t.followers.nextHeartbeat()
+	err := t.NetworkTransport.AppendEntries(id, to, t.withFingerprint(req), resp)
+	t.followers.finished(id, req, err == nil && resp.Success, due)
+	return err
+}
 
 // SetHeartbeatHandler ignores the fast path that Raft offers.
 func (transport) SetHeartbeatHandler(func(raft.RPC)) {}
@@ -116,6 +126,7 @@ func (t transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
 func newTransport(n *Node) transport {
 	o := &n.o
 	return transport{advertise: raft.ServerAddress(o.Advertise), log: n.store.log, screened: make(chan raft.RPC),
+		followers: newIdleFollowers(n.ctx, o.Timeouts.Heartbeat),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger},
 
