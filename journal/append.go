@@ -18,6 +18,7 @@ type writer struct {
 	page        []byte     // head page of the batch being written
 	bufs        [][]byte
 	places      []Place // of the records of the present append
+	pattern     syncPattern
 }
 
 var zeroPage [pageSize]byte // only ever read
@@ -175,7 +176,7 @@ func (j *Journal) writeBatch(e redoubt.Epoch, p pendingBatch, ws []redoubt.Write
 	if from := h.off &^ (writeBehind - 1); s.w.end >= from+writeBehind && p.bytes >= int64(len(ws))*largeRecord {
 		vfs.StartWriteBack(s.file, from, writeBehind)
 	}
-	return nil
+	return j.zeroAhead(s, h.length)
 }
 
 // Large records go to the disk as they come, writeBehind bytes at a time: else it

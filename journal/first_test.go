@@ -13,8 +13,9 @@ import (
 // tally counts the bytes written to segment files.
 type tally struct {
 	vfs.FS
-	mu sync.Mutex
-	by map[string]int64
+	mu    sync.Mutex
+	by    map[string]int64
+	plain int64 // by WriteAt, which batches do not use
 }
 
 type tallied struct {
@@ -39,6 +40,9 @@ func (f *tallied) add(n int) {
 func (f *tallied) WriteAt(p []byte, off int64) (int, error) {
 	n, err := f.File.WriteAt(p, off)
 	f.add(n)
+	f.t.mu.Lock()
+	f.t.plain += int64(n)
+	f.t.mu.Unlock()
 	return n, err
 }
 
@@ -58,7 +62,7 @@ func (t *tally) written() (files int, bytes int64) {
 }
 
 // Nobody waits for a file of zeros before the first record, and the next file
-// is pre-written once the first one has begun to fill.
+// is made once the first one has begun to fill.
 func TestFirstFile(t *testing.T) {
 	fs := &tally{FS: vfs.NewMem(), by: map[string]int64{}}
 	w := newWorld(t, 1, fs)
@@ -79,8 +83,8 @@ func TestFirstFile(t *testing.T) {
 			t.Fatal("no file is made ahead")
 		}
 	}
-	if files, n := fs.written(); files != 2 || n < MinSegmentSize {
-		t.Errorf("%d bytes are written to %d segment files; the second was to be pre-written", n, files)
+	if files, n := fs.written(); files != 2 || n > MinSegmentSize/2 {
+		t.Errorf("%d bytes are written to %d segment files; the second was to be allocated only", n, files)
 	}
 	head := w.j.Head()
 	if err := w.j.Close(); err != nil {

@@ -120,10 +120,9 @@ func (j *Journal) takeSpares(op string, n int) error {
 	}
 }
 
-// prepareOne makes one segment ready if one is wanted: a recycled file gets a
-// header with a fresh seq, a new file is written with zeros before. Not the
-// first one of a journal: somebody waits for it, or will at once. And a new file
-// is made ahead only when it will be wanted, because its zeros hold up all syncs.
+// prepareOne makes one segment ready if one is wanted: a recycled or new file gets a
+// header with a fresh seq. A new file is made ahead only when it will be wanted,
+// because it takes disk space.
 func (j *Journal) prepareOne() bool {
 	j.mu.Lock()
 	ahead := 1
@@ -147,10 +146,6 @@ func (j *Journal) prepareOne() bool {
 		j.mu.Unlock()
 		return false
 	}
-	var zeros []byte
-	if fresh && len(j.chain)+j.taken > 0 {
-		zeros = make([]byte, zeroPiece(j.segmentSize()))
-	}
 	if fresh {
 		s = &segment{slot: j.slots, size: j.segmentSize()}
 		j.slots++
@@ -161,10 +156,10 @@ func (j *Journal) prepareOne() bool {
 	j.preparing++
 	j.mu.Unlock()
 
-	err := j.prepare(s, seq, zeros)
+	err := j.prepare(s, seq)
 	j.mu.Lock()
 	j.preparing--
-	ready := &segment{file: s.file, slot: s.slot, size: s.size, seq: seq}
+	ready := &segment{file: s.file, slot: s.slot, size: s.size, seq: seq, written: max(s.written, s.p.end)}
 	switch {
 	case err == nil && seq >= j.minSeq:
 		j.spare = append(j.spare, ready)
@@ -205,9 +200,9 @@ func (j *Journal) filling() bool {
 // next file is made.
 const fillingAt = 8
 
-func (j *Journal) prepare(s *segment, seq uint64, zeros []byte) error {
+func (j *Journal) prepare(s *segment, seq uint64) error {
 	if s.file == nil {
-		f, err := createSegmentFile(j.fs, j.dir, s.slot, s.size, zeros)
+		f, err := createSegmentFile(j.fs, j.dir, s.slot, s.size, false)
 		if err != nil {
 			return err
 		}

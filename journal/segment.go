@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,6 +24,10 @@ type segment struct {
 
 	w extent // what is written; guarded by Journal.appendMu
 	p extent // what is published to readers and syncs; guarded by Journal.mu
+
+	// written is how far the file's blocks are known to have been written, in this use or an
+	// earlier one. It is guarded by Journal.appendMu while the segment takes batches.
+	written int64
 
 	// Guarded by Journal.mu:
 	synced extent // the part of p that is durable
@@ -53,37 +58,19 @@ func segmentSlot(name string) (int, bool) {
 	return n, err == nil && n >= 0
 }
 
-// zeroChunk is how much is pre-written at a time, in bytes. The page cache makes
-// folios of that size of it, and ext4 walks all blocks of a folio for each write
-// into it: a megabyte doubles the cost of a small append.
-const zeroChunk = 64 << 10
-
-// zeroPiece is how much of a file of size bytes is pre-written at a time. A
-// small file is written at once: it is over before its folios cost anything.
-func zeroPiece(size int64) int64 {
-	if size < 4<<20 {
-		return size
-	}
-	return zeroChunk
-}
-
-// createSegmentFile makes a file of zeros that are really written, so that
-// later writes and syncs into it change no metadata. zeros has zeroPiece(size)
-// bytes; with nil the space is reserved only, which takes no time.
-func createSegmentFile(fsys vfs.FS, dir string, slot int, size int64, zeros []byte) (vfs.File, error) {
+// createSegmentFile makes a file and reserves its space. With zero it also writes
+// zeros to all of it, so that later writes and syncs change no metadata.
+func createSegmentFile(fsys vfs.FS, dir string, slot int, size int64, zero bool) (vfs.File, error) {
 	name := segmentName(dir, slot)
 	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	if err = f.Allocate(0, size); errors.Is(err, errors.ErrUnsupported) {
-		err = nil // the zeros reserve the space as well, only more slowly
-		if zeros == nil {
-			zeros = make([]byte, zeroPiece(size))
-		}
+		err, zero = nil, true // the zeros reserve the space as well, only more slowly
 	}
-	for off := int64(0); off < size && err == nil && zeros != nil; off += int64(len(zeros)) {
-		err = writeFull(f, zeros[:min(int64(len(zeros)), size-off)], off)
+	if err == nil && zero {
+		err = writeZeros(f, 0, size)
 	}
 	if err == nil {
 		err = f.Sync()
@@ -103,9 +90,8 @@ func createSegmentFile(fsys vfs.FS, dir string, slot int, size int64, zeros []by
 // preallocate makes the segment files that are still missing. Nobody else uses
 // the journal yet.
 func (j *Journal) preallocate() error {
-	zeros := make([]byte, zeroPiece(j.segmentSize()))
 	for j.files < j.maxFiles() {
-		f, err := createSegmentFile(j.fs, j.dir, j.slots, j.segmentSize(), zeros)
+		f, err := createSegmentFile(j.fs, j.dir, j.slots, j.segmentSize(), true)
 		if err != nil {
 			return &redoubt.Error{Op: "reserve disk space for journal", Object: j.dir, Err: err,
 				Hint: fmt.Sprintf("only %d of %d journal segments of %d bytes were created; free some space, or lower the journal's maximum size", j.files, j.maxFiles(), j.segmentSize())}
@@ -113,6 +99,9 @@ func (j *Journal) preallocate() error {
 		j.free = append(j.free, &segment{file: f, slot: j.slots, size: j.segmentSize()})
 		j.slots++
 		j.files++
+	}
+	for _, s := range slices.Concat(j.chain, j.free) {
+		s.written = s.size // an earlier start has filled those that were not made now
 	}
 	return nil
 }
