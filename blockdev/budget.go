@@ -20,7 +20,7 @@ type budget struct {
 const pieceBuffer = inlineRead + structuredLen + 8
 
 func newBudget(n int64) *budget {
-	b := &budget{pool: sync.Pool{New: func() any { p := make([]byte, pieceBuffer); return &p }}}
+	b := &budget{pool: sync.Pool{New: func() any { p := replyBuffer(pieceBuffer); return &p }}}
 	b.resize(n)
 	return b
 }
@@ -36,7 +36,7 @@ func (b *budget) buffer(n int) *[]byte {
 		return nil
 	}
 	if n > pieceBuffer {
-		p := make([]byte, n)
+		p := replyBuffer(n)
 		return &p
 	}
 	p := b.pool.Get().(*[]byte)

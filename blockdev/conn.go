@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -303,7 +302,10 @@ func (c *conn) room(n int) []byte {
 	if len(c.out) > 0 && len(c.out)+n > outTarget {
 		c.send()
 	}
-	c.out = slices.Grow(c.out, n)[:len(c.out)+n]
+	if need := len(c.out) + n; need > cap(c.out) || !wellPlaced(c.out) {
+		c.out = append(replyBuffer(max(need, min(2*cap(c.out), outTarget)))[:0], c.out...)
+	}
+	c.out = c.out[:len(c.out)+n]
 	return c.out[len(c.out)-n:]
 }
 

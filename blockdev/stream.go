@@ -15,7 +15,7 @@ func (c *conn) stream(req request) error {
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
 	if c.spare == nil {
-		c.spare = make([]byte, pieceBuffer)
+		c.spare = replyBuffer(pieceBuffer)
 	}
 	if c.inPieces(req) {
 		return c.readPieces(c.spare, req, c.push)
