@@ -90,7 +90,7 @@ func openCopyLog(path string) (*allocLog, []blockRun, error) {
 
 // openCopy makes the blocks usable that were hydrated before, and allows more. Unless create is
 // set, it does nothing if the overlay was never hydrated. Only one goroutine may call it, and the
-// other methods of this file except keep and distrust.
+// other methods of this file except keep, adopt and distrust.
 func (o *Overlay) openCopy(create bool) (err error) {
 	if o.copy != nil || !create && !hasCopyFiles(o.path) {
 		return nil
@@ -126,54 +126,45 @@ func (o *Overlay) openCopy(create bool) (err error) {
 	return nil
 }
 
+// keep is adopt for a client's read, which must not fail or wait for the writes of clients.
+func (o *Overlay) keep(p []byte, off uint64) {
+	if o.writers.Load() == 0 {
+		_ = o.adopt(p, off) // hydration tries again, and reports the error
+	}
+}
+
 // adopt stores p, which the base holds at off, where the overlay has nothing yet. A failure changes
 // nothing that can be read.
-func (o *Overlay) adopt(p []byte, off uint64) error {
+func (o *Overlay) adopt(p []byte, off uint64) (err error) {
+	end := off + uint64(len(p))
+	whole := blockRun{roundUp(off) / overlayBlock, end / overlayBlock}
+	if end == o.size {
+		whole.end = roundUp(end) / overlayBlock
+	}
+	for err == nil && whole.first < whole.end {
+		whole.first, err = o.adoptFirst(p, off, whole)
+	}
+	return err
+}
+
+// adoptFirst adopts the first few blocks that are missing in r, and returns where to continue.
+func (o *Overlay) adoptFirst(p []byte, off uint64, r blockRun) (next uint64, err error) {
 	o.writing.Lock()
 	defer o.writing.Unlock()
-	return o.adoptLocked(p, off)
-}
-
-// keep is adopt for a client's read, which must not wait for a write or fail.
-func (o *Overlay) keep(p []byte, off uint64) {
-	if o.writing.TryLock() {
-		defer o.writing.Unlock()
-		if o.copy != nil {
-			_ = o.adoptLocked(p, off) // hydration tries again, and reports the error
-		}
+	gap, ok := o.find(inBase, r)
+	if err := o.check("copy", redoubt.Extent{}); err != nil || !ok || o.copy == nil {
+		return r.end, err
 	}
-}
-
-func (o *Overlay) adoptLocked(p []byte, off uint64) error {
-	e := redoubt.Extent{Off: off, Len: uint64(len(p))}
-	if err := o.check("copy", e); err != nil {
-		return err
+	p = p[gap.first*overlayBlock-off:]
+	zeros, n := isZeros(blockOf(p, 0)), 1
+	for gap.first+uint64(n) < gap.end && n < copyWrite && isZeros(blockOf(p, n)) == zeros {
+		n++
 	}
-	if err := o.data.checkLength(); err != nil { // a write would hide a truncation
-		return err
+	if gap.end = gap.first + uint64(n); zeros {
+		o.adoptZeros(gap)
+		return gap.end, nil
 	}
-	whole := blockRun{roundUp(off) / overlayBlock, e.End() / overlayBlock}
-	if e.End() == o.size {
-		whole.end = roundUp(o.size) / overlayBlock
-	}
-	for {
-		gap, ok := o.find(inBase, whole)
-		if !ok {
-			return nil
-		}
-		part := p[gap.first*overlayBlock-off : min(gap.end*overlayBlock-off, e.Len)]
-		zeros, n := isZeros(blockOf(part, 0)), 1
-		for gap.first+uint64(n) < gap.end && n < copyWrite && isZeros(blockOf(part, n)) == zeros {
-			n++
-		}
-		gap.end = gap.first + uint64(n)
-		if zeros {
-			o.adoptZeros(gap)
-		} else if err := o.store(part[:min(n*overlayBlock, len(part))], gap); err != nil {
-			return err
-		}
-		whole.first = gap.end
-	}
+	return gap.end, o.store(p[:min(n*overlayBlock, len(p))], gap)
 }
 
 var zeroBlock [overlayBlock]byte
@@ -182,6 +173,9 @@ func isZeros(block []byte) bool { return bytes.Equal(block, zeroBlock[:len(block
 
 // store writes p as the copy of r. The caller holds o.writing.
 func (o *Overlay) store(p []byte, r blockRun) error {
+	if err := o.data.checkLength(); err != nil { // a write would hide a truncation
+		return err
+	}
 	sums := make([]byte, 0, copyWrite*sumSize)
 	for i := range int(r.end - r.first) {
 		sums = binary.LittleEndian.AppendUint32(sums, redoubt.Checksum(blockOf(p, i)))

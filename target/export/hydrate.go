@@ -291,7 +291,7 @@ func (h *hydrator) copyNext() error {
 }
 
 // step copies the beginning of r, whose first block is in the base: either zeros or data.
-func (h *hydrator) step(r region, pause time.Duration) error {
+func (h *hydrator) step(r region, pause int) error {
 	o, base, off := h.overlays[r.disk], h.bases[r.disk], r.first*overlayBlock
 	data, ok, err := base.NextData(off)
 	switch {
@@ -325,7 +325,7 @@ func (h *hydrator) step(r region, pause time.Duration) error {
 
 // giveWay calls work. An automatic copy first waits for a slot, and afterwards pauses for that
 // multiple of the work's duration if clients are active.
-func (h *hydrator) giveWay(multiple time.Duration, work func() error) error {
+func (h *hydrator) giveWay(multiple int, work func() error) error {
 	if !h.automatic {
 		return work()
 	}
@@ -343,7 +343,7 @@ func (h *hydrator) giveWay(multiple time.Duration, work func() error) error {
 	if h.seen = h.requests(); h.seen == before {
 		return nil
 	}
-	return uptime.Sleep(h.ctx, min(multiple*time.Since(began), maxPause))
+	return uptime.Sleep(h.ctx, min(time.Duration(multiple)*time.Since(began), maxPause))
 }
 
 // setState records whether the copy is complete or why it is paused, and logs a change.

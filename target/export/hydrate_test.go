@@ -309,7 +309,7 @@ func TestHydrationBeginsWhereClientsRead(t *testing.T) {
 		t.Error("a read that needs the base did not wait")
 	}
 	// Not every file system can read without waiting.
-	if r.o.data.TryReadAt(p, at+100) && !(r.o.TryReadAt(p, at+1) && bytes.Equal(p, r.base.b[at+1:][:len(p)])) {
+	if r.o.data.TryReadAt(p, at+100) && (!r.o.TryReadAt(p, at+1) || !bytes.Equal(p, r.base.b[at+1:][:len(p)])) {
 		t.Error("a read of cached blocks had to wait, or is wrong")
 	}
 }
@@ -403,6 +403,24 @@ func TestDamagedCopyIsNeverServed(t *testing.T) {
 		r.check(r.base.b)
 		r.base.gone.Store(false)
 	}
+}
+
+func TestConcurrentReadsAreKept(t *testing.T) {
+	r := newFullRig(t, 8<<20)
+	if _, err := r.h.checkRoom(); err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	for i := range uint64(8) {
+		wg.Go(func() {
+			if err := r.o.ReadAt(make([]byte, 1<<20), i<<20); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	r.base.gone.Store(true)
+	r.check(r.base.b)
 }
 
 func TestReadsDuringEviction(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"golang.org/x/sys/unix"
@@ -43,6 +44,8 @@ type Overlay struct {
 	// The locks are taken in this order. None is held during a read of the base.
 	syncing sync.Mutex // one Sync at a time: the log has one end
 	writing sync.Mutex // held by who changes the data file
+
+	writers atomic.Int32 // writes of clients that hold or wait for writing
 
 	mu     sync.RWMutex
 	blocks *blockMap
@@ -143,6 +146,8 @@ func (o *Overlay) change(op string, e redoubt.Extent, write func() error) error 
 	if err := o.prepare(op, e); err != nil || e.Empty() {
 		return err
 	}
+	o.writers.Add(1)
+	defer o.writers.Add(-1)
 	o.writing.Lock()
 	defer o.writing.Unlock()
 	if err := write(); err != nil {
