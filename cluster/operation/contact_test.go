@@ -32,7 +32,7 @@ func TestIdleFollowerWritesNoBarriers(t *testing.T) {
 			Work: func(o *catalog.OperationRecord, _ redoubt.NodeID) Work { return &work{n.node, o.Term} }}})
 		defer d.Wait()
 		defer cancel()
-		time.Sleep(10 * gone)
+		time.Sleep(10*gone + gone/16) // between two rounds of keepContact
 		if got := n.count.Load(); got != 0 {
 			t.Errorf("%d barriers without an operation", got)
 		}
