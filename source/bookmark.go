@@ -200,10 +200,10 @@ func (bm *bookmarks) open() (err error) {
 // scheduledName is the form of the names of scheduled bookmarks, in UTC.
 const scheduledName = "auto-20060102T150405Z"
 
-// run makes a bookmark at every multiple of the configured time, until
+// start makes a bookmark at every multiple of the configured time, until
 // ctx is done. With hooks it is application-consistent if that can be had.
-func (bm *bookmarks) run(ctx context.Context) {
-	whileSet(ctx, bm.core, func(s *settings) time.Duration { return s.BookmarkEvery }, func(schedule context.Context, every time.Duration) {
+func (bm *bookmarks) start(ctx context.Context, wg *sync.WaitGroup) {
+	whileSet(ctx, wg, bm.core, func(s *settings) time.Duration { return s.BookmarkEvery }, func(schedule context.Context, every time.Duration) {
 		bm.repeat(ctx, schedule, every)
 	})
 }

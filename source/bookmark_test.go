@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -99,7 +100,9 @@ func TestScheduledBookmarks(t *testing.T) {
 	g.copy.state.Done = true
 	ended := make(chan struct{})
 	go func() {
-		g.bookmarks.run(t.Context())
+		var wg sync.WaitGroup
+		g.bookmarks.start(t.Context(), &wg)
+		wg.Wait()
 		close(ended)
 	}()
 	for g.Bookmarks().Crash < 3 {

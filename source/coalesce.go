@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -11,8 +12,8 @@ import (
 
 // coalesce gives up points for a link that is behind, if the group allows it, until ctx is done:
 // in the gap each block is shipped once, however often it was written.
-func (c *overflow) coalesce(ctx context.Context) {
-	whileSet(ctx, c.core, func(s *settings) time.Duration { return s.Link.CoalesceAfter }, func(ctx context.Context, after time.Duration) {
+func (c *overflow) coalesce(ctx context.Context, wg *sync.WaitGroup) {
+	whileSet(ctx, wg, c.core, func(s *settings) time.Duration { return s.Link.CoalesceAfter }, func(ctx context.Context, after time.Duration) {
 		for before := c.shipped(); ctx.Err() == nil; {
 			_ = uptime.Sleep(ctx, min(after/4, time.Minute))
 			acked := c.shipped()

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
@@ -30,6 +31,9 @@ type core struct {
 	// cursor is that of what the secondary has in the journal; nil while the group is
 	// unprotected.
 	cursor atomic.Pointer[journal.Cursor]
+
+	watchMu sync.Mutex // guards watches, and is held while the settings are replaced
+	watches map[*settingWatch]bool
 
 	lodger Tenant // see tenant
 }

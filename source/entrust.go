@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -39,8 +40,8 @@ func (c *overflow) frees(cur *journal.Cursor, upTo redoubt.LSN) bool {
 }
 
 // entrust lets the journal go of each segment that enough relays hold, if they are trusted so, until ctx is done.
-func (c *overflow) entrust(ctx context.Context) {
-	whileSet(ctx, c.core, func(s *settings) bool { return s.Relay.Safe && c.host.Relays != nil }, func(ctx context.Context, _ bool) {
+func (c *overflow) entrust(ctx context.Context, wg *sync.WaitGroup) {
+	whileSet(ctx, wg, c.core, func(s *settings) bool { return s.Relay.Safe && c.host.Relays != nil }, func(ctx context.Context, _ bool) {
 		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, trackEvery) {
 			if appended := c.journal.NextAppend(); c.shipped() >= c.journal.Head().LSN {
 				select {

@@ -85,7 +85,7 @@ func (g *Group) trackToTheEnd() (stop func()) {
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
 	if g.authority.Role().Mode == ModeWriter {
-		wg.Go(func() { g.overflow.track(ctx) })
+		g.overflow.track(ctx, &wg)
 	}
 	return func() { cancel(); wg.Wait() }
 }

@@ -64,7 +64,7 @@ func (m writer) runHeld(ctx context.Context) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wg.Go(func() { m.overflow.track(ctx) }) // a pause may be longer than the journal
+	m.overflow.track(ctx, &wg) // a pause may be longer than the journal
 	for ctx.Err() == nil {
 		w, err := m.contact.ask(ctx)
 		if errors.Is(err, redoubt.ErrNotFound) && m.resumeUnknown() {

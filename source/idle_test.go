@@ -2,8 +2,10 @@ package source
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -19,7 +21,7 @@ func TestOverflowWakesAfterIdling(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	opened := make(chan error, 1)
-	wg.Go(func() { g.overflow.track(ctx) })
+	g.overflow.track(ctx, &wg)
 	wg.Go(func() { opened <- g.journal.WaitForGap(ctx) })
 	time.Sleep(3 * trackEvery)
 	if len(opened) > 0 {
@@ -42,4 +44,28 @@ func TestOverflowWakesAfterIdling(t *testing.T) {
 	if err := <-opened; err != nil {
 		t.Fatal(err)
 	}
+}
+
+func TestWhileSetFollowsOneSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &core{}
+		c.enforce(GroupConfig{})
+		var wg sync.WaitGroup
+		var events []int // a value when its task starts, and the negative when it ends
+		ctx, cancel := context.WithCancel(t.Context())
+		whileSet(ctx, &wg, c, func(s *settings) int { return s.K }, func(ctx context.Context, k int) {
+			events = append(events, k)
+			<-ctx.Done()
+			events = append(events, -k)
+		})
+		for _, cfg := range []GroupConfig{{M: 1}, {K: 1}, {K: 1, M: 1}, {K: 2}, {}, {K: 3}} {
+			c.enforce(cfg)
+			synctest.Wait()
+		}
+		cancel()
+		wg.Wait()
+		if want := []int{1, -1, 2, -2, 3, -3}; !slices.Equal(events, want) || len(c.watches) > 0 {
+			t.Errorf("got %v and %d watches, want %v and none", events, len(c.watches), want)
+		}
+	})
 }

@@ -68,9 +68,9 @@ func (l *lease) grant(until time.Time) {
 	l.mu.Unlock()
 }
 
-// run keeps the lease, and stops the clients when it is over, until ctx is done.
-func (l *lease) run(ctx context.Context) {
-	whileSet(ctx, l.core, func(s *settings) time.Duration { return s.Lease }, l.keep)
+// start keeps the lease, and stops the clients when it is over, until ctx is done.
+func (l *lease) start(ctx context.Context, wg *sync.WaitGroup) {
+	whileSet(ctx, wg, l.core, func(s *settings) time.Duration { return s.Lease }, l.keep)
 }
 
 func (l *lease) keep(ctx context.Context, length time.Duration) {

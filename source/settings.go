@@ -15,30 +15,66 @@ type settings struct {
 func (c *core) settings() *settings { return c.inForce.Load() }
 
 func (c *core) enforce(cfg GroupConfig) {
-	if old := c.inForce.Swap(&settings{cfg, make(chan struct{})}); old != nil {
+	c.watchMu.Lock()
+	defer c.watchMu.Unlock()
+	s := &settings{cfg, make(chan struct{})}
+	if old := c.inForce.Swap(s); old != nil {
 		close(old.replaced)
+	}
+	for w := range c.watches {
+		if w.differs(s) {
+			w.cancel()
+		}
 	}
 }
 
-// whileSet runs task while a setting is not zero, and anew with each value that it gets,
-// until ctx is done.
-func whileSet[T comparable](ctx context.Context, c *core, of func(*settings) T, task func(context.Context, T)) {
-	var zero T
-	for ctx.Err() == nil {
-		var wg sync.WaitGroup
-		s := c.settings()
-		value := of(s)
-		holds, end := context.WithCancel(ctx)
-		if value != zero {
-			wg.Go(func() { task(holds, value) })
-		}
-		for ; of(s) == value && ctx.Err() == nil; s = c.settings() {
-			select {
-			case <-s.replaced:
-			case <-ctx.Done():
-			}
-		}
-		end()
-		wg.Wait()
+// settingWatch cancels a context when one setting changes.
+type settingWatch struct {
+	differs func(*settings) bool
+	cancel  context.CancelFunc
+}
+
+// watchSetting returns the value of a setting, and a context that is cancelled when it changes.
+// The caller must call release.
+func watchSetting[T comparable](ctx context.Context, c *core, of func(*settings) T) (value T, holds context.Context, release func()) {
+	c.watchMu.Lock()
+	defer c.watchMu.Unlock()
+	value = of(c.settings())
+	holds, cancel := context.WithCancel(ctx)
+	w := &settingWatch{differs: func(s *settings) bool { return of(s) != value }, cancel: cancel}
+	if c.watches == nil {
+		c.watches = map[*settingWatch]bool{}
 	}
+	c.watches[w] = true
+	return value, holds, func() {
+		cancel()
+		c.watchMu.Lock()
+		defer c.watchMu.Unlock()
+		delete(c.watches, w)
+	}
+}
+
+// whileSet runs task in the background while a setting is not zero, and anew with each value that
+// it gets, until ctx is done. wg waits for that. Most settings are zero, and then need no goroutine.
+func whileSet[T comparable](ctx context.Context, wg *sync.WaitGroup, c *core, of func(*settings) T, task func(context.Context, T)) {
+	if ctx.Err() != nil {
+		return
+	}
+	value, holds, release := watchSetting(ctx, c, of)
+	wg.Add(1)
+	next := func() {
+		defer wg.Done()
+		<-holds.Done()
+		release()
+		whileSet(ctx, wg, c, of, task)
+	}
+	var zero T
+	if value == zero {
+		context.AfterFunc(holds, next)
+		return
+	}
+	go func() {
+		task(holds, value)
+		next()
+	}()
 }

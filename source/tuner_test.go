@@ -2,6 +2,7 @@ package source
 
 import (
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,7 +19,9 @@ func TestALeaseComesAndGoes(t *testing.T) {
 	cfg.Now = func() time.Time { return began.Add(time.Duration(passed.Load())) }
 	h, g := openOne(t, cfg)
 	t.Cleanup(func() { h.Close() })
-	background(t, func() { g.lease.run(t.Context()) })
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	g.lease.start(t.Context(), &wg)
 	write := func() error { return g.disks.Volumes()[0].Write(make([]byte, 512), 0, false) }
 	with := cfg.Groups[0]
 	with.Lease = time.Second

@@ -24,7 +24,7 @@ func (g *Group) writer() writer { return writer{g} }
 func (m writer) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { m.lease.run(ctx) })
+	m.lease.start(ctx, &wg)
 	m.ship(ctx)
 	cancel()
 	wg.Wait()
@@ -45,9 +45,9 @@ func (m writer) ship(ctx context.Context) {
 	defer stopCopy()
 	failovers := &planned{stopper: m.stopper, handleNewerEpoch: m.handleNewerEpoch, verify: m.verify}
 	wg.Go(func() { failovers.run(ctx) })
-	wg.Go(func() { m.overflow.track(ctx) })
-	wg.Go(func() { m.overflow.entrust(ctx) })
-	wg.Go(func() { m.bookmarks.run(ctx) })
+	m.overflow.track(ctx, &wg)
+	m.overflow.entrust(ctx, &wg)
+	m.bookmarks.start(ctx, &wg)
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: m.disks, Recent: m.disks, Hello: m.contact.hello,
@@ -104,7 +104,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 		}
 	})
 	wg.Go(func() { m.overflow.run(ctx) })
-	wg.Go(func() { m.overflow.coalesce(ctx) })
+	m.overflow.coalesce(ctx, &wg)
 	wg.Go(func() { m.roster.run(ctx) })
 	return func() {
 		cancel()
