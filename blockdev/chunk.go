@@ -3,6 +3,7 @@ package blockdev
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
@@ -11,12 +12,16 @@ import (
 // A connection reads requests into a chunk, and the payload of a WRITE stays
 // there until it is applied: it is copied into the journal's file and into the
 // image, and nowhere else. A connection begins with next to nothing, goes on with
-// a small chunk, and with large ones when it turns out to write.
+// a small chunk, and with large ones when it turns out to write fast.
 const (
 	restChunk  = 4 << 10 // of a connection that waits for its next request
 	smallChunk = 64 << 10
 	largeChunk = 1 << 20
 )
+
+// slowFill is the time for each smallChunk of requests from which a client counts as slow. Large
+// chunks would cost a host with many such clients a megabyte or two for each.
+const slowFill = 100 * time.Millisecond
 
 // chunk is memory that a connection reads into.
 type chunk struct {

@@ -69,6 +69,7 @@ type conn struct {
 	taken    *handover.Conn // from another life of the daemon; nil: through a handshake
 
 	reads   uint64 // calls, as pulse counts them
+	inSince int64  // when in was taken, of the group's clock
 	resting bool   // in is a restChunk
 
 	sendMu  sync.Mutex // one answer at a time on nc
@@ -351,10 +352,12 @@ func (c *conn) fill() error {
 	return err
 }
 
-// nextChunk returns memory to go on with: after a rest a small chunk again, and
-// a large one for a client that writes more than that holds.
+// nextChunk returns memory to go on with: a small chunk after a rest or for a client
+// that writes slowly, and otherwise a large one.
 func (c *conn) nextChunk(need int) *chunk {
-	if len(c.in.b) == restChunk && need+readMin <= smallChunk {
+	slow := time.Duration(c.now-c.inSince) >= time.Duration(len(c.in.b)/smallChunk)*slowFill
+	c.inSince = c.now
+	if slow && max(need, c.w-c.r)+readMin <= smallChunk {
 		return &chunk{b: make([]byte, smallChunk)}
 	}
 	return c.vol.g.chunks.get()
