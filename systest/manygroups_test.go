@@ -214,9 +214,17 @@ func (b *groupBed) weigh(when string) {
 		rss, anonymous, threads := resident(n.Pid()), b.procStatus(n.Pid(), "RssAnon"), b.procStatus(n.Pid(), "Threads")
 		b.rows = append(b.rows, fmt.Sprintf("%s, %s: %d MiB (%d KiB a group), %d descriptors (%.1f a group), %d threads",
 			when, n.Name, rss>>20, anonymous/b.n, len(fds), float64(len(fds))/float64(b.n), threads))
-		// With few groups the bound is lower, so that two threads for each would be noticed.
-		if most := min(mostThreads, 40+b.n/2) + 2*max(0, runtime.NumCPU()-4); n == b.site.Source && threads > most {
-			b.Errorf("%s, the source has %d threads for %d groups, want at most %d", when, threads, b.n, most)
+	}
+	// With few groups the bound is lower, so that two threads for each would be noticed.
+	most := min(mostThreads, 40+b.n/2) + 2*max(0, runtime.NumCPU()-4)
+	// A stalled disk adds threads for a while. The next syncs of the images end them.
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+		threads := b.procStatus(b.site.Source.Pid(), "Threads")
+		if threads <= most {
+			return
+		}
+		if time.Now().After(deadline) {
+			b.Fatalf("%s, the source keeps %d threads for %d groups, want at most %d", when, threads, b.n, most)
 		}
 	}
 }
