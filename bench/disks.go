@@ -23,7 +23,7 @@ const (
 type goals map[string]float64
 
 func measureReplicated(ctx context.Context, o options, r *results) error {
-	r.Conditions = fmt.Sprintf("A disk of %s, replicated to three nodes. The lag is measured at half of the rate reached.", size(o.size))
+	r.Conditions = fmt.Sprintf("A disk of %s, replicated to three nodes. Sequential writes cover %s of it once.", size(o.size), size(o.long))
 	p, err := protectRandom(ctx, o)
 	if err != nil {
 		return err
@@ -65,14 +65,17 @@ func measureFailover(ctx context.Context, o options, r *results) error {
 		return err
 	}
 	readAll := job{name: "read-all", disk: diskLong, text: "[read-all]\nrw=read\nbs=128k\niodepth=8\n"}
-	if _, err := measure(ctx, o, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
+	whole := o
+	whole.long = o.size
+	if _, err := measure(ctx, whole, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
 		return err
 	}
 	hydrated, err := p.hydrated(ctx)
 	if err != nil {
 		return err
 	}
-	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. When the rounds began, %.0f %% of it was hydrated.", size(o.size), o.failoverText(), hydrated)
+	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. When the rounds began, %.0f %% of it was hydrated. Sequential writes cover %s once.",
+		size(o.size), o.failoverText(), hydrated, size(o.long))
 	rivals := append(rivalsNamed(o, nbdkit), p.rival())
 	if err := r.runJobs(ctx, o, rivals, goals{singleRead: 1, randomRead: 1, seqRead: 1}); err != nil {
 		return err
@@ -82,9 +85,9 @@ func measureFailover(ctx context.Context, o options, r *results) error {
 
 func measureUnreplicated(ctx context.Context, o options, r *results) error {
 	// Without replication no work is deferred, so half of the time and size is enough.
-	o.seconds, o.size, o.long = half(o.seconds), o.size/2, o.long/2
+	o.seconds, o.size = half(o.seconds), o.long
 	r.Conditions = fmt.Sprintf("The cost of the journal and NBD alone, on a disk of %s with a preallocated journal.", size(o.size))
-	return r.runJobs(ctx, o, rivalsNamed(o, product, nbdkit, loopDirect, loopBuffered), goals{flushedWrite: 0, randomWrite: 0, seqWrite: 0, randomRead: 0})
+	return r.runJobs(ctx, o, rivalsNamed(o, product, nbdkit, loopDirect, loopBuffered), goals{flushedWrite: 0, randomWrite: 0, randomRead: 0})
 }
 
 // runJobs runs all rounds of the given jobs. Reads defer no work, and get half of the time.
@@ -112,7 +115,8 @@ func (r *results) runJobs(ctx context.Context, o options, rivals []rival, goals 
 	return nil
 }
 
-func half(seconds int) int { return (seconds + 1) / 2 }
+// half rounds up, so that it never returns zero for a positive number.
+func half[T int | int64](n T) T { return (n + 1) / 2 }
 
 // measureMatrix runs the jobs and rivals that the flags select, against the targets in the job files.
 func measureMatrix(ctx context.Context, o options, r *results) error {

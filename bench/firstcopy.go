@@ -14,6 +14,7 @@ import (
 
 // measureFirstCopy times a new site from the start of its source until the disk is committed.
 func measureFirstCopy(ctx context.Context, o options, r *results) error {
+	o.size = o.long // each round copies the disk twice, so use the smaller size
 	r.Conditions = fmt.Sprintf("%s of incompressible data, stored as 2+1 shards over TLS. nbdcopy writes one copy to `nbdkit file`.", size(o.size))
 	rate := r.addRow(row{Name: "First copy", Unit: "MB/s", Rival: "nbdcopy", Min: 0.6})
 	allCPU := r.addRow(row{Name: "CPU of all daemons", Unit: "s/GB", Max: 4.5})

@@ -16,6 +16,7 @@ func measureIdle(ctx context.Context, o options, r *results) error {
 	r.Conditions = fmt.Sprintf("One group, no client, and rounds of %g s.", period.Seconds())
 	node := r.addRow(row{Name: "Share of a core, busiest node", Unit: "%", Max: 1})
 	source := r.addRow(row{Name: "Share of a core, source", Unit: "%", Max: 0.3})
+	o.size = min(o.size, 64<<20) // to shorten the first copy
 	p, err := protectRandom(ctx, o)
 	if err != nil {
 		return err

@@ -138,7 +138,7 @@ func (o *options) presets(given map[string]bool, quick, matrix bool) {
 		preset(given, "groups", &o.groups, 200)
 		preset(given, "pgbench-seconds", &o.pgbenchSeconds, 10)
 	}
-	o.long = o.size
+	o.long = half(o.size)
 }
 
 func preset[T any](given map[string]bool, name string, p *T, v T) {

@@ -9,9 +9,9 @@ import (
 func TestFlagsSelectSectionsAndDefaults(t *testing.T) {
 	const standard = "replicated unhydrated failover pgbench copy link idle groups"
 	for args, want := range map[string]string{
-		"":                    standard + " unreplicated: 5 x 2 s, 1 GiB, long 1 GiB",
-		"-quick -seconds 7":   standard + ": 3 x 7 s, 256 MiB, long 256 MiB",
-		"-sections idle,copy": "idle copy: 5 x 2 s, 1 GiB, long 1 GiB",
+		"":                    standard + " unreplicated: 5 x 2 s, 1 GiB, long 512 MiB",
+		"-quick -seconds 7":   standard + ": 3 x 7 s, 256 MiB, long 128 MiB",
+		"-sections idle,copy": "idle copy: 5 x 2 s, 1 GiB, long 512 MiB",
 		"-sections matrix":    "matrix: 5 x 3 s, 512 MiB, long 4 GiB",
 		"-quick -match fsync": "matrix: 3 x 2 s, 512 MiB, long 1 GiB",
 		"-replicate -mib 128": "matrix: 5 x 3 s, 128 MiB, long 1 GiB",

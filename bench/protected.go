@@ -175,6 +175,11 @@ func (p *protected) settle(ctx context.Context) error {
 func (p *protected) rival() rival {
 	return rival{product, func(context.Context, job) (*target, error) {
 		syscall.Sync()
+		if p.server == p.Source { // like the rivals' images
+			if err := setCache(p.Disks[0].Path, false); err != nil {
+				return nil, err
+			}
+		}
 		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), replicated: p, stop: func() error { return nil }}, nil
 	}}
 }
