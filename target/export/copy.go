@@ -22,8 +22,9 @@ import (
 //     read from the base again.
 //   - The logs path.copied and path.zeros have the format of the allocation log. They are extended
 //     after the data and the checksums are durable.
-//   - A log may list a block that has since been evicted, or overwritten just before a crash. Its
-//     checksum then fails. So a missing, damaged or outdated file costs only another copy.
+//   - A log may list a block that has since been evicted, whose checksum then fails, or one that was
+//     overwritten just before a crash, which the journal writes again. So a missing, damaged or
+//     outdated file costs only another copy.
 //   - Whatever asks what has changed since the recovery point sees only written blocks.
 const (
 	sumsEnding   = ".sums"

@@ -107,7 +107,7 @@ type hydrator struct {
 	end context.CancelFunc
 	wg  sync.WaitGroup
 
-	allowance atomic.Int64 // bytes of reads that may be kept until the next look at the free space
+	syncFailed atomic.Bool // no more blocks can be recorded, so reads are not kept
 
 	// These belong to run.
 	limit    throttle.Limiter
@@ -123,12 +123,14 @@ type hydrator struct {
 	full   bool
 }
 
-// newHydrator must be called before the overlays are read.
+// newHydrator must be called before the overlays are read. It makes earlier copies usable at once,
+// because the base may be unreadable.
 func newHydrator(overlays []*Overlay, bases []hydrationBase, o hydrateOptions, log *slog.Logger) *hydrator {
 	h := &hydrator{hydrateOptions: o, overlays: overlays, bases: bases, log: log, queued: map[region]bool{}}
 	h.ctx, h.end = context.WithCancel(context.Background())
 	for i, overlay := range overlays {
 		overlay.onBaseRead = func(p []byte, off uint64) { h.noteRead(i, p, off) }
+		_ = overlay.openCopy(false) // turn tries again, and reports the error
 	}
 	return h
 }
@@ -153,7 +155,7 @@ func (h *hydrator) status() Hydration {
 
 // noteRead is called with what was read from the base of a disk.
 func (h *hydrator) noteRead(disk int, p []byte, off uint64) {
-	if h.keepReads && h.allowance.Add(-int64(len(p))) >= 0 {
+	if h.keepReads && !h.syncFailed.Load() && h.hasSpare(uint64(len(p))) {
 		h.overlays[disk].keep(p, off)
 	}
 	read := blocksOf(off, uint64(len(p)))
@@ -250,7 +252,7 @@ func (h *hydrator) missing() bool {
 func (h *hydrator) syncCopies(least uint64) error {
 	for _, o := range h.overlays {
 		if err := o.syncCopy(least); err != nil {
-			h.allowance.Store(0)
+			h.syncFailed.Store(true)
 			return err
 		}
 	}

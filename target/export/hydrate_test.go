@@ -289,9 +289,6 @@ func TestHydrationLeavesRoom(t *testing.T) {
 func TestHydrationBeginsWhereClientsRead(t *testing.T) {
 	const at = 5<<20 + 3*overlayBlock
 	r := newFullRig(t, 8<<20)
-	if _, err := r.h.checkRoom(); err != nil {
-		t.Fatal(err)
-	}
 	if err := r.o.ReadAt(make([]byte, 2*overlayBlock), at+512); err != nil {
 		t.Fatal(err)
 	}
@@ -407,9 +404,6 @@ func TestDamagedCopyIsNeverServed(t *testing.T) {
 
 func TestConcurrentReadsAreKept(t *testing.T) {
 	r := newFullRig(t, 8<<20)
-	if _, err := r.h.checkRoom(); err != nil {
-		t.Fatal(err)
-	}
 	var wg sync.WaitGroup
 	for i := range uint64(8) {
 		wg.Go(func() {
@@ -465,5 +459,32 @@ func TestOnlyProductionIsHydratedAutomatically(t *testing.T) {
 	s.options.Hydrate = HydrateNone
 	if _, ok := s.restart().Hydration(); ok || hasCopyFiles(overlayPath(in.dir, 1)) {
 		t.Error("the copy was not turned off")
+	}
+}
+
+// The journal is replayed, and clients read, before the hydrator's first turn.
+func TestCopyIsUsedRightAfterRestart(t *testing.T) {
+	s := newOneNode(t)
+	s.options.Hydrate = HydrateAuto
+	s.stop()
+	s.start()
+	in := s.failOver()
+	var h Hydration
+	s.until("the copy", func() bool { h, _ = in.Hydration(); return h.Complete || h.Paused != "" })
+	if again, _ := s.restart().Hydration(); again.Done < h.Done {
+		t.Errorf("%d bytes are local after a restart, want %d", again.Done, h.Done)
+	}
+}
+
+// A hydrator may wait long for a slot, while other groups use up the space that it last saw.
+func TestReadsAreNotKeptInTheReserve(t *testing.T) {
+	r := newFullRig(t, 1<<20)
+	if _, err := r.h.checkRoom(); err != nil {
+		t.Fatal(err)
+	}
+	r.free = leastReserve
+	r.check(r.base.b)
+	if n := r.o.bytesAt(copied); n > 0 {
+		t.Fatalf("%d bytes of the reserve were taken", n)
 	}
 }

@@ -19,8 +19,7 @@ const (
 	// askedReserve is left free by a copy that was asked for: clients' writes need it more.
 	askedReserve = 1 << 30
 
-	keepAllowance = 256 << 20 // bytes of reads that are kept between two looks at the free space
-	evictStep     = 256 << 20 // bytes that are evicted between two looks
+	evictStep = 256 << 20 // bytes that are evicted between two looks at the free space
 )
 
 // room is the state of the file system, in bytes.
@@ -29,14 +28,25 @@ type room struct {
 	enough        bool // for another step
 }
 
-// checkRoom looks at the free space, and renews the allowance for keeping reads.
+// reserve returns the reserve of a file system of that size.
+func (h *hydrator) reserve(size uint64) uint64 {
+	return min(max(size/reservePart, leastReserve), mostReserve) + h.journalMax
+}
+
+// hasSpare reports whether n bytes fit beside the reserve. It looks each time, because all groups
+// of the node share the space.
+func (h *hydrator) hasSpare(n uint64) bool {
+	free, size, err := h.space()
+	return err == nil && free >= h.reserve(size)+n
+}
+
+// checkRoom looks at the free space.
 func (h *hydrator) checkRoom() (room, error) {
 	free, size, err := h.space()
 	if err != nil {
 		return room{}, err
 	}
-	r := room{free: free, reserve: min(max(size/reservePart, leastReserve), mostReserve) + h.journalMax}
-	h.allowance.Store(int64(min(free-min(free, r.reserve), keepAllowance)))
+	r := room{free: free, reserve: h.reserve(size)}
 	if !h.automatic {
 		r.reserve = askedReserve
 	}
