@@ -1,7 +1,10 @@
 package simulator
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
@@ -132,14 +136,37 @@ func (s *site) corruptProduction() {
 				continue
 			}
 			path := h.path("data", "exports", rel)
-			if f := readFile(path); f != nil && len(f.data) > 0 {
+			if off, ok := firstWritten(path); ok {
 				s.makeRoom(h)
-				must(writeAt(path, s.model.newStamp().block(), slices.Min(slices.Collect(maps.Keys(f.data)))))
+				must(writeAt(path, s.model.newStamp().block(), off))
 				s.model.tampered()
 				s.model.silent, s.model.corruptProduction = true, true
 			}
 		}
 	}
+}
+
+// firstWritten returns the offset of the first block in an overlay's data file that is not a
+// hydrated copy. A copy matches its checksum in the .sums file, and would heal itself.
+func firstWritten(path string) (off int64, ok bool) {
+	f := readFile(path)
+	if f == nil {
+		return 0, false
+	}
+	sums, err := os.ReadFile(strings.TrimSuffix(path, ".data") + ".sums")
+	if !errors.Is(err, fs.ErrNotExist) {
+		must(err)
+	}
+	for _, off := range slices.Sorted(maps.Keys(f.data)) {
+		for block := range slices.Chunk(f.data[off], blockSize) {
+			at := int(off / blockSize * 4)
+			if at+4 > len(sums) || binary.LittleEndian.Uint32(sums[at:]) != redoubt.Checksum(block) {
+				return off, true
+			}
+			off += blockSize
+		}
+	}
+	return 0, false
 }
 
 // applyAndStop stops the source with every write in its images. A full disk may have kept some out.
