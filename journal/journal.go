@@ -76,7 +76,7 @@ type Journal struct {
 	indexErr error // the first error of the index, which is out of use since
 
 	kick     bell.Bell
-	progress bell.Bell // rung when the applied LSN or a cursor may have moved
+	progress bell.Bell // schedules a checkpoint and a round of the keeper, as when a cursor has moved
 	stop     chan struct{}
 	done     chan struct{}
 }

@@ -305,6 +305,7 @@ func (j *Journal) trim() bool {
 	})
 	if err != nil {
 		j.log.Warn("cannot free old journal segments", "dir", j.dir, "err", err)
+		j.progress.Ring() // nothing announces that the disk has space again
 		return false
 	}
 	j.mu.Lock()
