@@ -100,7 +100,7 @@ func (g *Group) perform(op string, work func() error, again <-chan struct{}) {
 	})
 }
 
-// loopNice is taken from the processor share of the two loops.
+// loopNice is the nice value of the applier's and the syncer's threads.
 const loopNice = 5
 
 // giveWay calls work on a thread that is nicer than those that serve clients. On few processors

@@ -25,7 +25,7 @@ import (
 const (
 	// idleHeartbeats is how many heartbeats an idle follower gets within Timeouts.Heartbeat.
 	idleHeartbeats = 4
-	// idleNoticeAfter is for how many times Timeouts.Heartbeat a repeated commit notice waits.
+	// idleNoticeAfter is the longest delay of a repeated commit notice, in multiples of Timeouts.Heartbeat.
 	idleNoticeAfter = 4
 )
 

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// indexAfter is how many batches the segment table in Badger may lack. An open reads
-	// one page for each of them.
+	// indexAfter is how many batches the segment table in Badger may lack. Opening the
+	// journal reads one page for each of them.
 	indexAfter = 1024
 	// closeAfter is the number of saves without a change to Badger after which it is closed.
 	closeAfter = 10

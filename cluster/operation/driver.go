@@ -243,7 +243,7 @@ func (d *Driver) quiet(o *catalog.OperationRecord) time.Duration {
 	return d.o.Now().Sub(d.silent[id])
 }
 
-// idleRounds is after how many rounds of keepContact an idle leader writes a barrier anyway. The
+// idleRounds is the number of keepContact's rounds between two barriers of an idle leader. The
 // cluster's watchdog notices a hung disk only while something is written to it.
 const idleRounds = 4
 
