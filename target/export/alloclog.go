@@ -24,7 +24,7 @@ import (
 //	        +--------+---------+---------+---------+------------------------+
 //	        | "RDOB" | runs n  | offset  | crc32c  | n x (first u64, n u64) |
 //	        +--------+---------+---------+---------+------------------------+
-//	        offset: of the batch in the file; crc over batch without the crc field
+//	        offset: of the batch in the file, plus the log's tag; crc over batch without the crc field
 //
 // The next batch is written only after the sync of the one before. So a bad
 // batch at the end was never acknowledged and is cut off, and a bad batch with
@@ -43,10 +43,11 @@ const (
 type allocLog struct {
 	f   *os.File
 	end int64
+	tag uint64 // makes the batches of any other log invalid; 0 in the allocation log
 }
 
 // openAllocLog opens a log whose first synced bytes are known to have been durable.
-func openAllocLog(path string, create bool, synced int64) (*allocLog, []blockRun, error) {
+func openAllocLog(path string, create bool, synced int64, tag uint64) (*allocLog, []blockRun, error) {
 	flags := os.O_RDWR
 	if create {
 		flags |= os.O_CREATE
@@ -60,13 +61,13 @@ func openAllocLog(path string, create bool, synced int64) (*allocLog, []blockRun
 		return nil, nil, errors.Join(err, f.Close())
 	}
 	if len(b) < allocHeader && create { // new, or a crash while it was made: it holds nothing yet
-		l := &allocLog{f: f, end: allocHeader}
+		l := &allocLog{f: f, end: allocHeader, tag: tag}
 		if err := l.begin(path); err != nil {
 			return nil, nil, errors.Join(err, f.Close())
 		}
 		return l, nil, nil
 	}
-	own, end, err := parseAllocLog(b)
+	own, end, err := parseAllocLog(b, tag)
 	if err == nil && end < synced {
 		err = damaged(path, "the allocation log ends at byte %d instead of %d, so it is truncated or an older copy", end, synced)
 	}
@@ -76,7 +77,7 @@ func openAllocLog(path string, create bool, synced int64) (*allocLog, []blockRun
 	if err := errors.Join(f.Truncate(end), f.Sync()); err != nil { // the journal will record this end as durable
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	return &allocLog{f: f, end: end}, own, nil
+	return &allocLog{f: f, end: end, tag: tag}, own, nil
 }
 
 func (l *allocLog) begin(path string) error {
@@ -94,7 +95,7 @@ func (l *allocLog) begin(path string) error {
 }
 
 // parseAllocLog reads a log and returns where its last whole batch ends.
-func parseAllocLog(b []byte) (own []blockRun, end int64, err error) {
+func parseAllocLog(b []byte, tag uint64) (own []blockRun, end int64, err error) {
 	if len(b) < allocHeader || string(b[:8]) != allocMagic || redoubt.Checksum(b[:12]) != binary.LittleEndian.Uint32(b[12:]) {
 		return nil, 0, fmt.Errorf("%w: the file does not start with a valid allocation log header", redoubt.ErrCorrupt)
 	}
@@ -103,14 +104,14 @@ func parseAllocLog(b []byte) (own []blockRun, end int64, err error) {
 	}
 	at := allocHeader
 	for {
-		runs, n := parseBatch(b, at)
+		runs, n := parseBatch(b, at, tag)
 		if n == 0 {
 			break
 		}
 		own, at = append(own, runs...), at+n
 	}
 	for i := at + 1; i+batchHeader <= len(b); i++ {
-		if _, n := parseBatch(b, i); n > 0 {
+		if _, n := parseBatch(b, i, tag); n > 0 {
 			return nil, 0, fmt.Errorf("%w: the allocation log has a damaged record at byte %d", redoubt.ErrCorrupt, at)
 		}
 	}
@@ -119,13 +120,13 @@ func parseAllocLog(b []byte) (own []blockRun, end int64, err error) {
 
 // parseBatch returns the runs of the batch at b[at:] and its length, which is 0 if
 // there is no whole batch.
-func parseBatch(b []byte, at int) (runs []blockRun, length int) {
+func parseBatch(b []byte, at int, tag uint64) (runs []blockRun, length int) {
 	if len(b)-at < batchHeader || string(b[at:at+4]) != batchMagic {
 		return nil, 0
 	}
 	h := b[at:]
 	n := int(binary.LittleEndian.Uint32(h[4:]))
-	if n > (len(h)-batchHeader)/batchRun || binary.LittleEndian.Uint64(h[8:]) != uint64(at) {
+	if n > (len(h)-batchHeader)/batchRun || binary.LittleEndian.Uint64(h[8:]) != uint64(at)+tag {
 		return nil, 0
 	}
 	body := h[batchHeader : batchHeader+n*batchRun]
@@ -154,7 +155,7 @@ func (l *allocLog) append(runs []blockRun) error {
 	}
 	copy(b, batchMagic)
 	binary.LittleEndian.PutUint32(b[4:], uint32((len(b)-batchHeader)/batchRun))
-	binary.LittleEndian.PutUint64(b[8:], uint64(l.end))
+	binary.LittleEndian.PutUint64(b[8:], uint64(l.end)+l.tag)
 	binary.LittleEndian.PutUint32(b[16:], redoubt.ChecksumUpdate(redoubt.Checksum(b[:16]), b[batchHeader:]))
 	if _, err := l.f.WriteAt(b, l.end); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/bits"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -79,11 +80,14 @@ func removeCopyFiles(path string) (err error) {
 }
 
 // openCopyLog opens or creates a log of hydrated blocks. It replaces one that it cannot parse.
+// No checksum verifies a block of zeros, so the log is tied to its export's ID and its own name.
 func openCopyLog(path string) (*allocLog, []blockRun, error) {
-	l, runs, err := openAllocLog(path, true, 0)
+	name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
+	tag := uint64(redoubt.Checksum([]byte(name))) << 32
+	l, runs, err := openAllocLog(path, true, 0, tag)
 	if errors.Is(err, errDamaged) || errors.Is(err, redoubt.ErrVersion) {
 		if err = os.Remove(path); err == nil {
-			return openAllocLog(path, true, 0)
+			return openAllocLog(path, true, 0, tag)
 		}
 	}
 	return l, runs, err

@@ -18,6 +18,8 @@ import (
 const (
 	hydrateStep = 4 << 20   // bytes that are read at a time
 	hydrateSync = 128 << 20 // bytes after which progress is made durable
+	// hydrateSyncEvery is the time after which less progress is made durable too.
+	hydrateSyncEvery = 5 * time.Second
 	// hydrateRest is the pause after an error, and between looks at the free space when nothing is copied.
 	hydrateRest = 2 * time.Second
 	// hydrateDelay lets the failover finish before an automatic copy begins.
@@ -114,6 +116,7 @@ type hydrator struct {
 	sweep    region // where the pass over the disks continues
 	seen     uint64 // the last result of requests
 	evicting bool
+	synced   time.Time // when all progress was last made durable
 
 	mu     sync.Mutex
 	queue  []region // that clients have read, oldest first
@@ -126,7 +129,7 @@ type hydrator struct {
 // newHydrator must be called before the overlays are read. It makes earlier copies usable at once,
 // because the base may be unreadable.
 func newHydrator(overlays []*Overlay, bases []hydrationBase, o hydrateOptions, log *slog.Logger) *hydrator {
-	h := &hydrator{hydrateOptions: o, overlays: overlays, bases: bases, log: log, queued: map[region]bool{}}
+	h := &hydrator{hydrateOptions: o, overlays: overlays, bases: bases, log: log, queued: map[region]bool{}, synced: time.Now()}
 	h.ctx, h.end = context.WithCancel(context.Background())
 	for i, overlay := range overlays {
 		overlay.onBaseRead = func(p []byte, off uint64) { h.noteRead(i, p, off) }
@@ -250,6 +253,9 @@ func (h *hydrator) missing() bool {
 }
 
 func (h *hydrator) syncCopies(least uint64) error {
+	if time.Since(h.synced) >= hydrateSyncEvery {
+		least, h.synced = 0, time.Now()
+	}
 	for _, o := range h.overlays {
 		if err := o.syncCopy(least); err != nil {
 			h.syncFailed.Store(true)

@@ -241,6 +241,22 @@ func TestHydrationGoesOnWhereItWas(t *testing.T) {
 	}
 }
 
+// A slow copy is recorded long before it has hydrateSync bytes.
+func TestSlowHydrationSurvivesARestart(t *testing.T) {
+	r := newFullRig(t, 4*hydrateStep)
+	r.turn()
+	done := r.h.status().Done
+	r.h.synced = time.Now().Add(-hydrateSyncEvery)
+	r.turn()
+	if err := r.o.Close(); err != nil {
+		t.Fatal(err)
+	}
+	r.open()
+	if kept := r.h.status().Done; done == 0 || kept < done {
+		t.Errorf("%d of %d copied bytes were kept", kept, done)
+	}
+}
+
 // Stale bytes of a crash must not show through zeros that are taken over.
 func TestAdoptedZerosAreZeros(t *testing.T) {
 	r := newRig(t, rand.New(rand.NewPCG(5, 6)), 1<<20)
@@ -385,7 +401,8 @@ func TestDamagedCopyIsNeverServed(t *testing.T) {
 	for _, c := range []struct {
 		ending string
 		damage func(string) error
-	}{{".data", overwrite(70000)}, {sumsEnding, overwrite(40)}, {sumsEnding, os.Remove}, {copiedEnding, overwrite(0)}, {copiedEnding, os.Remove}} {
+	}{{".data", overwrite(70000)}, {sumsEnding, overwrite(40)}, {sumsEnding, os.Remove}, {copiedEnding, overwrite(0)}, {copiedEnding, os.Remove},
+		{copiedEnding, func(path string) error { return os.Rename(path, r.path+zerosEnding) }}} {
 		r.settle()
 		if err := errors.Join(r.o.Close(), c.damage(r.path+c.ending)); err != nil {
 			t.Fatal(err)

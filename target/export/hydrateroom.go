@@ -66,6 +66,7 @@ func (h *hydrator) evict(r room) (bool, error) {
 			if !was {
 				h.log.Info("the node is short of space; giving up blocks that were copied to it", "free", r.free)
 			}
+			h.setState(false, "the node is short of space, so copied blocks are being deleted")
 			freed, err := o.evict(evictStep)
 			return freed > 0, err
 		}

@@ -85,7 +85,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	log, own, err := openAllocLog(path+".alloc", create, want.logEnd)
+	log, own, err := openAllocLog(path+".alloc", create, want.logEnd, 0)
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}

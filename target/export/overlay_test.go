@@ -128,7 +128,7 @@ func TestAllocLogStopsAtDamage(t *testing.T) {
 	for i := range b {
 		flipped := bytes.Clone(b)
 		flipped[i] ^= 0x10
-		own, _, err := parseAllocLog(flipped)
+		own, _, err := parseAllocLog(flipped, 0)
 		switch {
 		case i < lastBatch && err == nil:
 			t.Fatalf("a flipped bit in byte %d, below a good batch, goes unnoticed", i)
@@ -141,7 +141,7 @@ func TestAllocLogStopsAtDamage(t *testing.T) {
 func FuzzParseAllocLog(f *testing.F) {
 	f.Add([]byte(allocMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		own, end, err := parseAllocLog(b)
+		own, end, err := parseAllocLog(b, 0)
 		if err == nil && (end > int64(len(b)) || slices.ContainsFunc(own, func(r blockRun) bool { return r.end > allocMaxBlock })) {
 			t.Errorf("end %d of %d, blocks %v", end, len(b), own)
 		}
