@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -63,7 +62,7 @@ func local(h *adminv1.Hydration) string {
 	}
 	s := fmt.Sprintf("%.1f%%", 100*float64(h.DoneBytes)/float64(max(h.TotalBytes, 1)))
 	if h.Error != "" {
-		s += " (" + h.Error + ")"
+		s += " (" + strings.ReplaceAll(h.Error, "\n", "; ") + ")"
 	} else if h.Hint != "" {
 		s += " (paused)"
 	}
@@ -78,8 +77,10 @@ func hydrationLines(xs []*adminv1.Export) (lines []string) {
 			continue
 		}
 		line := fmt.Sprintf("%s: copying the disks to this node, %s of %s done (%s)", x.Group, iec(h.DoneBytes), iec(h.TotalBytes), percent(h.DoneBytes, h.TotalBytes))
-		if why := cmp.Or(h.Error, h.Hint); why != "" {
-			line += "; paused: " + why
+		if h.Error != "" {
+			line += "; cannot copy the rest at present: " + strings.ReplaceAll(h.Error, "\n", "; ")
+		} else if h.Hint != "" {
+			line += "; paused: " + h.Hint
 		}
 		lines = append(lines, line)
 	}
