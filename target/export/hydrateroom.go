@@ -100,5 +100,5 @@ func (m *Manager) historyReadable(id redoubt.GroupID) bool {
 		}
 	}
 	r := c.Redundancy(id)
-	return r.Lost == 0 && (down == 0 || down <= int(g.M) && r.Bare == 0)
+	return r.Lost == 0 && (down == 0 || down <= g.M && r.Bare == 0)
 }
