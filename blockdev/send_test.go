@@ -71,7 +71,7 @@ func TestReadsAvoidSlowCopies(t *testing.T) {
 
 // One connection's reads wait for a slow backing, such as a recovery point on other nodes, together.
 func TestSlowReadsOverlap(t *testing.T) {
-	const depth = 64
+	const depth = 16
 	var waiting atomic.Int32
 	together := make(chan struct{})
 	release := sync.OnceFunc(func() { close(together) })

@@ -50,7 +50,7 @@ type ServerOptions struct {
 	// is moved may need.
 	StallTimeout time.Duration
 	// SlowReads is how many reads of one connection may wait for the backing at
-	// a time. Default 64.
+	// a time. Default 16.
 	SlowReads int
 	// SlowBytes bounds the bytes of these reads, at least MaxPayload, the default.
 	SlowBytes int
@@ -70,7 +70,7 @@ func (o *ServerOptions) setDefaults() {
 	o.MaxHandshakes = cmp.Or(max(o.MaxHandshakes, 0), 2*o.MaxConns)
 	o.IdleAfter = cmp.Or(max(o.IdleAfter, 0), 10*time.Second)
 	o.StallTimeout = cmp.Or(max(o.StallTimeout, 0), 2*time.Minute)
-	o.SlowReads = cmp.Or(max(o.SlowReads, 0), 64)
+	o.SlowReads = cmp.Or(max(o.SlowReads, 0), 16)
 	o.SlowBytes = max(o.SlowBytes, MaxPayload)
 	o.ReadMemory = cmp.Or(max(o.ReadMemory, 0), 256<<20)
 }
