@@ -132,7 +132,7 @@ func newHydrator(overlays []*Overlay, bases []hydrationBase, o hydrateOptions, l
 	h := &hydrator{hydrateOptions: o, overlays: overlays, bases: bases, log: log, queued: map[region]bool{}, synced: time.Now()}
 	h.ctx, h.end = context.WithCancel(context.Background())
 	for i, overlay := range overlays {
-		overlay.onBaseRead = func(p []byte, off uint64) { h.noteRead(i, p, off) }
+		overlay.hydrator, overlay.number = h, i
 		_ = overlay.openCopy(false) // turn tries again, and reports the error
 	}
 	return h

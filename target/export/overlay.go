@@ -35,8 +35,9 @@ type Overlay struct {
 	log  *allocLog
 	path string // of the files, without their endings
 
-	// onBaseRead, if not nil, is called with the data of each read of the base. It is set before the first read.
-	onBaseRead func(p []byte, off uint64)
+	// hydrator, if not nil, is told of each read of the base. It is set before the first read.
+	hydrator *hydrator
+	number   int // among the hydrator's overlays
 
 	ledger *ledger // nil if no journal belongs to the overlay
 	syncs  uint64  // guarded by syncing

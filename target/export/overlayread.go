@@ -94,8 +94,8 @@ func (o *Overlay) nextStretch(off, n uint64) (s stretch, err error) {
 
 func (o *Overlay) readBase(p []byte, off uint64) error {
 	err := o.base.ReadAt(p, off)
-	if err == nil && o.onBaseRead != nil {
-		o.onBaseRead(p, off)
+	if err == nil && o.hydrator != nil {
+		o.hydrator.noteRead(o.number, p, off)
 	}
 	return err
 }
