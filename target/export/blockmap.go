@@ -50,6 +50,7 @@ type blockMap struct {
 	blocks uint64
 	pages  []mapPage
 	count  [places]uint64
+	fresh  []blockRun // written blocks that the allocation log does not know yet
 }
 
 type mapPage struct {

@@ -50,7 +50,6 @@ type Overlay struct {
 
 	mu     sync.RWMutex
 	blocks *blockMap
-	fresh  []blockRun // written blocks that the log does not know yet
 	copy   *localCopy // nil until hydration opens it; set with all three locks held
 	err    error      // latched: after a failed sync nothing succeeds
 }
@@ -223,7 +222,7 @@ func (o *Overlay) claim(e redoubt.Extent) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if r := blocksOf(e.Off, e.Len); o.blocks.set(r, written) {
-		o.fresh = append(o.fresh, r)
+		o.blocks.fresh = append(o.blocks.fresh, r)
 	}
 }
 
@@ -233,8 +232,8 @@ func (o *Overlay) Sync() error {
 	o.syncing.Lock()
 	defer o.syncing.Unlock()
 	o.mu.Lock()
-	fresh := o.fresh
-	o.fresh = nil
+	fresh := o.blocks.fresh
+	o.blocks.fresh = nil
 	err := o.err
 	o.mu.Unlock()
 	if err != nil {
