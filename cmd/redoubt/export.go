@@ -62,7 +62,7 @@ func local(h *adminv1.Hydration) string {
 	}
 	s := fmt.Sprintf("%.1f%%", 100*float64(h.DoneBytes)/float64(max(h.TotalBytes, 1)))
 	if h.Error != "" {
-		s += " (" + strings.ReplaceAll(h.Error, "\n", "; ") + ")"
+		s += " (" + h.Error + ")"
 	} else if h.Hint != "" {
 		s += " (paused)"
 	}
@@ -78,7 +78,7 @@ func hydrationLines(xs []*adminv1.Export) (lines []string) {
 		}
 		line := fmt.Sprintf("%s: copying the disks to this node, %s of %s done (%s)", x.Group, iec(h.DoneBytes), iec(h.TotalBytes), percent(h.DoneBytes, h.TotalBytes))
 		if h.Error != "" {
-			line += "; cannot copy the rest at present: " + strings.ReplaceAll(h.Error, "\n", "; ")
+			line += "; cannot copy the rest at present: " + h.Error
 		} else if h.Hint != "" {
 			line += "; paused: " + h.Hint
 		}

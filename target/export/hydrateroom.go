@@ -66,7 +66,6 @@ func (h *hydrator) evict(r room) (bool, error) {
 			if !was {
 				h.log.Info("the node is short of space; giving up blocks that were copied to it", "free", r.free)
 			}
-			h.setState(false, "the node is short of space, so copied blocks are being deleted")
 			freed, err := o.evict(evictStep)
 			return freed > 0, err
 		}
@@ -80,7 +79,7 @@ func (h *hydrator) rest(complete bool, r room) error {
 	case complete:
 		h.setState(true, "")
 	case h.automatic:
-		h.setState(false, fmt.Sprintf("the node has %d MiB free, and keeps %d MiB in reserve; the copy continues when there is more space", r.free>>20, r.reserve>>20))
+		h.setState(false, fmt.Sprintf("the node has %d MiB free, and keeps %d MiB in reserve; the copy continues when there is more space, and copied blocks are deleted if less than half of the reserve is free", r.free>>20, r.reserve>>20))
 	default:
 		return &redoubt.Error{Op: "copy the export's data to", Object: h.overlays[0].data.Name(), Err: fmt.Errorf("only %d bytes are free: %w", r.free, unix.ENOSPC),
 			Hint: "free up space on the node's file system; meanwhile the opened recovery point's disks stay usable, and their data is read from the other nodes"}

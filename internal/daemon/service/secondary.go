@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"errors"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -251,7 +252,8 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 	}
 	if h, ok := in.Hydration(); ok {
 		x.Hydration = &adminv1.Hydration{DoneBytes: h.Done, TotalBytes: h.Total, Complete: h.Complete}
-		x.Hydration.Error, x.Hydration.Hint = errorText(h.Err), cmp.Or(redoubt.Hint(h.Err), h.Paused)
+		x.Hydration.Error = strings.ReplaceAll(errorText(h.Err), "\n", "; ") // each unreadable shard adds a line
+		x.Hydration.Hint = cmp.Or(redoubt.Hint(h.Err), h.Paused)
 	}
 	return x
 }
