@@ -116,6 +116,8 @@ func (b *bed) start(id redoubt.NodeID, n int, after bool) *daemon {
 	b.mu.Unlock()
 	d := &daemon{b: b, id: id, left: n - 1, after: after}
 	d.driver = Open(Options{ID: id, Cluster: d, Site: b.world, Now: b.now, Lease: lease, Look: 20 * time.Millisecond})
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.life[id] = d
 	return d
 }
@@ -177,8 +179,10 @@ func (d *daemon) Alive(id redoubt.NodeID) bool {
 
 // IsLeader implements Cluster: the first living node leads.
 func (d *daemon) IsLeader() bool {
+	d.b.mu.Lock()
+	defer d.b.mu.Unlock()
 	for _, id := range []redoubt.NodeID{"n1", "n2", "n3"} {
-		if d.b.life[id] != nil && d.Alive(id) {
+		if d.b.life[id] != nil && !d.b.dead[id] && !d.b.alone[id] {
 			return id == d.id
 		}
 	}
