@@ -54,8 +54,9 @@ func watchSetting[T comparable](ctx context.Context, c *core, of func(*settings)
 	}
 }
 
-// whileSet runs task in the background while a setting is not zero, and anew with each value that
-// it gets, until ctx is done. wg waits for that. Most settings are zero, and then need no goroutine.
+// whileSet runs task in the background while a setting is not zero. When the setting changes, it
+// cancels the task and restarts it with the new value. wg is released once ctx is done and the task
+// has returned. A setting that is zero, as most are, needs no goroutine.
 func whileSet[T comparable](ctx context.Context, wg *sync.WaitGroup, c *core, of func(*settings) T, task func(context.Context, T)) {
 	if ctx.Err() != nil {
 		return
