@@ -36,7 +36,7 @@ var importTable = []importRule{
 	{"internal/setup", with(libraries, "admin/v1", "cluster", "internal/config", "internal/enrol")},
 	{"internal/oracle", []string{"."}},
 	{"internal/vm", libraries},
-	{"internal/vm/move", with(libraries, "internal/vm", "admin")},
+	{"internal/vm/move", with(libraries, "internal/vm", "internal/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/config", "admin/v1", "blockdev", "source", "cluster")},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},

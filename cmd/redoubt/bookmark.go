@@ -25,8 +25,8 @@ func bookmarkCommand(a *app) *cobra.Command {
 			}
 			return args("GROUP", "NAME")(c, given)
 		},
-		Long: `Creates a bookmark, a recovery point with a name. Run it on the protected host. A group that
-has failed over cannot be bookmarked.
+		Long: `Creates a bookmark, a recovery point with a name. Run it on the protected host or on a node.
+A group that has failed over cannot be bookmarked.
 
 With --app, the group's freeze hooks pause file systems and applications while the bookmark is taken, so that
 it is application-consistent and --at latest-app finds it. If a hook fails, no bookmark is created unless

@@ -21,6 +21,7 @@ func vmProtectCommand(a *app) *cobra.Command {
 	var f moveFlags
 	var g groupFlags
 	var noWait bool
+	var host string
 	c := &cobra.Command{
 		Use: "protect NAME", Short: "protect a VM of this host, even while it runs", Args: args("NAME"),
 		Long: `Moves the disks of a libvirt domain to protected images, updates its definition, and waits for
@@ -29,13 +30,19 @@ the first recovery point. Run it again after adding a disk to the VM.
 Internal snapshots, incremental backups and tools that read the image files stop working while
 the VM is protected. --dry-run lists them.
 
-` + aboutMoves,
+` + aboutMoves + `
+
+With --host, run it on a node. The host must allow this with libvirt.allow_remote_protect. Its daemon
+moves the disks, and continues after Ctrl-C or a restart. The command does not wait for a recovery point.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
 			if f.Labels, err = assignments(c, g.labels); err != nil {
 				return err
 			}
 			if f.Settings, err = assignments(c, g.settings); err != nil {
 				return err
+			}
+			if host != "" {
+				return a.protectRemotely(c, host, args[0], f, noWait)
 			}
 			return a.moveMachine(c, args[0], f, func(h *move.Host, ctx context.Context, name string, o move.Options) error {
 				if err := h.Protect(ctx, name, o); err != nil || noWait || o.DryRun {
@@ -54,7 +61,8 @@ the VM is protected. --dry-run lists them.
 	c.Flags().StringArrayVar(&g.settings, "set", nil, "set `KEY=VALUE` for the group, such as bookmark_every=1h; repeatable")
 	c.Flags().StringVar(&f.Group, "group", "", "`NAME` of the group (default: the VM's name)")
 	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "leave these `DISKS` unprotected, such as vdb,vdc, or none (default: the same as when the command last ran)")
-	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, without waiting for a recovery point")
+	c.Flags().StringVar(&host, "host", "", "ask the daemon of this `HOST` to protect its VM")
+	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, without waiting for a recovery point; with --host, when the move has started")
 	c.Flags().BoolVar(&f.AcceptDisks, "accept-disks", false, "continue with disks that an interrupted blockcommit may have left partly merged")
 	return c
 }

@@ -18,10 +18,20 @@ import (
 )
 
 func vmListCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var all bool
+	var host string
+	c := &cobra.Command{
 		Use: "list", Short: "list the VMs of this host or, on a node, all protected VMs", Args: args(),
-		RunE: a.runE(func(c *cobra.Command, _ []string) error { return a.listVMs(c.Context()) }),
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			if all || host != "" {
+				return a.listInventory(c.Context(), host)
+			}
+			return a.listVMs(c.Context())
+		}),
 	}
+	c.Flags().BoolVar(&all, "all", false, "ask every host for its VMs, and show why any cannot be protected")
+	c.Flags().StringVar(&host, "host", "", "like --all, for this `HOST` only")
+	return c
 }
 
 func vmStatusCommand(a *app) *cobra.Command {

@@ -12,6 +12,8 @@ type Libvirt struct {
 	Group    string   `yaml:"group"`            // Unix group of QEMU, which may use the VMs' disk sockets. If unset: libvirt-qemu or qemu.
 	TPM      string   `yaml:"tpm_dir"`          // Directory in which libvirt keeps the state of emulated TPMs.
 	Shutdown Duration `yaml:"shutdown_timeout"` // Time a VM gets to shut down in a planned failover or failback, 1s to 9m; 0s means the default.
+
+	AllowRemoteProtect bool `yaml:"allow_remote_protect"` // Let the secondary site and its operators protect this host's VMs, from the console or with `redoubt vm protect --host`.
 }
 
 // TPMDir returns where libvirt keeps the state of emulated TPMs.

@@ -115,6 +115,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
 	undo.add(checkReachability(n, svc, src, tgt))
+	inventory := shareInventory(n, svc, src, tgt)
 	if tgt != nil {
 		tgt.serveHosts(n)
 	}
@@ -126,6 +127,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		return err
 	}
 	undo.add(stopAdmin)
+	undo.add(inBackground(inventory))
 	stopMetrics, err := serveMetrics(n, svc)
 	if err != nil {
 		return err

@@ -55,7 +55,7 @@ var commandOfCall = map[string]string{
 	"PutPolicy": "policy put", "DeletePolicy": "policy delete", "AcceptPolicy": "policy accept", "LabelHost": "host label",
 	"PutPlan": "plan put", "DeletePlan": "plan delete", "StartPlan": "plan run", "ConfirmPlanStep": "plan confirm",
 	"CancelPlanRun": "plan cancel", "ResumePlanRun": "plan resume", "CleanupPlanRun": "plan cleanup",
-	"StartMachine": "vm start", "MapMachines": "vm map", "SetMachine": "vm protect",
+	"StartMachine": "vm start", "MapMachines": "vm map", "SetMachine": "vm protect", "ProtectMachine": "vm protect",
 	"CreateToken": "token create", "DeleteToken": "token delete", "ApproveHost": "host approve", "DenyHost": "host deny",
 	"RenameHost": "host rename", "RevokeHost": "host revoke", "RemoveHost": "host remove", "RotateAuthority": "site rotate",
 	"InviteToConsole": "console invite", "SignOutOfConsole": "console sign-out",

@@ -211,6 +211,12 @@ const (
 	AdminServiceRemoveDiskProcedure = "/redoubt.admin.v1.AdminService/RemoveDisk"
 	// AdminServiceSetMachineProcedure is the fully-qualified name of the AdminService's SetMachine RPC.
 	AdminServiceSetMachineProcedure = "/redoubt.admin.v1.AdminService/SetMachine"
+	// AdminServiceListMachinesProcedure is the fully-qualified name of the AdminService's ListMachines
+	// RPC.
+	AdminServiceListMachinesProcedure = "/redoubt.admin.v1.AdminService/ListMachines"
+	// AdminServiceProtectMachineProcedure is the fully-qualified name of the AdminService's
+	// ProtectMachine RPC.
+	AdminServiceProtectMachineProcedure = "/redoubt.admin.v1.AdminService/ProtectMachine"
 	// AdminServiceCreateGroupProcedure is the fully-qualified name of the AdminService's CreateGroup
 	// RPC.
 	AdminServiceCreateGroupProcedure = "/redoubt.admin.v1.AdminService/CreateGroup"
@@ -354,7 +360,7 @@ type AdminServiceClient interface {
 	ListMachineMappings(context.Context, *v1.ListMachineMappingsRequest) (*v1.ListMachineMappingsResponse, error)
 	// CheckMachines asks the runners what they lack to start the machines (target).
 	CheckMachines(context.Context, *v1.CheckMachinesRequest) (*v1.CheckMachinesResponse, error)
-	// AddBookmark names the present position (at the writer of the group).
+	// AddBookmark names the present position (source; a target forwards it).
 	AddBookmark(context.Context, *v1.AddBookmarkRequest) (*v1.AddBookmarkResponse, error)
 	// AddBookmarkSet names one instant of several groups, all of them or none (target).
 	AddBookmarkSet(context.Context, *v1.AddBookmarkSetRequest) (*v1.AddBookmarkSetResponse, error)
@@ -460,6 +466,10 @@ type AdminServiceClient interface {
 	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
 	// definition is written or withdrawn. It can be repeated (source, local socket only).
 	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
+	// ListMachines lists the libvirt machines of hosts, protected or not (both roles; a target asks the hosts).
+	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
+	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
+	ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error)
 	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
 	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
 	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
@@ -971,6 +981,19 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("SetMachine")),
 			connect.WithClientOptions(opts...),
 		),
+		listMachines: connect.NewClient[v1.ListMachinesRequest, v1.ListMachinesResponse](
+			httpClient,
+			baseURL+AdminServiceListMachinesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListMachines")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		protectMachine: connect.NewClient[v1.ProtectMachineRequest, v1.ProtectMachineResponse](
+			httpClient,
+			baseURL+AdminServiceProtectMachineProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ProtectMachine")),
+			connect.WithClientOptions(opts...),
+		),
 		createGroup: connect.NewClient[v1.CreateGroupRequest, v1.CreateGroupResponse](
 			httpClient,
 			baseURL+AdminServiceCreateGroupProcedure,
@@ -1306,6 +1329,8 @@ type adminServiceClient struct {
 	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
 	setMachine          *connect.Client[v1.SetMachineRequest, v1.SetMachineResponse]
+	listMachines        *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
+	protectMachine      *connect.Client[v1.ProtectMachineRequest, v1.ProtectMachineResponse]
 	createGroup         *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
 	changeGroup         *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
 	deleteGroup         *connect.Client[v1.DeleteGroupRequest, v1.DeleteGroupResponse]
@@ -1915,6 +1940,24 @@ func (c *adminServiceClient) SetMachine(ctx context.Context, req *v1.SetMachineR
 	return nil, err
 }
 
+// ListMachines calls redoubt.admin.v1.AdminService.ListMachines.
+func (c *adminServiceClient) ListMachines(ctx context.Context, req *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error) {
+	response, err := c.listMachines.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ProtectMachine calls redoubt.admin.v1.AdminService.ProtectMachine.
+func (c *adminServiceClient) ProtectMachine(ctx context.Context, req *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error) {
+	response, err := c.protectMachine.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // CreateGroup calls redoubt.admin.v1.AdminService.CreateGroup.
 func (c *adminServiceClient) CreateGroup(ctx context.Context, req *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {
 	response, err := c.createGroup.CallUnary(ctx, connect.NewRequest(req))
@@ -2327,7 +2370,7 @@ type AdminServiceHandler interface {
 	ListMachineMappings(context.Context, *v1.ListMachineMappingsRequest) (*v1.ListMachineMappingsResponse, error)
 	// CheckMachines asks the runners what they lack to start the machines (target).
 	CheckMachines(context.Context, *v1.CheckMachinesRequest) (*v1.CheckMachinesResponse, error)
-	// AddBookmark names the present position (at the writer of the group).
+	// AddBookmark names the present position (source; a target forwards it).
 	AddBookmark(context.Context, *v1.AddBookmarkRequest) (*v1.AddBookmarkResponse, error)
 	// AddBookmarkSet names one instant of several groups, all of them or none (target).
 	AddBookmarkSet(context.Context, *v1.AddBookmarkSetRequest) (*v1.AddBookmarkSetResponse, error)
@@ -2433,6 +2476,10 @@ type AdminServiceHandler interface {
 	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
 	// definition is written or withdrawn. It can be repeated (source, local socket only).
 	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
+	// ListMachines lists the libvirt machines of hosts, protected or not (both roles; a target asks the hosts).
+	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
+	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
+	ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error)
 	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
 	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
 	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
@@ -2940,6 +2987,19 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("SetMachine")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceListMachinesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListMachinesProcedure,
+		svc.ListMachines,
+		connect.WithSchema(adminServiceMethods.ByName("ListMachines")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceProtectMachineHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceProtectMachineProcedure,
+		svc.ProtectMachine,
+		connect.WithSchema(adminServiceMethods.ByName("ProtectMachine")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceCreateGroupHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCreateGroupProcedure,
 		svc.CreateGroup,
@@ -3337,6 +3397,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRemoveDiskHandler.ServeHTTP(w, r)
 		case AdminServiceSetMachineProcedure:
 			adminServiceSetMachineHandler.ServeHTTP(w, r)
+		case AdminServiceListMachinesProcedure:
+			adminServiceListMachinesHandler.ServeHTTP(w, r)
+		case AdminServiceProtectMachineProcedure:
+			adminServiceProtectMachineHandler.ServeHTTP(w, r)
 		case AdminServiceCreateGroupProcedure:
 			adminServiceCreateGroupHandler.ServeHTTP(w, r)
 		case AdminServiceChangeGroupProcedure:
@@ -3688,6 +3752,14 @@ func (UnimplementedAdminServiceHandler) RemoveDisk(context.Context, *v1.RemoveDi
 
 func (UnimplementedAdminServiceHandler) SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetMachine is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListMachines is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ProtectMachine is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {

@@ -95,7 +95,7 @@ func callHost[Q interface{ GetGroup() string }, A any](ctx context.Context, p *p
 func (p *peers) writingSource(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
 	if g, ok := p.cluster.Catalog().Group(id); ok && !strings.HasPrefix(g.Writer, catalog.SourceWriter("")) {
 		return nil, &redoubt.Error{Op: "find the host that serves the disks of group", Object: string(id), Err: fmt.Errorf("the group has failed over, and its disks are now served by %s: %w", g.Writer, redoubt.ErrState),
-			Hint: "a multi-group bookmark can only include groups that run on their protected hosts"}
+			Hint: "only groups that run on their protected hosts can be bookmarked"}
 	}
 	return p.source(ctx, id)
 }

@@ -27,6 +27,10 @@ var (
 	sourceHost = role{host: true, has: func(r *router, _ any) bool { return r.source != nil },
 		why: "this daemon does not run on a protected host", hint: "run the command on the host whose disks are protected, or use --server https://HOST:PORT"}
 
+	// hostOrNode is for what a host does, and a node forwards to it.
+	hostOrNode = role{host: true, has: func(r *router, _ any) bool { return r.source != nil || r.target != nil },
+		why: "this daemon does not run on a protected host, and is not a node of the secondary site", hint: sourceHost.hint}
+
 	relayHost = role{host: true, has: func(r *router, _ any) bool { return r.relay },
 		why: "this daemon is not a relay", hint: "run the command on the relay that holds the spool, or use --server https://HOST:PORT"}
 
@@ -148,7 +152,10 @@ var routes = map[string]route{
 	"SetMachine":  {sourceHost, "record which VM uses the disks of group", nil},
 	"GetConfig":   {by: everyNode},
 
-	"AddBookmark":    {sourceHost, "add a bookmark to", nil},
+	"ListMachines":   {hostOrNode, "list VMs", nil},
+	"ProtectMachine": {hostOrNode, "protect VM", to(protectAtHost, toHypervisor)},
+
+	"AddBookmark":    {hostOrNode, "add a bookmark to", to(client.AddBookmark, toBookmarker)},
 	"AddBookmarkSet": {masterTarget, "add the multi-group bookmark", nil},
 	"Barrier":        {sourceHost, "add a multi-group bookmark to", nil},
 

@@ -84,6 +84,7 @@ type Service struct {
 	*groups
 	*configuration
 	*hypervisor
+	*inventory
 	*bookmarks
 	*points
 	*watch
@@ -133,6 +134,7 @@ func New(n Node, src Source, t *Target) *Service {
 		health:      h,
 		groups:      &groups{both},
 		hypervisor:  &hypervisor{src},
+		inventory:   &inventory{roles: both},
 		bookmarks:   &bookmarks{both},
 		points:      ps,
 		files:       &files{target: t, slots: make(chan struct{}, fileReaders)},

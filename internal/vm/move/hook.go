@@ -17,8 +17,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
-// hookPath is the script through which libvirt asks Guard before it starts a domain. The commands
-// write it, because the daemon's unit has /etc read-only. packaging/package/preremove.sh deletes it.
+// hookPath is the script through which libvirt asks Guard before it starts a domain. A move writes
+// it, so the daemon's unit keeps /etc/libvirt writable for Remote. packaging/package/preremove.sh deletes it.
 const hookPath = "/etc/libvirt/hooks/qemu.d/redoubt"
 
 // RefusalPrefix begins the output by which `redoubt vm hook` refuses a start.
@@ -68,7 +68,7 @@ func (h *Host) writeHook(ctx context.Context) error {
 	if len(records) == 0 {
 		return errors.Join(removeFile(loaded), removeFile(hookPath))
 	}
-	program, err := os.Executable()
+	program, err := h.program()
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ package move
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -42,6 +43,7 @@ type Host struct {
 	virt            *libvirt.Conn
 	report          Reporter
 	records, runDir string
+	program         func() (string, error) // finds the program redoubt, for libvirt's hook
 }
 
 // Open returns the host of a local daemon.
@@ -51,7 +53,7 @@ func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, er
 		return nil, err
 	}
 	return &Host{
-		daemon: daemon, virt: libvirt.New(c.Node["libvirt.socket"].GetValue()), report: report,
+		daemon: daemon, virt: libvirt.New(c.Node["libvirt.socket"].GetValue()), report: report, program: os.Executable,
 		records: filepath.Join(c.Node["data_dir"].GetValue(), "moves"), runDir: filepath.Clean(c.Node["run_dir"].GetValue()),
 	}, nil
 }

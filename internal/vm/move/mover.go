@@ -24,6 +24,9 @@ type Options struct {
 	Exclude          []string // targets that stay unprotected; nil: as before
 	Labels, Settings map[string]string
 	AcceptDisks      bool // go on with disks that may be half merged
+
+	by       string // who asks through Remote; empty: the host's administrator
+	recorded func() // called once the plan is on disk; may be nil
 }
 
 // mover has a machine to itself.
@@ -111,6 +114,9 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 		} else if m.Plan == nil {
 			return m.forgetDeletedGroup(ctx)
 		}
+		m.Plan.By = m.options.by
+	case m.options.by != "" && m.Plan.By == "":
+		return m.startedLocally()
 	case m.Plan.Cancelled:
 		return refusal("finish cancelling the move with "+m.command()+" --cancel", "an earlier disk move of VM %s was only partly cancelled", m.name)
 	case m.Plan.Direction != way:
@@ -123,6 +129,9 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 	}
 	if err := m.save(); err != nil {
 		return err
+	}
+	if m.options.recorded != nil {
+		m.options.recorded()
 	}
 	if way == protect {
 		m.updateHook(ctx)
@@ -151,15 +160,21 @@ func (m *mover) finish(ctx context.Context) error {
 	return nil
 }
 
+// hintBreak separates the two parts of a failed move's hint.
+const hintBreak = "\n      "
+
 // failed cancels a move that was interrupted or refused, and leaves others to be resumed.
 func (m *mover) failed(ctx context.Context, cause error) error {
+	if errors.Is(context.Cause(ctx), errSuspended) {
+		return cause
+	}
 	interrupted := ctx.Err() != nil
 	ctx = context.WithoutCancel(ctx)
 	out := &redoubt.Error{Op: string(m.Plan.Direction) + " VM", Object: m.name, Err: cause}
 	if interrupted {
 		out.Err = context.Canceled
 	} else if hint := redoubt.Hint(cause); hint != "" {
-		out.Hint = hint + "\n      "
+		out.Hint = hint + hintBreak
 	}
 	if m.Plan.Paused != 0 {
 		m.awaitLibvirt(ctx)

@@ -58,12 +58,16 @@ func (m *mover) vetVersions(ctx context.Context, d *libvirt.Domain, p *plan) err
 		return err
 	}
 	if err := v.Check(); err != nil && p.Direction == protect {
-		return refusal("upgrade this host; docs/guides/hypervisors.md lists the supported versions", "%v", err)
+		return tooOld(err)
 	}
 	if len(p.Disks) > 0 && d.State == libvirt.Running && !v.CopiesUnderLoad() {
 		m.report.Warn(fmt.Sprintf("with QEMU %s, a disk copy makes no progress while the guest is writing; if the copy stalls, %s", v.QEMU, m.stallHint()))
 	}
 	return nil
+}
+
+func tooOld(err error) error {
+	return refusal("upgrade this host; docs/guides/hypervisors.md lists the supported versions", "%v", err)
 }
 
 func (m *mover) stallHint() string {

@@ -42,7 +42,7 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 		return nil, err
 	}
 	if p.NewGroup && len(p.Disks) == 0 {
-		return nil, refusal("run virsh domblklist "+Word(m.name)+" to see the VM's disks; read-only and excluded disks are not protected", "VM %s has no disk to protect", m.name)
+		return nil, m.noDisk()
 	}
 	if err := m.vetVersions(ctx, d, p); err != nil {
 		return nil, err
@@ -63,6 +63,10 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 		p.Definition = &image{Size: vm.DefinitionSize}
 	}
 	return p, m.place(ctx, d, p)
+}
+
+func (m *mover) noDisk() error {
+	return refusal("run virsh domblklist "+Word(m.name)+" to see the VM's disks; read-only and excluded disks are not protected", "VM %s has no disk to protect", m.name)
 }
 
 // ownGroup returns the group that has disks of the machine, nil if none has.

@@ -51,6 +51,7 @@ type plan struct {
 	Made       bool              `json:"made,omitempty"`   // the images exist
 	Paused     int32             `json:"paused,omitempty"` // the run of the machine that the move may have paused
 	Cancelled  bool              `json:"cancelled,omitempty"`
+	By         string            `json:"by,omitempty"` // who asked through Remote, which continues the move after a restart
 }
 
 // disk is one that is moved.

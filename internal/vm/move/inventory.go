@@ -1,0 +1,169 @@
+package move
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// ListLimit bounds Inventory. Machines that were not examined in time are listed without the
+// obstacles that libvirt would have reported, and Protect refuses them.
+const ListLimit = 8 * time.Second
+
+// Inventory lists the host's machines. A failure is reported in the result.
+func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
+	ctx, cancel := context.WithTimeout(ctx, ListLimit)
+	defer cancel()
+	out := &adminv1.HostInventory{Host: r.cfg.Name, State: states.InventoryListed, ProtectAllowed: r.cfg.Libvirt.AllowRemoteProtect}
+	h := r.host(newAttempt(""))
+	if !h.virt.Present() && r.cfg.Libvirt.Socket == "" {
+		out.State = states.InventoryNoLibvirt
+		return out
+	}
+	// The attempts are read first, so that a move that ends meanwhile is not taken for one that failed.
+	r.mu.Lock()
+	running, latest := r.running, maps.Clone(r.latest)
+	r.mu.Unlock()
+	all, err := h.virt.InspectAll(ctx)
+	var versions libvirt.Versions
+	if err == nil {
+		versions, err = h.virt.Versions(ctx)
+	}
+	if err != nil {
+		out.State, out.Problem, out.Hint = states.InventoryFailed, errtext.Describe(err), redoubt.Hint(err)
+		return out
+	}
+	if !out.ProtectAllowed {
+		out.AllowHint = r.allowHint()
+	}
+	for _, d := range all {
+		one := h.examine(ctx, d, versions)
+		r.mu.Lock()
+		moving := r.running != nil && r.running.name == d.Name
+		r.mu.Unlock()
+		r.addAttempt(one, latest[d.Name], moving || running != nil && running.name == d.Name)
+		out.Machines = append(out.Machines, one)
+	}
+	return out
+}
+
+// addAttempt adds what is known of the latest attempt to protect a machine, which may be nil.
+func (r *Remote) addAttempt(out *adminv1.InventoryMachine, a *attempt, moving bool) {
+	var p progress
+	if a != nil {
+		p = a.snapshot()
+	}
+	out.Warnings = p.warnings
+	switch {
+	case moving:
+		out.Protection, out.Problem, out.Hint = states.MachineProtecting, "", ""
+		out.DoneBytes, out.TotalBytes = p.done, p.total
+	case p.err == nil:
+	case out.Protection == states.MachineProtected:
+		a.update(func(p *progress) { p.err = nil }) // It was finished on the host.
+	case out.Protection != states.MachineBlocked && out.Protection != states.MachineMoving:
+		out.Protection = states.MachineFailed
+		out.Problem, out.Hint = explain(p.err)
+	}
+}
+
+// examine describes a machine by what libvirt and its record say.
+func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.Versions) *adminv1.InventoryMachine {
+	described := h.describe(ctx, d)
+	out := &adminv1.InventoryMachine{Name: d.Name, State: described.State, Group: described.Group}
+	m := &mover{Host: h, name: d.Name}
+	var obstacle error
+	m.record, obstacle = readRecord(h.recordPath(d))
+	for _, k := range described.Disks {
+		out.Disks = append(out.Disks, &adminv1.InventoryDisk{Target: k.Target, Source: k.Source, Protected: k.Protected, Excluded: k.Excluded})
+	}
+	missing := slices.DeleteFunc(slices.Clone(out.Disks), func(k *adminv1.InventoryDisk) bool { return k.Protected || k.Excluded })
+	switch {
+	case m.Plan != nil && m.Plan.By == "":
+		out.Protection = states.MachineMoving
+		return out
+	case m.Plan != nil:
+		out.Protection, out.Problem = states.MachineFailed, "the move of the VM's disks was interrupted"
+		out.Hint = m.command() + " continues the move; add --cancel to cancel it"
+		return out
+	case out.Group != "" && len(missing) == 0:
+		out.Protection = states.MachineProtected
+		return out
+	}
+	if err := versions.Check(); err != nil {
+		obstacle = tooOld(err)
+	}
+	obstacle = cmp.Or(obstacle, m.findObstacle(ctx, d, missing))
+	switch {
+	case out.Group != "":
+		out.Protection = states.MachinePartial
+	case obstacle != nil:
+		out.Protection = states.MachineBlocked
+	default:
+		out.Protection = states.MachineUnprotected
+	}
+	if obstacle != nil {
+		out.Problem, out.Hint = explain(obstacle)
+	}
+	return out
+}
+
+// findObstacle returns the first reason for which Protect would refuse to move these disks, and
+// gives each disk its own reason. It reads no image, so it does not check for free space.
+func (m *mover) findObstacle(ctx context.Context, d *libvirt.Domain, disks []*adminv1.InventoryDisk) error {
+	if len(disks) == 0 {
+		return m.noDisk()
+	}
+	_, first := m.groupOf(d)
+	for _, k := range disks {
+		if err := onlyRefusal(m.vetSource(ctx, d, attached(d.Live, k.Target))); err != nil {
+			k.Problem, _ = explain(err)
+			first = cmp.Or(first, err)
+		}
+	}
+	return cmp.Or(first, onlyRefusal(m.vetMachine(ctx, d)))
+}
+
+func (m *mover) vetSource(ctx context.Context, d *libvirt.Domain, k *libvirtxml.DomainDisk) error {
+	if err := m.vetDisk(d, *k); err != nil {
+		return err
+	}
+	if d.State != libvirt.Off {
+		return m.vetJobs(ctx, d, k.Target.Dev)
+	}
+	path, err := m.virt.PathOf(ctx, k.Source)
+	if err != nil {
+		return err
+	}
+	return m.vetOffline(k, path)
+}
+
+// onlyRefusal drops an error that says nothing about the machine, such as a timeout.
+func onlyRefusal(err error) error {
+	if errors.Is(err, redoubt.ErrState) {
+		return err
+	}
+	return nil
+}
+
+// explain returns an error and its hint as one line each.
+func explain(err error) (problem, hint string) {
+	problem = errtext.Describe(err)
+	if errors.Is(err, redoubt.ErrState) {
+		_, cause := errtext.Split(err)
+		problem = cause.Error()
+	}
+	return problem, strings.ReplaceAll(redoubt.Hint(err), hintBreak, "; ")
+}

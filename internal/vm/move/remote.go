@@ -1,0 +1,340 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	// suspendWait bounds how long a daemon that shuts down waits for a step that cannot be
+	// interrupted. A move survives being killed at any step.
+	suspendWait = 2 * time.Second
+	// resumeAttempts is how often a move is tried after a restart. The first attempt may find a
+	// copy that QEMU has not yet reported as failed.
+	resumeAttempts = 3
+	maxReportLines = 100
+)
+
+// errSuspended interrupts a move without cancelling it, so that the next daemon continues it.
+var errSuspended = errors.New("redoubtd is shutting down")
+
+// Remote lists and protects the machines of this host on behalf of the secondary site. It runs in
+// the daemon, and uses the daemon's admin socket exactly as "redoubt vm protect" does. Requests
+// cannot name paths or settings: the host chooses where the images go.
+//
+// It runs one move at a time, because each plan counts on the space that is free when it is made.
+// It is safe for concurrent use.
+type Remote struct {
+	cfg     *config.Config
+	log     *slog.Logger
+	ctx     context.Context
+	suspend context.CancelCauseFunc
+
+	mu      sync.Mutex
+	running *attempt
+	latest  map[string]*attempt // by machine; only attempts that recorded a plan
+}
+
+// NewRemote returns the Remote of a daemon with the role source. It starts nothing.
+func NewRemote(cfg *config.Config, log *slog.Logger) *Remote {
+	r := &Remote{cfg: cfg, log: log, latest: map[string]*attempt{}}
+	r.ctx, r.suspend = context.WithCancelCause(context.Background())
+	return r
+}
+
+func (r *Remote) records() string { return filepath.Join(r.cfg.DataDir, "moves") }
+
+// host returns a Host that cannot call the daemon, which is enough for listing.
+func (r *Remote) host(report Reporter) *Host {
+	return &Host{virt: libvirt.New(r.cfg.Libvirt.Socket), report: report, records: r.records(), runDir: filepath.Clean(r.cfg.RunDir), program: installedClient}
+}
+
+// withHost runs do with a Host that can call the daemon.
+func (r *Remote) withHost(report Reporter, do func(*Host) error) (err error) {
+	h := r.host(report)
+	if h.daemon, err = admin.Dial("unix:"+r.cfg.AdminSocket(), nil); err != nil {
+		return err
+	}
+	defer h.daemon.Close()
+	return do(h)
+}
+
+// installedClient returns the program redoubt that belongs to this daemon.
+func installedClient() (string, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+	if path, err := exec.LookPath(filepath.Join(filepath.Dir(self), "redoubt")); err == nil {
+		return path, nil
+	}
+	return exec.LookPath("redoubt")
+}
+
+func (r *Remote) allowHint() string {
+	return "on " + r.cfg.Name + ", set libvirt.allow_remote_protect to true in redoubtd.yaml and run systemctl reload redoubtd; or run redoubt vm protect there as root"
+}
+
+// Protect starts to protect a machine, and returns once the plan is on disk. by names who asks.
+func (r *Remote) Protect(ctx context.Context, by string, q *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	refuse := func(is error, why, hint string) error {
+		return &redoubt.Error{Op: "protect VM", Object: q.GetName(), Err: fmt.Errorf("%s: %w", why, is), Hint: hint}
+	}
+	switch {
+	case !r.cfg.Libvirt.AllowRemoteProtect:
+		return nil, refuse(redoubt.ErrDenied, "host "+r.cfg.Name+" does not allow the secondary site to protect its VMs", r.allowHint())
+	case q.GetName() == "":
+		return nil, refuse(redoubt.ErrInvalid, "the VM's name is missing", "run redoubt vm list --all to see the VMs")
+	case q.GetDryRun() && q.GetCancel():
+		return nil, refuse(redoubt.ErrInvalid, "a cancellation has no dry run", "ask for only one of the two")
+	}
+	if err := config.CheckLabels("labels", q.GetLabels()); err != nil {
+		return nil, err
+	}
+	o := Options{Group: q.GetGroup(), Labels: q.GetLabels(), DryRun: q.GetDryRun(), by: by}
+	if len(q.GetExclude()) > 0 {
+		o.Exclude = q.GetExclude()
+	}
+	a := newAttempt(q.GetName())
+	var err error
+	switch {
+	case q.GetCancel():
+		err = r.cancel(ctx, a)
+	case o.DryRun:
+		err = r.withHost(a, func(h *Host) error { return h.Protect(ctx, a.name, o) })
+	default:
+		err = r.begin(ctx, a, o)
+	}
+	if err != nil {
+		return nil, err
+	}
+	now := a.snapshot()
+	return &adminv1.ProtectMachineResponse{Notes: now.notes, Warnings: now.warnings}, nil
+}
+
+// begin starts a move, and waits until it is recorded or refused.
+func (r *Remote) begin(ctx context.Context, a *attempt, o Options) error {
+	recorded := make(chan struct{})
+	o.recorded = func() {
+		r.remember(a)
+		close(recorded)
+	}
+	if err := r.start(a, func(ctx context.Context, h *Host) error { return h.Protect(ctx, a.name, o) }); err != nil {
+		return err
+	}
+	select {
+	case <-recorded:
+		r.log.Info("started to protect a VM on a remote request", "vm", a.name, "by", o.by)
+		return nil
+	case <-a.ended:
+		return a.snapshot().err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (r *Remote) remember(a *attempt) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.latest[a.name] = a
+}
+
+// start runs do in the background, unless another move is running.
+func (r *Remote) start(a *attempt, do func(context.Context, *Host) error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.ctx.Err() != nil:
+		return &redoubt.Error{Op: "protect VM", Object: a.name, Err: fmt.Errorf("%w: %w", errSuspended, redoubt.ErrUnavailable), Hint: "try again when it is running"}
+	case r.running != nil:
+		return refusal("wait for that move to finish; redoubt vm list --host "+r.cfg.Name+" shows its progress", "host %s is already moving the disks of VM %s", r.cfg.Name, r.running.name)
+	}
+	var ctx context.Context
+	ctx, a.interrupt = context.WithCancel(r.ctx)
+	r.running = a
+	go func() {
+		defer close(a.ended)
+		defer a.interrupt()
+		err := r.withHost(a, func(h *Host) error { return do(ctx, h) })
+		a.update(func(p *progress) { p.err = err })
+		r.mu.Lock()
+		recorded := r.latest[a.name] == a
+		r.running = nil
+		r.mu.Unlock()
+		switch {
+		case recorded && err == nil:
+			r.log.Info("finished moving the disks of a VM", "vm", a.name, "warnings", a.snapshot().warnings)
+		case recorded && ctx.Err() == nil:
+			r.log.Error("cannot protect a VM", "vm", a.name, "err", err, "hint", redoubt.Hint(err))
+		}
+	}()
+	return nil
+}
+
+// cancel interrupts the machine's move if it is running, and removes what the move has created.
+func (r *Remote) cancel(ctx context.Context, a *attempt) error {
+	r.mu.Lock()
+	running := r.running
+	r.mu.Unlock()
+	if running != nil && running.name == a.name {
+		running.interrupt()
+		select {
+		case <-running.ended:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	err := r.withHost(a, func(h *Host) error {
+		return h.with(ctx, a.name, Options{}, func(m *mover, _ *libvirt.Domain) error {
+			switch {
+			case m.Plan == nil && running != nil && running.name == a.name && running.snapshot().err == nil:
+				return refusal("to move its disks back, run redoubt vm release "+Word(a.name)+" on its host", "VM %s already uses its protected disks", a.name)
+			case m.Plan == nil:
+				return nil
+			case m.Plan.By == "":
+				return m.startedLocally()
+			}
+			return m.cancel(context.WithoutCancel(ctx))
+		})
+	})
+	if err == nil {
+		r.mu.Lock()
+		delete(r.latest, a.name)
+		r.mu.Unlock()
+	}
+	return err
+}
+
+func (m *mover) startedLocally() error {
+	return refusal("on the VM's host, finish the move with "+m.command()+", or add --cancel to that command", "a disk move of VM %s that was started on its host is unfinished", m.name)
+}
+
+// Run continues the moves that were unfinished when the previous daemon ended. When ctx is done,
+// it suspends the running move and returns. The daemon's admin socket must be served meanwhile.
+func (r *Remote) Run(ctx context.Context) {
+	if r.cfg.Libvirt.AllowRemoteProtect {
+		r.resumeAll(ctx)
+	}
+	<-ctx.Done()
+	r.suspend(errSuspended)
+	r.mu.Lock()
+	running := r.running
+	r.mu.Unlock()
+	if running != nil {
+		select {
+		case <-running.ended:
+		case <-time.After(suspendWait):
+		}
+	}
+}
+
+func (r *Remote) resumeAll(ctx context.Context) {
+	records, _ := guardedRecords(r.records()) // The folder is missing until the first move.
+	for _, uuid := range slices.Sorted(maps.Keys(records)) {
+		rec := records[uuid]
+		if rec.Plan == nil || rec.Plan.By == "" || rec.Plan.Cancelled {
+			continue
+		}
+		a := newAttempt(rec.Name)
+		err := r.start(a, func(ctx context.Context, h *Host) error {
+			r.remember(a)
+			return resume(ctx, h, rec)
+		})
+		if err != nil { // A new request came first. The listing shows this move as failed.
+			continue
+		}
+		select {
+		case <-a.ended:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// resume continues a recorded move. It waits for libvirt, which starts after the daemon at boot.
+func resume(ctx context.Context, h *Host, rec record) error {
+	delay := backoff.Delay{Min: time.Second, Max: time.Minute}
+	for failures := 0; ; {
+		unfinished := true
+		err := h.with(ctx, rec.Name, Options{by: rec.Plan.By}, func(m *mover, d *libvirt.Domain) (err error) {
+			if m.Plan != nil { // It may have been finished or cancelled on the host meanwhile.
+				err = m.run(ctx, d, protect)
+			}
+			unfinished = m.Plan != nil
+			return err
+		})
+		if !errors.Is(err, redoubt.ErrUnavailable) {
+			failures++
+		}
+		if err == nil || !unfinished || failures == resumeAttempts || delay.Wait(ctx) != nil {
+			return err
+		}
+	}
+}
+
+// attempt is one run of a move. It is the move's Reporter.
+type attempt struct {
+	name      string
+	interrupt context.CancelFunc
+	ended     chan struct{}
+
+	mu  sync.Mutex
+	now progress
+}
+
+type progress struct {
+	notes, warnings []string
+	done, total     uint64 // bytes
+	err             error
+}
+
+func newAttempt(name string) *attempt { return &attempt{name: name, ended: make(chan struct{})} }
+
+func (a *attempt) update(change func(*progress)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change(&a.now)
+}
+
+func (a *attempt) snapshot() progress {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.now
+}
+
+// appendLines returns a new slice, because snapshots share the old one.
+func appendLines(lines []string, more ...string) []string {
+	lines = slices.Concat(lines, more)
+	return lines[max(0, len(lines)-maxReportLines):]
+}
+
+// Say implements Reporter.
+func (a *attempt) Say(format string, v ...any) {
+	a.update(func(p *progress) { p.notes = appendLines(p.notes, fmt.Sprintf(format, v...)) })
+}
+
+// Warn implements Reporter.
+func (a *attempt) Warn(warnings ...string) {
+	a.update(func(p *progress) { p.warnings = appendLines(p.warnings, warnings...) })
+}
+
+// Progress implements Reporter.
+func (a *attempt) Progress(_ string, done, total uint64) {
+	a.update(func(p *progress) { p.done, p.total = done, total })
+}
