@@ -31,6 +31,7 @@ var importTable = []importRule{
 	{"internal/push", libraries},
 	{"internal/relay/tunnel", libraries},
 	{"internal/document", []string{".", "cluster/catalog"}},
+	{"internal/events", with(libraries, "cluster/catalog", "admin/v1")},
 	{"internal/groupspec", with(libraries, "cluster/catalog")},
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/setup", with(libraries, "admin/v1", "cluster", "internal/config", "internal/enrol")},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -16,6 +17,11 @@ const (
 
 	maxDocumentName = 255
 )
+
+// LogPrefix begins the kinds of documents that are numerous or change often, such as the pages of
+// the event log. They do not slow the search for other kinds, and DocumentRevision ignores them.
+// They are replicated and stored like all others.
+const LogPrefix = "log-"
 
 // Document is something that the site agrees on and that no rule of the catalog reads,
 // such as a host or a policy. The package that has the kind knows what the body means.
@@ -30,7 +36,22 @@ type documentKey struct{ kind, name string }
 // documents are all of them. A body is never changed in place.
 type documents struct {
 	revision uint64 // counts the commands that changed any
+	settled  uint64 // the revision of the last change to by; not stored in snapshots
 	by       map[documentKey]Document
+	logs     map[documentKey]Document // the kinds that begin with LogPrefix
+}
+
+// of returns the map that holds the documents of a kind.
+func (all documents) of(kind string) map[documentKey]Document {
+	if strings.HasPrefix(kind, LogPrefix) {
+		return all.logs
+	}
+	return all.by
+}
+
+func (all documents) clone() documents {
+	all.by, all.logs = maps.Clone(all.by), maps.Clone(all.logs)
+	return all
 }
 
 // PutDocuments changes documents, all or none. Each has the Version that it replaces, 0 if
@@ -77,9 +98,9 @@ func (c PutDocuments) check() error {
 }
 
 func (c PutDocuments) apply(s *state) (any, error) {
-	n := len(s.documents.by)
+	n := len(s.documents.by) + len(s.documents.logs)
 	for _, d := range c.Documents {
-		old := s.documents.by[documentKey{d.Kind, d.Name}]
+		old := s.documents.of(d.Kind)[documentKey{d.Kind, d.Name}]
 		if old.Version != d.Version {
 			return nil, fail("put "+d.Kind, d.Name, fmt.Errorf("it was changed meanwhile: %w", redoubt.ErrExists), "try again")
 		}
@@ -91,10 +112,13 @@ func (c PutDocuments) apply(s *state) (any, error) {
 	s.documents.revision++
 	for _, d := range c.Documents {
 		d.Version = s.documents.revision
+		if !strings.HasPrefix(d.Kind, LogPrefix) {
+			s.documents.settled = d.Version
+		}
 		if key := (documentKey{d.Kind, d.Name}); len(d.Body) == 0 {
-			delete(s.documents.by, key)
+			delete(s.documents.of(d.Kind), key)
 		} else {
-			s.documents.by[key] = d
+			s.documents.of(d.Kind)[key] = d
 		}
 	}
 	return nil, nil
@@ -104,7 +128,7 @@ func (c PutDocuments) apply(s *state) (any, error) {
 func (c *Catalog) Document(kind, name string) Document {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	d := c.s.documents.by[documentKey{kind, name}]
+	d := c.s.documents.of(kind)[documentKey{kind, name}]
 	d.Kind, d.Name = kind, name
 	return d
 }
@@ -113,7 +137,7 @@ func (c *Catalog) Document(kind, name string) Document {
 func (c *Catalog) Documents(kind string) (out []Document) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	for key, d := range c.s.documents.by {
+	for key, d := range c.s.documents.of(kind) {
 		if key.kind == kind {
 			out = append(out, d)
 		}
@@ -122,11 +146,11 @@ func (c *Catalog) Documents(kind string) (out []Document) {
 	return out
 }
 
-// DocumentRevision rises whenever a document changes. It is cheap to ask.
+// DocumentRevision rises whenever a document changes, except one with LogPrefix. It is cheap to ask.
 func (c *Catalog) DocumentRevision() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.s.documents.revision
+	return c.s.documents.settled
 }
 
 func compareDocuments(a, b Document) int {
@@ -134,7 +158,9 @@ func compareDocuments(a, b Document) int {
 }
 
 func (all documents) sorted() []Document {
-	return slices.SortedFunc(maps.Values(all.by), compareDocuments)
+	out := slices.AppendSeq(slices.Collect(maps.Values(all.by)), maps.Values(all.logs))
+	slices.SortFunc(out, compareDocuments)
+	return out
 }
 
 func (e *encoder) document(d Document) {
@@ -163,13 +189,14 @@ func (s *state) loadRevision(d *decoder) {
 	if s.documents.revision = d.uvar(); before != 0 || s.documents.revision == 0 {
 		d.bad("the revision number of the stored settings (such as tokens, hosts and policies) is invalid")
 	}
+	s.documents.settled = s.documents.revision
 }
 
 func (s *state) loadDocument(d *decoder) {
 	doc := d.document()
 	key := documentKey{doc.Kind, doc.Name}
-	if _, twice := s.documents.by[key]; twice || len(doc.Body) == 0 || doc.Version == 0 || doc.Version > s.documents.revision {
+	if _, twice := s.documents.of(doc.Kind)[key]; twice || len(doc.Body) == 0 || doc.Version == 0 || doc.Version > s.documents.revision {
 		d.bad("the record of a stored setting (such as a token, host or policy) is invalid")
 	}
-	s.documents.by[key] = doc
+	s.documents.of(doc.Kind)[key] = doc
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"unicode/utf8"
 )
 
 // Dump writes the catalog, one JSON object per line; path tells in the first
@@ -19,7 +20,13 @@ func (p *Snapshot) Dump(out *json.Encoder, path string) error {
 		err = errors.Join(err, out.Encode(map[string]any{"node": s.nodes[id]}))
 	}
 	for _, d := range s.documents.sorted() {
-		err = errors.Join(err, out.Encode(map[string]any{"document": d.Kind, "name": d.Name, "version": d.Version, "body": string(d.Body)}))
+		line := map[string]any{"document": d.Kind, "name": d.Name, "version": d.Version}
+		if utf8.Valid(d.Body) {
+			line["body"] = string(d.Body)
+		} else {
+			line["body_base64"] = d.Body
+		}
+		err = errors.Join(err, out.Encode(line))
 	}
 	c := &Catalog{s: s, changed: make(chan struct{})}
 	for _, plan := range c.RecoveryPlans() {

@@ -66,7 +66,7 @@ func (s *state) freeze() *state {
 		epochs: make(map[epochKey]*history, len(s.epochs)), clients: make(map[ClientID]*client, len(s.clients)), moves: maps.Clone(s.moves), stands: maps.Clone(s.stands), resized: maps.Clone(s.resized),
 		marks: maps.Clone(s.marks), sets: maps.Clone(s.sets), checks: maps.Clone(s.checks),
 		verified: maps.Clone(s.verified), bindings: maps.Clone(s.bindings), lives: maps.Clone(s.lives), sectors: maps.Clone(s.sectors), forgotten: maps.Clone(s.forgotten), plans: maps.Clone(s.plans), runs: maps.Clone(s.runs)}
-	f.documents = documents{s.documents.revision, maps.Clone(s.documents.by)}
+	f.documents = s.documents.clone()
 	for k, h := range s.epochs {
 		frozen := h.freeze()
 		f.epochs[k] = &frozen

@@ -75,7 +75,7 @@ func newState() *state {
 		sectors:  map[redoubt.GroupID]Sectors{},
 
 		forgotten: map[string]redoubt.Epoch{},
-		documents: documents{by: map[documentKey]Document{}},
+		documents: documents{by: map[documentKey]Document{}, logs: map[documentKey]Document{}},
 	}
 }
 

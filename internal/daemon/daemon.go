@@ -20,6 +20,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -38,6 +39,7 @@ type node struct {
 	started time.Time
 	fatal   chan error // an error that ends the daemon
 	sockets *handover.Sockets
+	events  *events.Recorder
 	groups  *groups.Registry // nil without the role source
 	relay   *relay.Relay     // nil without that role
 	next    *handover.State  // not nil: this life ends so that another one goes on
@@ -103,6 +105,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	if err := n.openRelay(&undo); err != nil {
 		return err
 	}
+	undo.add(n.recordEvents(src, tgt))
 	svc := newService(n, src, tgt)
 	undo.add(svc.Close)
 	remind := time.NewTicker(certificateInterval)
@@ -231,7 +234,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 		t = &service.Target{Node: tgt.node, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Policies: tgt.policies, Specs: tgt.specs, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
 	}
 	s := service.New(service.Node{
-		Config: n.cfg, Groups: n.groups, Relay: n.relay,
+		Config: n.cfg, Groups: n.groups, Relay: n.relay, Events: n.events,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, Logger: n.log,
 	}, host, t)

@@ -65,6 +65,8 @@ const (
 	AdminServiceListFilesProcedure = "/redoubt.admin.v1.AdminService/ListFiles"
 	// AdminServiceReadFileProcedure is the fully-qualified name of the AdminService's ReadFile RPC.
 	AdminServiceReadFileProcedure = "/redoubt.admin.v1.AdminService/ReadFile"
+	// AdminServiceListEventsProcedure is the fully-qualified name of the AdminService's ListEvents RPC.
+	AdminServiceListEventsProcedure = "/redoubt.admin.v1.AdminService/ListEvents"
 	// AdminServiceListExportsProcedure is the fully-qualified name of the AdminService's ListExports
 	// RPC.
 	AdminServiceListExportsProcedure = "/redoubt.admin.v1.AdminService/ListExports"
@@ -344,6 +346,8 @@ type AdminServiceClient interface {
 	ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error)
 	// ReadFile streams a file of a point as ReadPoint does a disk (target). It is not for viewers.
 	ReadFile(context.Context, *v1.ReadFileRequest) (*connect.ServerStreamForClient[v1.ReadPointResponse], error)
+	// ListEvents returns a page of the site's event log (target).
+	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -620,6 +624,13 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceReadFileProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ReadFile")),
+			connect.WithClientOptions(opts...),
+		),
+		listEvents: connect.NewClient[v1.ListEventsRequest, v1.ListEventsResponse](
+			httpClient,
+			baseURL+AdminServiceListEventsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListEvents")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
 		listExports: connect.NewClient[v1.ListExportsRequest, v1.ListExportsResponse](
@@ -1272,6 +1283,7 @@ type adminServiceClient struct {
 	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
 	listFiles           *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
 	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
+	listEvents          *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
 	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
 	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
 	startMachine        *connect.Client[v1.StartMachineRequest, v1.StartMachineResponse]
@@ -1437,6 +1449,15 @@ func (c *adminServiceClient) ListFiles(ctx context.Context, req *v1.ListFilesReq
 // ReadFile calls redoubt.admin.v1.AdminService.ReadFile.
 func (c *adminServiceClient) ReadFile(ctx context.Context, req *v1.ReadFileRequest) (*connect.ServerStreamForClient[v1.ReadPointResponse], error) {
 	return c.readFile.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ListEvents calls redoubt.admin.v1.AdminService.ListEvents.
+func (c *adminServiceClient) ListEvents(ctx context.Context, req *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {
+	response, err := c.listEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ListExports calls redoubt.admin.v1.AdminService.ListExports.
@@ -2354,6 +2375,8 @@ type AdminServiceHandler interface {
 	ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error)
 	// ReadFile streams a file of a point as ReadPoint does a disk (target). It is not for viewers.
 	ReadFile(context.Context, *v1.ReadFileRequest, *connect.ServerStream[v1.ReadPointResponse]) error
+	// ListEvents returns a page of the site's event log (target).
+	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -2626,6 +2649,13 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceReadFileProcedure,
 		svc.ReadFile,
 		connect.WithSchema(adminServiceMethods.ByName("ReadFile")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListEventsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListEventsProcedure,
+		svc.ListEvents,
+		connect.WithSchema(adminServiceMethods.ByName("ListEvents")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceListExportsHandler := connect.NewUnaryHandlerSimple(
@@ -3283,6 +3313,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListFilesHandler.ServeHTTP(w, r)
 		case AdminServiceReadFileProcedure:
 			adminServiceReadFileHandler.ServeHTTP(w, r)
+		case AdminServiceListEventsProcedure:
+			adminServiceListEventsHandler.ServeHTTP(w, r)
 		case AdminServiceListExportsProcedure:
 			adminServiceListExportsHandler.ServeHTTP(w, r)
 		case AdminServiceGetLossReceiptProcedure:
@@ -3524,6 +3556,10 @@ func (UnimplementedAdminServiceHandler) ListFiles(context.Context, *v1.ListFiles
 
 func (UnimplementedAdminServiceHandler) ReadFile(context.Context, *v1.ReadFileRequest, *connect.ServerStream[v1.ReadPointResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ReadFile is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListEvents is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error) {

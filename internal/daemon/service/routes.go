@@ -88,6 +88,8 @@ var routes = map[string]route{
 	"ListFiles":     {masterTarget, "list the files of", nil},
 	"ReadFile":      {masterTarget, "read a file of", nil},
 
+	"ListEvents": {masterTarget, "list events", nil},
+
 	"GetRetention":  {masterTarget, "show the retention policy of", nil},
 	"PlanRetention": {masterTarget, "preview a retention policy for", nil},
 	"SetRetention":  {masterTarget, "set the retention policy of", nil},

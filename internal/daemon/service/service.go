@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
@@ -41,6 +42,7 @@ type Node struct {
 	Logger      *slog.Logger
 
 	Config *config.Config
+	Events *events.Recorder   // nil discards events
 	Groups *registry.Registry // nil without the role source
 	Relay  *relay.Relay       // nil without that role
 }
@@ -89,6 +91,7 @@ type Service struct {
 	*points
 	*watch
 	*lags
+	*eventLog
 	*files
 	*retention
 	*policies
@@ -156,6 +159,7 @@ func New(n Node, src Source, t *Target) *Service {
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}
+	s.eventLog = &eventLog{roles: both, life: s.watch.life}
 	if t != nil && t.Registrar != nil {
 		t.Registrar.ReserveNames(s.nameInUse)
 	}

@@ -1,0 +1,37 @@
+package daemon
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+// recordEvents sets n.events, and delivers what it records to the log of the secondary site.
+func (n *node) recordEvents(src *sourceRole, tgt *targetRole) (stop func() error) {
+	var undo cleanup
+	var deliver events.DeliverFunc
+	switch {
+	case tgt != nil:
+		events.ServeHosts(tgt.hosts, tgt.node)
+		deliver = events.DeliverTo(tgt.node, n.cfg.Name)
+	case src != nil:
+		deliver = events.DeliverThrough(src.site.Call)
+	default:
+		site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: n.relayNodes, Patience: 10 * time.Second}
+		if n.cfg.Runner != nil {
+			site.Addrs = func() []string { return enrol.Nodes(n.cred, n.cfg.Runner.Targets) }
+		}
+		undo.add(site.Pool.Close)
+		deliver = events.DeliverThrough(site.Call)
+	}
+	n.events = events.NewRecorder(events.RecorderOptions{Node: n.cfg.Name, FS: vfs.OS, Path: filepath.Join(n.cfg.DataDir, "events.spool"), Logger: n.log})
+	undo.add(inBackground(func(ctx context.Context) { n.events.Run(ctx, deliver) }))
+	return undo.run
+}
