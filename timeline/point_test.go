@@ -139,7 +139,7 @@ func check(t *testing.T, what string, s *Timeline, spec PointSpec, want, hint st
 	t.Helper()
 	p, err := s.Resolve(spec, midnight.Add(150*time.Minute), clocked{s, back})
 	got := p.Position.String()
-	if err == nil && p.Time != minute(p.Position.LSN) {
+	if err == nil && p.Time/1e9 != minute(p.Position.LSN)/1e9 {
 		t.Errorf("%s has the time %s", what, time.Unix(0, p.Time).UTC())
 	}
 	if err != nil {
@@ -168,6 +168,8 @@ func TestResolveInSpecialStates(t *testing.T) {
 		{"chosen again after a failover", nil, PointSpec{LSN: 110, Before: pos(1, 120)}, "1:110", ""},
 		{"latest-app before the failover", nil, PointSpec{App: true, Before: pos(1, 120)}, "1:110", ""},
 		{"a bookmark of a set that is not complete", func(s *Timeline) { s.Exists = func(b *Bookmark) bool { return b.Position != pos(2, 145) } }, PointSpec{Bookmark: "upgrade"}, "1:20", ""},
+		{"the second in which the oldest point was written", func(s *Timeline) { s.Tracks[0].Points[0].Time += 5e8 }, at(20), "1:20", ""},
+		{"the second before that", nil, PointSpec{Time: time.Unix(-1, minute(20))}, "before the oldest recovery point", ""},
 		{"a time before a clock was set back", nil, at(75), "1:75", ""},
 	} {
 		s := shop()

@@ -114,6 +114,12 @@ func (t *Timeline) atTime(line *Line, at, now time.Time) (redoubt.Position, erro
 	case ok:
 		return p.Position, nil
 	}
+	// Some messages cut the time of a point to the second. For the oldest point, that is before the history.
+	if at.Nanosecond() == 0 {
+		if p, ok, err := line.Before(at.Add(time.Second).UnixNano()); ok || err != nil {
+			return p.Position, err
+		}
+	}
 	return redoubt.Position{}, t.none(what, fmt.Errorf("the requested time is before the oldest recovery point: %w", redoubt.ErrNotFound), "run redoubt points to see the recovery points")
 }
 

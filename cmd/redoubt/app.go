@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -28,6 +29,7 @@ type app struct {
 	asked                    bool                                                     // a node was asked: it may go on with that
 	command                  string                                                   // the command that runs, such as "redoubt failback"
 	waitInterval             time.Duration                                            // replaces the constant of this name, unless it is 0
+	lateNotes                []string                                                 // see echo
 }
 
 // runE wraps the code of a command, so that its errors are told apart from
@@ -37,8 +39,20 @@ func (a *app) runE(fn func(c *cobra.Command, args []string) error) func(*cobra.C
 		if err := nothingEmpty(c, args); err != nil {
 			return err
 		}
+		if a.started { // addConfirmations wraps a command a second time
+			return fn(c, args)
+		}
 		a.started, a.command = true, c.CommandPath()
-		return fn(c, args)
+		if err := a.resolveTimes(c, args); err != nil {
+			return err
+		}
+		if err := fn(c, args); err != nil {
+			return err
+		}
+		for _, note := range a.lateNotes {
+			fmt.Fprintln(a.err, note)
+		}
+		return nil
 	}
 }
 
@@ -159,6 +173,8 @@ func args(names ...string) cobra.PositionalArgs {
 		switch {
 		case len(given) < need:
 			return usage(c, "usage: "+c.UseLine(), "%s is missing", names[len(given)])
+		case len(given) > len(names) && hasTimeFlag(c):
+			return usage(c, `put a time with spaces in quotes, as in "2026-12-26 06:40"; usage: `+c.UseLine(), "unexpected argument %q", given[len(names)])
 		case len(given) > len(names):
 			return usage(c, "usage: "+c.UseLine(), "unexpected argument %q", given[len(names)])
 		}

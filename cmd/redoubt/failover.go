@@ -6,7 +6,6 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt/admin"
@@ -16,10 +15,6 @@ import (
 func failoverCommand(a *app) *cobra.Command {
 	return parent("failover", "open a recovery point for a test, or move production to the secondary site",
 		failoverTestCommand(a), cleanupCommand(a), plannedCommand(a), unplannedCommand(a), changeCommand(a), commitCommand(a), cancelCommand(a), receiptCommand(a))
-}
-
-func atFlag(f *pflag.FlagSet, at *string) {
-	f.StringVar(at, "at", "latest", "recovery point to use: latest, latest-app, an RFC 3339 time, unix:NANOS, lsn:N, EPOCH:LSN or bookmark:NAME")
 }
 
 // pointCommand returns a command about a group and a point in its past.

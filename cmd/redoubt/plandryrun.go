@@ -30,7 +30,7 @@ that would warn or fail now.`,
 		}),
 	}
 	c.Flags().StringVar(&kind, "kind", "unplanned", "kind of run to preview: test, planned or unplanned")
-	c.Flags().StringVar(&point, "point", "", "recovery point of a test or unplanned run: latest (default), an RFC 3339 time, or bookmark:NAME")
+	timeFlag(c.Flags(), &point, planPoint, "point", "recovery point of a test or unplanned run: latest (default), a time such as -1h, or bookmark:NAME")
 	directionFlag(c, &direction)
 	return c
 }

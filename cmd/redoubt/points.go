@@ -6,12 +6,9 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
@@ -36,15 +33,7 @@ list the periods without recovery points, and the contents of each retention tie
 			if bookmarks {
 				return a.listBookmarks(c.Context(), args[0], limit)
 			}
-			req := &adminv1.ListPointsRequest{Group: args[0], Limit: limit}
-			if around != "" {
-				t, err := time.Parse(time.RFC3339Nano, around)
-				if err != nil {
-					return &redoubt.Error{Op: "parse time", Object: around, Err: redoubt.ErrInvalid, Hint: "use an RFC 3339 time such as 2026-11-22T22:15:03Z"}
-				}
-				req.Around = timestamppb.New(t)
-			}
-			r, err := ask(c.Context(), a, (*admin.Client).ListPoints, req)
+			r, err := ask(c.Context(), a, (*admin.Client).ListPoints, &adminv1.ListPointsRequest{Group: args[0], Limit: limit, Around: timeOf(around)})
 			if err != nil {
 				return err
 			}
@@ -54,7 +43,7 @@ list the periods without recovery points, and the contents of each retention tie
 	}
 	c.Flags().Uint32VarP(&limit, "limit", "n", 20, "maximum number of recovery points or bookmarks to list")
 	c.Flags().BoolVar(&bookmarks, "bookmarks", false, "list the group's bookmarks instead")
-	c.Flags().StringVar(&around, "around", "", "list the points nearest to this RFC 3339 time instead of the newest")
+	timeFlag(c.Flags(), &around, rangeEnd, "around", `list the points nearest to this time, such as -1h or "yesterday 14:00", instead of the newest`)
 	return c
 }
 

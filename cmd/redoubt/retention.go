@@ -3,12 +3,9 @@ package main
 import (
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
@@ -83,17 +80,17 @@ func pinCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
 		Use: "pin GROUP NAME [POINT]", Short: "keep a recovery point regardless of the retention policy", Args: args("GROUP", "NAME", "[POINT]"),
-		Long: "NAME names the pin, which keeps the point until the pin is removed or expires. POINT takes the same\nvalues as --at. Without POINT, an existing pin stays on its point, and a new pin keeps the latest one.",
+		Long: "NAME names the pin, which keeps the point until the pin is removed or expires. POINT takes the same\nvalues as --at, but write 1h for -1h. Without POINT, an existing pin stays on its point, and a new pin\nkeeps the latest one.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			at, end, err := pinArguments(optional(args, 2), until)
+			at, err := pinnedPoint(args)
 			if err != nil {
 				return err
 			}
-			return askAndShow(c.Context(), a, (*admin.Client).PinPoint, &adminv1.PinPointRequest{Group: args[0], Name: args[1], Point: at, Until: end},
+			return askAndShow(c.Context(), a, (*admin.Client).PinPoint, &adminv1.PinPointRequest{Group: args[0], Name: args[1], Point: at, Until: timeOf(until)},
 				func(w io.Writer, r *adminv1.PinPointResponse) { printPin(w, r.Pin) })
 		}),
 	}
-	c.Flags().StringVar(&until, "until", "", "when the pin expires: an RFC 3339 time, or its last day in UTC, such as 2027-11-22 (default: never)")
+	timeFlag(c.Flags(), &until, expiry, "until", "when the pin expires: a time, a duration such as 30d, or its last day in UTC, such as 2027-11-22 (default: never)")
 	return c
 }
 
@@ -105,36 +102,24 @@ func holdCommand(a *app) *cobra.Command {
 12 years ahead. A hold cannot be removed early; repeat the command with a later date to extend it.
 You need the user role "keeper" or "operator".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			at, end, err := pinArguments(optional(args, 2), until)
+			at, err := pinnedPoint(args)
 			if err != nil {
 				return err
 			}
-			return askAndShow(c.Context(), a, (*admin.Client).HoldPoint, &adminv1.HoldPointRequest{Group: args[0], Name: args[1], Point: at, Until: end},
+			return askAndShow(c.Context(), a, (*admin.Client).HoldPoint, &adminv1.HoldPointRequest{Group: args[0], Name: args[1], Point: at, Until: timeOf(until)},
 				func(w io.Writer, r *adminv1.HoldPointResponse) { printPin(w, r.Pin) })
 		}),
 	}
-	c.Flags().StringVar(&until, "until", "", "when the hold expires: an RFC 3339 time, or its last day in UTC, such as 2027-11-22")
+	timeFlag(c.Flags(), &until, expiry, "until", "when the hold expires: a time, a duration such as 7y, or its last day in UTC, such as 2027-11-22")
 	return c
 }
 
-// pinArguments reads a point, unset if it is not given, and an end.
-func pinArguments(point, until string) (at *adminv1.PointSpec, end *timestamppb.Timestamp, err error) {
-	if point != "" {
-		if at, err = admin.ParsePoint(point); err != nil {
-			return nil, nil, err
-		}
+// pinnedPoint reads the argument POINT. It returns nil if that is not given.
+func pinnedPoint(args []string) (*adminv1.PointSpec, error) {
+	if len(args) < 3 {
+		return nil, nil
 	}
-	if until != "" {
-		t, err := time.Parse(time.RFC3339Nano, until)
-		if lastDay, dateErr := time.Parse(time.DateOnly, until); dateErr == nil {
-			t, err = lastDay.AddDate(0, 0, 1), nil
-		}
-		if err != nil {
-			return nil, nil, &redoubt.Error{Op: "parse time", Object: until, Err: redoubt.ErrInvalid, Hint: "use an RFC 3339 time such as 2027-11-22T22:15:03Z, or a date such as 2027-11-22"}
-		}
-		end = timestamppb.New(t)
-	}
-	return at, end, nil
+	return admin.ParsePoint(args[2])
 }
 
 func printPin(w io.Writer, p *adminv1.Pin) {

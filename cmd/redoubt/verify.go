@@ -46,7 +46,7 @@ SHA-256 over all its disks, and the exit code is 7 if an earlier verification fo
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&at, "at", "", "compute the root hash of this recovery point instead of comparing the sites")
+	timeFlag(f, &at, groupPoint, "at", "compute the root hash of this recovery point instead of comparing the sites")
 	f.BoolVar(&changed, "changed", false, "read only the blocks that were written, or may have changed, since they were last verified")
 	f.BoolVar(&start, "no-wait", false, "start the verification and return; redoubt status shows the result")
 	f.BoolVar(&stop, "stop", false, "stop the verification that is in progress")
