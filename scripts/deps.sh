@@ -11,6 +11,7 @@ declare -A package=(
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs [sfdisk]=fdisk
 	[pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2
 	[iptables]=iptables [fusermount3]=fuse3 [systemd-socket-activate]=systemd
+	[/usr/share/bash-completion/bash_completion]=bash-completion [fish]=fish [/usr/share/zoneinfo/UTC]=tzdata
 )
 declare -A platform=(
 	[qemu-system-x86_64]=qemu-system-x86 [chromium]=chromium [npm]=npm

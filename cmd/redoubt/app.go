@@ -22,7 +22,7 @@ import (
 type app struct {
 	server, socket, identity string
 	timeout                  time.Duration
-	json                     bool
+	json, wide               bool
 	out, err                 io.Writer
 	dialer                   func(ctx context.Context, addr string) (net.Conn, error) // nil: the sockets of this host
 	started                  bool                                                     // a command's own code ran: an error is no usage error

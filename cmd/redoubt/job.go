@@ -95,7 +95,7 @@ func printJob(w io.Writer, j *adminv1.Job) {
 		fmt.Fprintln(w)
 	}
 	for _, s := range j.Steps {
-		fmt.Fprintf(w, "  %s  %-8s  %s\n", s.At.AsTime().Format("15:04:05.000"), s.Step, s.Note)
+		fmt.Fprintf(w, "  %s  %-8s  %s\n", stampFor(w, s.At.AsTime(), "15:04:05.000"), s.Step, s.Note)
 	}
 	if j.Step != "" {
 		fmt.Fprintf(w, "  in progress   %s\n", strings.TrimSpace(j.Step+" "+progress(j)))

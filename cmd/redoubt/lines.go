@@ -8,7 +8,7 @@ import (
 // printDump prints the text that dump writes about dir. With --json it is a list of lines.
 func (a *app) printDump(dir string, dump func(io.Writer) error) error {
 	if !a.json {
-		return dump(a.out)
+		return dump(verbatim(a.out))
 	}
 	var b strings.Builder
 	if err := dump(&b); err != nil {

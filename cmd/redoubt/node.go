@@ -35,7 +35,8 @@ func printNodes(w io.Writer, st *adminv1.GetStatusResponse) {
 		fmt.Fprintf(w, "this node is not in a cluster yet. If it uses target.bootstrap, start redoubtd on the other nodes listed there. If it uses target.join, run this on an existing node: redoubt node add %s\n", n.GetName())
 		return
 	}
-	t := newTable(w, "NODE", "STATE", "DOMAIN", "ADDRESS", "ALIVE", "ROLE", "CONTACT", "RAFT INDEX", "SHARDS", "STORED", "FREE", "OWNS")
+	t := newTable(w, "NODE", "STATE", "DOMAIN", "ADDRESS", "ALIVE", "ROLE", "CONTACT", "RAFT INDEX", "SHARDS", "STORED", "FREE", "OWNS").
+		optional("RAFT INDEX", "SHARDS", "DOMAIN", "OWNS", "ADDRESS")
 	for _, n := range st.Cluster {
 		alive, role := "NO", "" // a dead leader is none, whatever it said last
 		if n.Alive {

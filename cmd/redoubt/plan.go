@@ -153,7 +153,8 @@ func planShowCommand(a *app) *cobra.Command {
 			return askAndShow(c.Context(), a, (*admin.Client).GetPlan, &adminv1.GetPlanRequest{Name: args[0]},
 				func(w io.Writer, r *adminv1.GetPlanResponse) {
 					p := r.Plan
-					fmt.Fprintf(w, "# version %d, stored by %s, %s\n%s", p.Version, p.By, stamp(p.At), p.Text)
+					fmt.Fprintf(w, "# version %d, stored by %s, %s\n", p.Version, p.By, stamp(p.At))
+					fmt.Fprint(verbatim(w), p.Text)
 					if len(p.Runs) == 0 {
 						return
 					}

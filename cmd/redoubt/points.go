@@ -59,7 +59,8 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 		fmt.Fprintln(w, "no recovery point yet")
 		return
 	}
-	fmt.Fprintf(w, "recovery points range from %s (%s) to %s (%s)\n\n", position(r.Earliest.GetPosition()), stamp(r.Earliest.GetTime()), position(r.Latest.Position), stamp(r.Latest.Time))
+	printNote(w, "recovery points range from %s (%s) to %s (%s)", position(r.Earliest.GetPosition()), stamp(r.Earliest.GetTime()), position(r.Latest.Position), stamp(r.Latest.Time))
+	fmt.Fprintln(w)
 	columns := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED"}
 	others := slices.ContainsFunc(r.Points, func(p *adminv1.Point) bool { return len(p.Disks) > 0 })
 	if others {
@@ -69,7 +70,7 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	if overlays {
 		columns = append(columns, "INCONSISTENT")
 	}
-	t := newTable(w, columns...)
+	t := newTable(w, columns...).optional("FROM LSN", "SPAN", "GAP", "STORED", "KEPT FOR")
 	for i, p := range r.Points {
 		gap := ""
 		if i+1 < len(r.Points) {

@@ -31,7 +31,9 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	} else if r.BySitePolicy {
 		by = "by site policy"
 	}
-	fmt.Fprintf(w, "policy   %s (%s)\nclock    %s (the ages of recovery points are measured from this time)\npruning  %d passes, %d segments deleted, %s freed\n", r.Policy, by, stamp(r.Clock), r.Plans, r.DroppedSegments, iec(r.FreedBytes))
+	printNote(w, "policy   %s (%s)", r.Policy, by)
+	printNote(w, "clock    %s (the ages of recovery points are measured from this time)", stamp(r.Clock))
+	fmt.Fprintf(w, "pruning  %d passes, %d segments deleted, %s freed\n", r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {
 		fmt.Fprintf(w, "         the current pruning pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
 	}

@@ -54,13 +54,13 @@ func (a *app) showStatus(ctx context.Context, group string) error {
 
 func printStatus(w io.Writer, st *adminv1.GetStatusResponse, notes ...string) {
 	n := st.GetNode()
-	fmt.Fprintf(w, "%s (%s), version %s, up %s\n", n.GetName(), strings.Join(n.GetRoles(), " and "), n.GetVersion(), age(n.GetNow(), n.GetStarted()))
+	printNote(w, "%s (%s), version %s, up %s", n.GetName(), strings.Join(n.GetRoles(), " and "), n.GetVersion(), age(n.GetNow(), n.GetStarted()))
 	if len(st.Groups) > 0 {
 		fmt.Fprintln(w)
 		printGroups(w, st)
 	}
 	for _, r := range n.GetHealth().GetReasons() {
-		fmt.Fprintf(w, "%s: %s\n", n.GetName(), worry(r))
+		printNote(w, "%s: %s", n.GetName(), worry(r))
 	}
 	printNotes(w, st, slices.Concat(notes, runLines(st.GetOperations())))
 	if len(st.Cluster) > 0 || slices.Contains(n.GetRoles(), "target") {
@@ -73,17 +73,18 @@ func printStatus(w io.Writer, st *adminv1.GetStatusResponse, notes ...string) {
 func printNotes(w io.Writer, st *adminv1.GetStatusResponse, runs []string) {
 	for _, g := range st.Groups {
 		for _, line := range concerns(st.GetNode(), g) {
-			fmt.Fprintf(w, "%s: %s\n", g.Id, line)
+			printNote(w, "%s: %s", g.Id, line)
 		}
 	}
 	for _, line := range slices.Concat(runs, nodeConcerns(st.GetHealing())) {
-		fmt.Fprintln(w, line)
+		printNote(w, "%s", line)
 	}
 	printWays(w, st)
 }
 
 func printGroups(w io.Writer, st *adminv1.GetStatusResponse) {
-	t := newTable(w, "GROUP", "ROLE", "STATE", "HEALTH", "EPOCH", "WRITER", "OWNER", "HEAD", "SAFE", "LAG", "JOURNAL")
+	t := newTable(w, "GROUP", "ROLE", "STATE", "HEALTH", "EPOCH", "WRITER", "OWNER", "HEAD", "SAFE", "LAG", "JOURNAL").
+		optional("EPOCH", "WRITER", "OWNER", "JOURNAL", "HEAD", "ROLE")
 	for _, g := range st.Groups {
 		journal := ""
 		if j := g.GetJournal(); j != nil {

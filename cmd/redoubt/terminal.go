@@ -19,21 +19,26 @@ import (
 // text from controlling the terminal or passing for the command's own output:
 //
 //   - app.out and app.err are safeWriters, which show control characters as escapes such as \x1b.
-//     JSON and the command's own cursor movements go around them, through raw.
+//     JSON and the command's own colours and cursor movements go around them, through raw.
 //   - A writer cannot tell whose line break it sees, so values lose theirs earlier: the answers of
 //     nodes in ask, and all cells in tables and fields.
 
 // safeWriter escapes the control characters of what is written, except line breaks and tabs.
 type safeWriter struct {
-	w    io.Writer
-	json *bool // if it points to true, the stream is JSON and passes unchanged
+	w      io.Writer
+	json   *bool   // if it points to true, the stream is JSON and passes unchanged
+	screen *screen // nil unless a person reads the stream on a terminal
 }
 
 func (s safeWriter) Write(p []byte) (int, error) {
 	if s.json != nil && *s.json {
 		return s.w.Write(p)
 	}
-	if _, err := io.WriteString(s.w, escape(strings.ReplaceAll(string(p), "\r\n", "\n"), "\n\t")); err != nil {
+	text := escape(strings.ReplaceAll(string(p), "\r\n", "\n"), "\n\t")
+	if s.screen != nil {
+		text = localTimes(text)
+	}
+	if _, err := io.WriteString(s.w, text); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -53,12 +58,22 @@ func terminalOf(w io.Writer) (*os.File, bool) {
 	return f, ok && isTerminal(f)
 }
 
-// content returns where to print a stored file. It is unchanged unless it goes to a terminal.
+// content returns where to print a stored file. It is unchanged, except that control characters are
+// escaped on a terminal.
 func (a *app) content() io.Writer {
 	if _, ok := terminalOf(a.out); ok {
-		return a.out
+		return verbatim(a.out)
 	}
 	return raw(a.out)
+}
+
+// verbatim returns a writer that escapes control characters like w, but leaves times as they are.
+func verbatim(w io.Writer) io.Writer {
+	if s, ok := w.(safeWriter); ok {
+		s.screen = nil
+		return s
+	}
+	return w
 }
 
 // oneLine escapes all control characters of a value, line breaks too.

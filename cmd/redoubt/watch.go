@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -23,6 +24,12 @@ func (a *app) watchStatus(ctx context.Context, group string, every time.Duration
 	switch {
 	case a.json:
 		show = func(st *adminv1.GetStatusResponse) error { return a.printMessage(st) }
+	case onTerminal && os.Getenv("TERM") == "dumb": // it cannot move the cursor
+		show = func(st *adminv1.GetStatusResponse) error {
+			printWatch(a.out, st)
+			_, err := fmt.Fprintln(a.out)
+			return err
+		}
 	case onTerminal:
 		show = a.redraw()
 	}
@@ -50,7 +57,7 @@ func (a *app) redraw() func(*adminv1.GetStatusResponse) error {
 	fmt.Fprint(raw(a.out), "\x1b[2J")
 	return func(st *adminv1.GetStatusResponse) error {
 		var b bytes.Buffer
-		printWatch(safeWriter{w: &b}, st)
+		printWatch(safeWriter{w: &b, screen: screenOf(a.out)}, st)
 		_, err := io.WriteString(raw(a.out), "\x1b[H"+strings.ReplaceAll(b.String(), "\n", "\x1b[K\n")+"\x1b[J")
 		return err
 	}
@@ -58,8 +65,10 @@ func (a *app) redraw() func(*adminv1.GetStatusResponse) error {
 
 func printWatch(w io.Writer, st *adminv1.GetStatusResponse) {
 	n := st.GetNode()
-	fmt.Fprintf(w, "%s (%s), version %s, up %s\n\n", n.GetName(), strings.Join(n.GetRoles(), " and "), n.GetVersion(), age(n.GetNow(), n.GetStarted()))
-	t := newTable(w, "GROUP", "ROLE", "STATE", "JOURNAL", "LAG", "UNSHIPPED", "UNAPPLIED", "COMMIT/S", "RECORDS", "SYNC P99", "SHIPPED", "LINK")
+	printNote(w, "%s (%s), version %s, up %s", n.GetName(), strings.Join(n.GetRoles(), " and "), n.GetVersion(), age(n.GetNow(), n.GetStarted()))
+	fmt.Fprintln(w)
+	t := newTable(w, "GROUP", "ROLE", "STATE", "JOURNAL", "LAG", "UNSHIPPED", "UNAPPLIED", "COMMIT/S", "RECORDS", "SYNC P99", "SHIPPED", "LINK").
+		optional("RECORDS", "COMMIT/S", "ROLE", "SYNC P99", "UNAPPLIED", "LINK", "JOURNAL")
 	for _, g := range st.Groups {
 		t.row(append([]string{g.Id, g.Role, g.State, fill(g.GetJournal(), " of "), rpo(g)}, groupCells(g)...)...)
 	}
@@ -72,7 +81,7 @@ func printWatch(w io.Writer, st *adminv1.GetStatusResponse) {
 			}
 			if t == nil {
 				fmt.Fprintln(w)
-				t = newTable(w, append([]string{"DISK", "CLIENTS"}, rateHeads...)...)
+				t = newTable(w, append([]string{"DISK", "CLIENTS"}, rateHeads...)...).optional("CLIENTS")
 			}
 			t.row(append([]string{g.Id + "/" + d.Name, fmt.Sprint(d.Clients)}, rateCells(d.GetFigures().GetRates())...)...)
 		}

@@ -61,13 +61,9 @@ func timeOf(value string) *timestamppb.Timestamp {
 
 // resolveTimes rewrites the flags that take a time, and an argument named POINT.
 func (a *app) resolveTimes(c *cobra.Command, args []string) error {
-	r := timeResolver{app: a, now: time.Now()}
-	names := operands(c)
-	if len(names) > 0 && len(args) > 0 && strings.HasPrefix(names[0], "GROUP") {
-		r.group, _, _ = strings.Cut(args[0], "/")
-	}
+	r := timeResolver{app: a, now: time.Now(), group: groupOf(c, args)}
 	var err error
-	if i := slices.Index(names, "POINT"); i >= 0 && i < len(args) {
+	if i := slices.Index(operands(c), "POINT"); i >= 0 && i < len(args) {
 		args[i], err = r.resolve(c.Context(), groupPoint, "POINT", args[i])
 	}
 	c.Flags().Visit(func(f *pflag.Flag) {
@@ -99,6 +95,14 @@ func operands(c *cobra.Command) []string {
 		names = append(names, strings.NewReplacer("[", "", "]", "", "...", "").Replace(words[i]))
 	}
 	return names
+}
+
+// groupOf returns the group that the arguments of c name, or "".
+func groupOf(c *cobra.Command, args []string) (group string) {
+	if names := operands(c); len(names) > 0 && len(args) > 0 && strings.HasPrefix(names[0], "GROUP") {
+		group, _, _ = strings.Cut(args[0], "/")
+	}
+	return group
 }
 
 type timeResolver struct {

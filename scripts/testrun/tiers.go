@@ -134,7 +134,7 @@ var tiers = []*group{
 				TestSeedGivenUpHalfway TestSeedMishaps TestSeededDiskShipsAlmostNothing TestSiteIsLostAfterAFailover
 				TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
 				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
-				TestStatusAndFailoverTellOfTheRelay TestStrangersAtThePort TestUnplannedFailoverOfASourceThatAnswers
+				TestStatusAndFailoverTellOfTheRelay TestStrangersAtThePort TestTerminal TestUnplannedFailoverOfASourceThatAnswers
 				TestUnplannedFailovers TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill
 				TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst
 				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
