@@ -42,8 +42,8 @@ var otherMeanings = map[string]string{
 	"node add NAME": "", "node replace OLD": "NODE",
 }
 
-// addCompletions sets up completion for c and its subcommands. Call it once in a process, because
-// cobra keeps the functions of flags in a global map.
+// addCompletions sets up completion for c and its subcommands. Call it only when the shell asks,
+// because cobra keeps the functions of flags in a global map, and never frees them.
 func addCompletions(a *app, c *cobra.Command) {
 	if len(operands(c)) > 0 && c.ValidArgsFunction == nil && c.ValidArgs == nil {
 		c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {

@@ -36,6 +36,7 @@ var destructive = map[string]lossFunc{
 
 // addConfirmations gives each destructive command its question, and the flag --yes.
 func addConfirmations(a *app, root *cobra.Command) {
+	setUpTerminal(a, root)
 	for name, loss := range destructive {
 		c, rest, err := root.Find(strings.Fields(name))
 		if err != nil || len(rest) > 0 {
