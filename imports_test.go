@@ -74,6 +74,7 @@ var importTable = []importRule{
 	{"internal/vm/runner", with(libraries, "timeline", "blockdev", "internal/vm")},
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline")},
+	{"internal/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/events", "internal/alert")},
 	{"internal/rates", with(libraries, "admin")},
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},
 	{"internal/diskrescue", with(libraries, "admin", "timeline", "cluster", "target/rescue", "internal/imagefile")},

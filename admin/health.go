@@ -178,11 +178,7 @@ func (h *health) stream() {
 	} else if r != nil && !r.GetConnected() {
 		h.add(false, "reverse-silent", "check that redoubtd is running on the protected host and that no firewall blocks its port", "reverse replication has no contact with %s", r.GetPeer())
 	}
-	if g.LagSeconds != nil && h.ships() {
-		if lag := time.Duration(g.GetLagSeconds() * float64(time.Second)); lag >= lagWarning {
-			h.add(lag >= lagCritical, "lag", h.limitHint(), "replication lag: the oldest unreplicated write is %s old", lag.Round(time.Second))
-		}
-	}
+	h.lag()
 }
 
 func (h *health) journal() {

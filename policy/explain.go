@@ -62,6 +62,9 @@ func (s Set) Explain(host, group string, g Group) Explanation {
 		}
 		e.Settings = append(e.Settings, x)
 	}
+	if target, said := e.Value(KeyRPO); said {
+		e.Settings = append(e.Settings, Setting{Key: KeyRPO, Policy: e.By[KeyRPO], Wanted: target, InForce: target, State: Applied})
+	}
 	return e
 }
 

@@ -55,6 +55,8 @@ type text struct {
 	RelayCopies *string `yaml:"relay_copies"`
 	RelayWait   *string `yaml:"relay_wait"`
 
+	RPO *config.Duration `yaml:"rpo"`
+
 	Retention *string `yaml:"retention"`
 	Checks    []struct {
 		Script string           `yaml:"script"`
@@ -123,6 +125,7 @@ func (r *reader) read() config.Faults {
 	r.take(config.CheckLabels("match.hosts", r.Match.Hosts))
 	r.take(config.CheckLabels("match.groups", r.Match.Groups))
 	r.settings()
+	r.rpo()
 	r.retention()
 	r.checks()
 	return r.Faults

@@ -10,10 +10,12 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// The keys that the secondary site carries out. All others are keys of a group on its host.
+// The keys that are not settings of a group on its host. The secondary site carries out retention
+// and checks, and both sites judge a group's health by the RPO target.
 const (
 	KeyRetention = "retention"
 	KeyChecks    = "checks"
+	KeyRPO       = "rpo"
 )
 
 // Policy is one version of a site policy.

@@ -970,11 +970,12 @@ type Group struct {
 	AppliedLsn        uint64                 `protobuf:"varint,17,opt,name=applied_lsn,json=appliedLsn,proto3" json:"applied_lsn,omitempty"` // source: in the images, synced
 	Committed         *Position              `protobuf:"bytes,18,opt,name=committed,proto3" json:"committed,omitempty"`                      // safe at the secondary (source: acknowledged to us)
 	CommittedTime     *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=committed_time,json=committedTime,proto3" json:"committed_time,omitempty"`
-	BaselineLsn       uint64                 `protobuf:"varint,20,opt,name=baseline_lsn,json=baselineLsn,proto3" json:"baseline_lsn,omitempty"`     // content is whole from here on; 0: not yet
-	Copy              *CopyProgress          `protobuf:"bytes,21,opt,name=copy,proto3" json:"copy,omitempty"`                                       // unset if no copy was ever needed
-	Journal           *Journal               `protobuf:"bytes,22,opt,name=journal,proto3" json:"journal,omitempty"`                                 // unset where the node has no journal of the group
-	LagSeconds        *float64               `protobuf:"fixed64,23,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"` // RPO: age of the oldest write not yet safe at the secondary; unset: unknown
-	LagBytes          uint64                 `protobuf:"varint,24,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"`              // payload not yet safe at the secondary, if known
+	BaselineLsn       uint64                 `protobuf:"varint,20,opt,name=baseline_lsn,json=baselineLsn,proto3" json:"baseline_lsn,omitempty"`                          // content is whole from here on; 0: not yet
+	Copy              *CopyProgress          `protobuf:"bytes,21,opt,name=copy,proto3" json:"copy,omitempty"`                                                            // unset if no copy was ever needed
+	Journal           *Journal               `protobuf:"bytes,22,opt,name=journal,proto3" json:"journal,omitempty"`                                                      // unset where the node has no journal of the group
+	LagSeconds        *float64               `protobuf:"fixed64,23,opt,name=lag_seconds,json=lagSeconds,proto3,oneof" json:"lag_seconds,omitempty"`                      // RPO: age of the oldest write not yet safe at the secondary; unset: unknown
+	RpoTargetSeconds  *float64               `protobuf:"fixed64,150,opt,name=rpo_target_seconds,json=rpoTargetSeconds,proto3,oneof" json:"rpo_target_seconds,omitempty"` // the lag that a site policy allows; unset: no policy sets a target
+	LagBytes          uint64                 `protobuf:"varint,24,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"`                                   // payload not yet safe at the secondary, if known
 	Link              *Link                  `protobuf:"bytes,25,opt,name=link,proto3" json:"link,omitempty"`
 	Redundancy        *Redundancy            `protobuf:"bytes,26,opt,name=redundancy,proto3" json:"redundancy,omitempty"`
 	Disks             []*Disk                `protobuf:"bytes,27,rep,name=disks,proto3" json:"disks,omitempty"`
@@ -1189,6 +1190,13 @@ func (x *Group) GetJournal() *Journal {
 func (x *Group) GetLagSeconds() float64 {
 	if x != nil && x.LagSeconds != nil {
 		return *x.LagSeconds
+	}
+	return 0
+}
+
+func (x *Group) GetRpoTargetSeconds() float64 {
+	if x != nil && x.RpoTargetSeconds != nil {
+		return *x.RpoTargetSeconds
 	}
 	return 0
 }
@@ -8142,7 +8150,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -8213,7 +8221,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xf7\x0f\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xc2\x10\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -8241,7 +8249,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04copy\x18\x15 \x01(\v2\x1e.redoubt.admin.v1.CopyProgressR\x04copy\x123\n" +
 	"\ajournal\x18\x16 \x01(\v2\x19.redoubt.admin.v1.JournalR\ajournal\x12$\n" +
 	"\vlag_seconds\x18\x17 \x01(\x01H\x00R\n" +
-	"lagSeconds\x88\x01\x01\x12\x1b\n" +
+	"lagSeconds\x88\x01\x01\x122\n" +
+	"\x12rpo_target_seconds\x18\x96\x01 \x01(\x01H\x01R\x10rpoTargetSeconds\x88\x01\x01\x12\x1b\n" +
 	"\tlag_bytes\x18\x18 \x01(\x04R\blagBytes\x12*\n" +
 	"\x04link\x18\x19 \x01(\v2\x16.redoubt.admin.v1.LinkR\x04link\x12<\n" +
 	"\n" +
@@ -8271,7 +8280,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"last_check\x18Q \x01(\v2\x17.redoubt.admin.v1.CheckR\tlastCheck\x123\n" +
 	"\amachine\x18x \x01(\v2\x19.redoubt.admin.v1.MachineR\amachine\x12(\n" +
 	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03wayB\x0e\n" +
-	"\f_lag_seconds\"\xc6\x01\n" +
+	"\f_lag_secondsB\x15\n" +
+	"\x13_rpo_target_seconds\"\xc6\x01\n" +
 	"\x0fRetentionStatus\x12\x14\n" +
 	"\x05plans\x18\x01 \x01(\x04R\x05plans\x12#\n" +
 	"\rsegments_left\x18\x02 \x01(\x04R\fsegmentsLeft\x12)\n" +
@@ -8873,13 +8883,14 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xd0P\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xabQ\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
 	"ListPoints\x12#.redoubt.admin.v1.ListPointsRequest\x1a$.redoubt.admin.v1.ListPointsResponse\"\x03\x90\x02\x01\x12[\n" +
 	"\tWatchSite\x12\".redoubt.admin.v1.WatchSiteRequest\x1a#.redoubt.admin.v1.WatchSiteResponse\"\x03\x90\x02\x010\x01\x12e\n" +
-	"\rGetLagHistory\x12&.redoubt.admin.v1.GetLagHistoryRequest\x1a'.redoubt.admin.v1.GetLagHistoryResponse\"\x03\x90\x02\x01\x12_\n" +
+	"\rGetLagHistory\x12&.redoubt.admin.v1.GetLagHistoryRequest\x1a'.redoubt.admin.v1.GetLagHistoryResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\tGetReport\x12\".redoubt.admin.v1.GetReportRequest\x1a#.redoubt.admin.v1.GetReportResponse\"\x03\x90\x02\x01\x12_\n" +
 	"\vGetTimeline\x12$.redoubt.admin.v1.GetTimelineRequest\x1a%.redoubt.admin.v1.GetTimelineResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fResolvePoint\x12%.redoubt.admin.v1.ResolvePointRequest\x1a&.redoubt.admin.v1.ResolvePointResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\tListFiles\x12\".redoubt.admin.v1.ListFilesRequest\x1a#.redoubt.admin.v1.ListFilesResponse\x12T\n" +
@@ -9142,160 +9153,162 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),         // 121: google.protobuf.Duration
 	(*HookStep)(nil),                    // 122: redoubt.admin.v1.HookStep
 	(*GetLagHistoryRequest)(nil),        // 123: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetTimelineRequest)(nil),          // 124: redoubt.admin.v1.GetTimelineRequest
-	(*ResolvePointRequest)(nil),         // 125: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 126: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 127: redoubt.admin.v1.ReadFileRequest
-	(*ListEventsRequest)(nil),           // 128: redoubt.admin.v1.ListEventsRequest
-	(*StartMachineRequest)(nil),         // 129: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 130: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 131: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 132: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 133: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 134: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 135: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 136: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 137: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 138: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 139: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 140: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 141: redoubt.admin.v1.ListLinksRequest
-	(*DropSpoolRequest)(nil),            // 142: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 143: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 144: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 145: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 146: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 147: redoubt.admin.v1.PlannedFailoverRequest
-	(*ListJobsRequest)(nil),             // 148: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 149: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 150: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 151: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 152: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 153: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 154: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 155: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 156: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 157: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 158: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 159: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 160: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 161: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 162: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 163: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 164: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 165: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 166: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 167: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 168: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 169: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 170: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 171: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 172: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 173: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 174: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 175: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 176: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 177: redoubt.admin.v1.RotateAuthorityRequest
-	(*InviteToConsoleRequest)(nil),      // 178: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 179: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 180: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 181: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 182: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 183: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 184: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 185: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 186: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 187: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 188: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 189: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 190: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 191: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 192: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 193: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 194: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 195: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 196: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 197: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 198: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 199: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 200: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 201: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 202: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetTimelineResponse)(nil),         // 203: redoubt.admin.v1.GetTimelineResponse
-	(*ResolvePointResponse)(nil),        // 204: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 205: redoubt.admin.v1.ListFilesResponse
-	(*ListEventsResponse)(nil),          // 206: redoubt.admin.v1.ListEventsResponse
-	(*StartMachineResponse)(nil),        // 207: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 208: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 209: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 210: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 211: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 212: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 213: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 214: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 215: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 216: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 217: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 218: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 219: redoubt.admin.v1.ListLinksResponse
-	(*DropSpoolResponse)(nil),           // 220: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 221: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 222: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 223: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 224: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 225: redoubt.admin.v1.PlannedFailoverResponse
-	(*ListJobsResponse)(nil),            // 226: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 227: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 228: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 229: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 230: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 231: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 232: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 233: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 234: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 235: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 236: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 237: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 238: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 239: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 240: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 241: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 242: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 243: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 244: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 245: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 246: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 247: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 248: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 249: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 250: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 251: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 252: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 253: redoubt.admin.v1.RotateAuthorityResponse
-	(*InviteToConsoleResponse)(nil),     // 254: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 255: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 256: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 257: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 258: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 259: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 260: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 261: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 262: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 263: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 264: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 265: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 266: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 267: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 268: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 269: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 270: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 271: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 272: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 273: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 274: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 275: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 276: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 277: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*GetReportRequest)(nil),            // 124: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 125: redoubt.admin.v1.GetTimelineRequest
+	(*ResolvePointRequest)(nil),         // 126: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 127: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 128: redoubt.admin.v1.ReadFileRequest
+	(*ListEventsRequest)(nil),           // 129: redoubt.admin.v1.ListEventsRequest
+	(*StartMachineRequest)(nil),         // 130: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 131: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 132: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 133: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 134: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 135: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 136: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 137: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 138: redoubt.admin.v1.ListBookmarksRequest
+	(*ResynchroniseRequest)(nil),        // 139: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 140: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 141: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 142: redoubt.admin.v1.ListLinksRequest
+	(*DropSpoolRequest)(nil),            // 143: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 144: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 145: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 146: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 147: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 148: redoubt.admin.v1.PlannedFailoverRequest
+	(*ListJobsRequest)(nil),             // 149: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 150: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 151: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 152: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 153: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 154: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 155: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 156: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 157: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 158: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 159: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 160: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 161: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 162: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 163: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 164: redoubt.admin.v1.SetMachineRequest
+	(*ListMachinesRequest)(nil),         // 165: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 166: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 167: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 168: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 169: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 170: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 171: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 172: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 173: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 174: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 175: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 176: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 177: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 178: redoubt.admin.v1.RotateAuthorityRequest
+	(*InviteToConsoleRequest)(nil),      // 179: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 180: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 181: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 182: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 183: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 184: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 185: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 186: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 187: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 188: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 189: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 190: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 191: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 192: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 193: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 194: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 195: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 196: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 197: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 198: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 199: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 200: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 201: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 202: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 203: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 204: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 205: redoubt.admin.v1.GetTimelineResponse
+	(*ResolvePointResponse)(nil),        // 206: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 207: redoubt.admin.v1.ListFilesResponse
+	(*ListEventsResponse)(nil),          // 208: redoubt.admin.v1.ListEventsResponse
+	(*StartMachineResponse)(nil),        // 209: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 210: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 211: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 212: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 213: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 214: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 215: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 216: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 217: redoubt.admin.v1.ListBookmarksResponse
+	(*ResynchroniseResponse)(nil),       // 218: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 219: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 220: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 221: redoubt.admin.v1.ListLinksResponse
+	(*DropSpoolResponse)(nil),           // 222: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 223: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 224: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 225: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 226: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 227: redoubt.admin.v1.PlannedFailoverResponse
+	(*ListJobsResponse)(nil),            // 228: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 229: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 230: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 231: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 232: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 233: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 234: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 235: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 236: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 237: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 238: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 239: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 240: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 241: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 242: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 243: redoubt.admin.v1.SetMachineResponse
+	(*ListMachinesResponse)(nil),        // 244: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 245: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 246: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 247: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 248: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 249: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 250: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 251: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 252: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 253: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 254: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 255: redoubt.admin.v1.RotateAuthorityResponse
+	(*InviteToConsoleResponse)(nil),     // 256: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 257: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 258: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 259: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 260: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 261: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 262: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 263: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 264: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 265: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 266: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 267: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 268: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 269: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 270: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 271: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 272: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 273: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 274: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 275: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 276: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 277: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 278: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 279: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	101, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -9460,224 +9473,226 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	35,  // 159: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
 	7,   // 160: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
 	123, // 161: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	124, // 162: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	125, // 163: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	126, // 164: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	127, // 165: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	128, // 166: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	57,  // 167: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 168: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	129, // 169: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	130, // 170: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	131, // 171: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	132, // 172: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	133, // 173: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	134, // 174: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 175: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	135, // 176: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	136, // 177: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	137, // 178: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 179: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 180: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 181: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	49,  // 182: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 183: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 184: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 185: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	66,  // 186: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 187: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 188: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 189: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 190: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 191: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 192: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 193: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 194: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	138, // 195: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	139, // 196: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	140, // 197: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	141, // 198: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	142, // 199: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	143, // 200: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	144, // 201: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	145, // 202: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	146, // 203: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 204: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	147, // 205: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 206: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	85,  // 207: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	148, // 208: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	149, // 209: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	150, // 210: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	151, // 211: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	152, // 212: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	153, // 213: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	154, // 214: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	155, // 215: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	156, // 216: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	157, // 217: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	158, // 218: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	159, // 219: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	160, // 220: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	161, // 221: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	162, // 222: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	163, // 223: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	164, // 224: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	165, // 225: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	166, // 226: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	167, // 227: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	168, // 228: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	169, // 229: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	170, // 230: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	171, // 231: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	172, // 232: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	173, // 233: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	174, // 234: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	175, // 235: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	176, // 236: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	175, // 237: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	175, // 238: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	177, // 239: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	178, // 240: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	179, // 241: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 242: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 243: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 244: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 245: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	180, // 246: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	181, // 247: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	182, // 248: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	183, // 249: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	184, // 250: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	185, // 251: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	186, // 252: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	187, // 253: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	188, // 254: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	189, // 255: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	190, // 256: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	191, // 257: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	192, // 258: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	193, // 259: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	194, // 260: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	195, // 261: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	196, // 262: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	197, // 263: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	198, // 264: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	199, // 265: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	200, // 266: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	201, // 267: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 268: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 269: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 270: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	202, // 271: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	203, // 272: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	204, // 273: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	205, // 274: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 275: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	206, // 276: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	58,  // 277: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 278: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	207, // 279: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	208, // 280: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	209, // 281: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	210, // 282: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	211, // 283: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	212, // 284: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 285: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	213, // 286: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	214, // 287: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	215, // 288: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 289: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 290: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 291: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	50,  // 292: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 293: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 294: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 295: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 296: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 297: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 298: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 299: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 300: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 301: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 302: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 303: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 304: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	216, // 305: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	217, // 306: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	218, // 307: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	219, // 308: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	220, // 309: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	221, // 310: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	222, // 311: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	223, // 312: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	224, // 313: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 314: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	225, // 315: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 316: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	86,  // 317: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	226, // 318: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	227, // 319: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	228, // 320: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	229, // 321: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	230, // 322: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	231, // 323: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	232, // 324: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	233, // 325: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	234, // 326: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	235, // 327: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	236, // 328: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	237, // 329: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	238, // 330: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	239, // 331: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	240, // 332: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	241, // 333: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	242, // 334: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	243, // 335: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	244, // 336: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	245, // 337: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	246, // 338: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	247, // 339: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	248, // 340: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	249, // 341: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	250, // 342: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	251, // 343: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	252, // 344: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	252, // 345: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	252, // 346: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	252, // 347: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	252, // 348: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	253, // 349: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	254, // 350: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	255, // 351: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 352: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 353: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 354: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 355: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	256, // 356: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	257, // 357: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	258, // 358: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	259, // 359: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	260, // 360: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	261, // 361: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	262, // 362: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	263, // 363: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	264, // 364: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	265, // 365: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	266, // 366: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	267, // 367: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	268, // 368: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	269, // 369: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	270, // 370: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	271, // 371: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	272, // 372: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	273, // 373: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	274, // 374: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	275, // 375: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	276, // 376: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	277, // 377: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	268, // [268:378] is the sub-list for method output_type
-	158, // [158:268] is the sub-list for method input_type
+	124, // 162: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	125, // 163: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	126, // 164: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	127, // 165: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	128, // 166: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	129, // 167: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	57,  // 168: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	95,  // 169: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	130, // 170: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	131, // 171: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	132, // 172: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	133, // 173: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	134, // 174: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	135, // 175: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 176: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	136, // 177: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	137, // 178: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	138, // 179: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 180: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 181: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 182: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	49,  // 183: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 184: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 185: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 186: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	66,  // 187: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 188: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 189: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 190: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 191: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 192: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 193: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 194: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 195: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	139, // 196: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	140, // 197: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	141, // 198: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	142, // 199: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	143, // 200: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	144, // 201: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	145, // 202: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	146, // 203: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	147, // 204: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 205: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	148, // 206: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	82,  // 207: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	85,  // 208: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	149, // 209: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	150, // 210: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	151, // 211: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	152, // 212: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	153, // 213: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	154, // 214: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	155, // 215: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	156, // 216: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	157, // 217: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	158, // 218: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	159, // 219: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	160, // 220: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	161, // 221: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	162, // 222: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	163, // 223: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	164, // 224: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	165, // 225: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	166, // 226: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	167, // 227: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	168, // 228: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	169, // 229: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	170, // 230: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	171, // 231: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	172, // 232: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	173, // 233: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	174, // 234: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	175, // 235: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	176, // 236: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	177, // 237: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	176, // 238: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	176, // 239: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	178, // 240: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	179, // 241: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	180, // 242: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 243: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 244: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 245: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 246: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	181, // 247: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	182, // 248: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	183, // 249: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	184, // 250: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	185, // 251: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	186, // 252: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	187, // 253: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	188, // 254: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	189, // 255: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	190, // 256: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	191, // 257: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	192, // 258: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	193, // 259: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	194, // 260: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	195, // 261: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	196, // 262: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	197, // 263: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	198, // 264: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	199, // 265: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	200, // 266: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	201, // 267: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	202, // 268: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 269: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 270: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 271: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	203, // 272: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	204, // 273: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	205, // 274: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	206, // 275: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	207, // 276: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 277: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	208, // 278: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	58,  // 279: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 280: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	209, // 281: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	210, // 282: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	211, // 283: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	212, // 284: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	213, // 285: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	214, // 286: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 287: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	215, // 288: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	216, // 289: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	217, // 290: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 291: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 292: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 293: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	50,  // 294: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 295: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 296: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 297: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 298: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 299: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 300: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 301: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 302: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 303: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 304: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 305: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 306: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	218, // 307: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	219, // 308: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	220, // 309: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	221, // 310: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	222, // 311: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	223, // 312: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	224, // 313: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	225, // 314: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	226, // 315: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 316: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	227, // 317: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 318: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	86,  // 319: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	228, // 320: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	229, // 321: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	230, // 322: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	231, // 323: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	232, // 324: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	233, // 325: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	234, // 326: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	235, // 327: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	236, // 328: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	237, // 329: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	238, // 330: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	239, // 331: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	240, // 332: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	241, // 333: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	242, // 334: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	243, // 335: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	244, // 336: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	245, // 337: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	246, // 338: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	247, // 339: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	248, // 340: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	249, // 341: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	250, // 342: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	251, // 343: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	252, // 344: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	253, // 345: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	254, // 346: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	254, // 347: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	254, // 348: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	254, // 349: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	254, // 350: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	255, // 351: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	256, // 352: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	257, // 353: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 354: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 355: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 356: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 357: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	258, // 358: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	259, // 359: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	260, // 360: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	261, // 361: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	262, // 362: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	263, // 363: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	264, // 364: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	265, // 365: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	266, // 366: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	267, // 367: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	268, // 368: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	269, // 369: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	270, // 370: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	271, // 371: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	272, // 372: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	273, // 373: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	274, // 374: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	275, // 375: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	276, // 376: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	277, // 377: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	278, // 378: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	279, // 379: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	269, // [269:380] is the sub-list for method output_type
+	158, // [158:269] is the sub-list for method input_type
 	158, // [158:158] is the sub-list for extension type_name
 	158, // [158:158] is the sub-list for extension extendee
 	0,   // [0:158] is the sub-list for field type_name
@@ -9698,6 +9713,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_signin_proto_init()
 	file_admin_v1_link_proto_init()
 	file_admin_v1_relay_proto_init()
+	file_admin_v1_report_proto_init()
 	file_admin_v1_verify_proto_init()
 	file_admin_v1_states_proto_init()
 	file_admin_v1_branch_proto_init()

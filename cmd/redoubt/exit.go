@@ -53,6 +53,9 @@ func (a *app) finish(ctx context.Context, err error) int {
 	if err == nil {
 		return exitOK
 	}
+	if state, ok := errors.AsType[pluginState](err); ok {
+		return int(state)
+	}
 	description := errtext.Describe(err)
 	if errors.As(err, new(usageError)) { // the operation is the command itself
 		description = strings.TrimSpace(err.Error())

@@ -47,6 +47,7 @@ func printGroup(w io.Writer, n *adminv1.NodeInfo, g *adminv1.Group) {
 		"applied", number(g.AppliedLsn),
 		"replicated", join(position(g.Committed), stamp(g.CommittedTime)),
 		"lag", rpo(g),
+		"RPO target", rpoTarget(g),
 		"first recoverable LSN", number(g.BaselineLsn),
 		"journal", journalUse(g.Journal),
 		"link", link(g.Link),

@@ -17,5 +17,8 @@ func run() int {
 	a := &app{out: os.Stdout, err: os.Stderr}
 	root := newRoot(a)
 	err := root.ExecuteContext(ctx)
+	if wantsStatusCheck(root, os.Args[1:]) {
+		err = a.asPluginState(err)
+	}
 	return a.finish(ctx, err)
 }

@@ -65,6 +65,12 @@ func (p *hostPolicies) Explain(group string) policy.Explanation {
 	return set.Explain(p.node.cfg.Name, group, p.node.groups.Report()[group])
 }
 
+// RPOTarget implements service.HostPolicies.
+func (p *hostPolicies) RPOTarget(group string) time.Duration {
+	set, _ := p.Set()
+	return set.RPO(p.node.groups.Labels(group))
+}
+
 // onContact returns a dialer that tells the Follower of each connection to the site.
 func (p *hostPolicies) onContact(dial rpc.Dialer) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {

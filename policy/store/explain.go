@@ -60,7 +60,7 @@ func (s *Store) explain(d *documents, g *catalog.Group) policy.Explanation {
 			x.InForce, x.State, x.Note = has, policy.Applied, ""
 		case fixed:
 			x.InForce, x.State, x.Note = has, policy.Deviation, fixedRedundancy
-		case !heard:
+		case !heard && policy.HostKey(x.Key):
 			x.Note = "the host has not reported this group's settings; the host is unreachable or needs an upgrade"
 		}
 	}

@@ -2,6 +2,7 @@ package thin
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -69,37 +70,58 @@ func predict(bands []band, now int64, free uint64) Forecast {
 	return f
 }
 
-// forecast predicts the growth of one group; the free space is shared by all
-// groups as they grow.
+// forecast predicts the growth of one group under a policy.
 func (th *Thinner) forecast(ctx context.Context, id redoubt.GroupID, policy catalog.Policy) (Forecast, error) {
-	free, err := th.freeBytes(ctx)
-	if err != nil {
-		return Forecast{}, err
+	all, free, err := th.growths(ctx, id, &policy)
+	var f Forecast
+	if i := slices.IndexFunc(all, func(g growth) bool { return g.id == id }); i >= 0 {
+		f = all[i].forecast
 	}
-	bands := map[redoubt.GroupID][]band{}
-	rates, at := map[redoubt.GroupID]float64{}, map[redoubt.GroupID]int64{}
-	total := 0.0
+	f.Free = free
+	return f, err
+}
+
+// growth is the history of one group, with its forecast.
+type growth struct {
+	id       redoubt.GroupID
+	bands    []band
+	now      int64
+	forecast Forecast
+}
+
+// growths predicts the growth of all groups. The group id, if any, is taken to have the given policy.
+func (th *Thinner) growths(ctx context.Context, id redoubt.GroupID, policy *catalog.Policy) (all []growth, free uint64, err error) {
+	if free, err = th.freeBytes(ctx); err != nil {
+		return nil, 0, err
+	}
 	for _, g := range th.o.Catalog.Groups() {
 		r := th.o.Catalog.Retention(g.ID)
 		if g.ID == id {
-			r.Policy = policy
+			r.Policy = *policy
 		}
-		at[g.ID] = th.o.History.Clock(&g)
-		ts, err := th.tiers(ctx, &g, &r, at[g.ID])
+		now := th.o.History.Clock(&g)
+		ts, err := th.tiers(ctx, &g, &r, now)
 		if err != nil {
-			return Forecast{}, err
+			return nil, 0, err
 		}
-		bands[g.ID] = bandsOf(r.Policy, ts, at[g.ID])
-		rates[g.ID] = predict(bands[g.ID], at[g.ID], free).Rate
-		total += rates[g.ID]
+		all = append(all, growth{id: g.ID, bands: bandsOf(r.Policy, ts, now), now: now})
 	}
-	share := float64(free)
-	if total > 0 {
-		share *= rates[id] / total
+	share(all, free)
+	return all, free, nil
+}
+
+// share gives each group its forecast. The groups share the free space in proportion to their growth.
+func share(all []growth, free uint64) {
+	total := 0.0
+	for i, g := range all {
+		all[i].forecast = predict(g.bands, g.now, free)
+		total += all[i].forecast.Rate
 	}
-	f := predict(bands[id], at[id], uint64(share))
-	f.Free = free
-	return f, nil
+	for i, g := range all {
+		if total > 0 {
+			all[i].forecast = predict(g.bands, g.now, uint64(float64(free)*(g.forecast.Rate/total)))
+		}
+	}
 }
 
 func bandsOf(p catalog.Policy, ts []Tier, now int64) []band {

@@ -55,6 +55,8 @@ const (
 	// AdminServiceGetLagHistoryProcedure is the fully-qualified name of the AdminService's
 	// GetLagHistory RPC.
 	AdminServiceGetLagHistoryProcedure = "/redoubt.admin.v1.AdminService/GetLagHistory"
+	// AdminServiceGetReportProcedure is the fully-qualified name of the AdminService's GetReport RPC.
+	AdminServiceGetReportProcedure = "/redoubt.admin.v1.AdminService/GetReport"
 	// AdminServiceGetTimelineProcedure is the fully-qualified name of the AdminService's GetTimeline
 	// RPC.
 	AdminServiceGetTimelineProcedure = "/redoubt.admin.v1.AdminService/GetTimeline"
@@ -338,6 +340,8 @@ type AdminServiceClient interface {
 	WatchSite(context.Context, *v1.WatchSiteRequest) (*connect.ServerStreamForClient[v1.WatchSiteResponse], error)
 	// GetLagHistory returns the replication lag of groups over the last day (target).
 	GetLagHistory(context.Context, *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error)
+	// GetReport returns the report of a week: protection, RPO, tests, incidents and capacity (target).
+	GetReport(context.Context, *v1.GetReportRequest) (*v1.GetReportResponse, error)
 	// GetTimeline returns the writes and events of any range of a group's past (target).
 	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
 	// ResolvePoint says which recovery point a time or a name means (target).
@@ -597,6 +601,13 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceGetLagHistoryProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("GetLagHistory")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getReport: connect.NewClient[v1.GetReportRequest, v1.GetReportResponse](
+			httpClient,
+			baseURL+AdminServiceGetReportProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetReport")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -1279,6 +1290,7 @@ type adminServiceClient struct {
 	listPoints          *connect.Client[v1.ListPointsRequest, v1.ListPointsResponse]
 	watchSite           *connect.Client[v1.WatchSiteRequest, v1.WatchSiteResponse]
 	getLagHistory       *connect.Client[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse]
+	getReport           *connect.Client[v1.GetReportRequest, v1.GetReportResponse]
 	getTimeline         *connect.Client[v1.GetTimelineRequest, v1.GetTimelineResponse]
 	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
 	listFiles           *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
@@ -1413,6 +1425,15 @@ func (c *adminServiceClient) WatchSite(ctx context.Context, req *v1.WatchSiteReq
 // GetLagHistory calls redoubt.admin.v1.AdminService.GetLagHistory.
 func (c *adminServiceClient) GetLagHistory(ctx context.Context, req *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error) {
 	response, err := c.getLagHistory.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetReport calls redoubt.admin.v1.AdminService.GetReport.
+func (c *adminServiceClient) GetReport(ctx context.Context, req *v1.GetReportRequest) (*v1.GetReportResponse, error) {
+	response, err := c.getReport.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2367,6 +2388,8 @@ type AdminServiceHandler interface {
 	WatchSite(context.Context, *v1.WatchSiteRequest, *connect.ServerStream[v1.WatchSiteResponse]) error
 	// GetLagHistory returns the replication lag of groups over the last day (target).
 	GetLagHistory(context.Context, *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error)
+	// GetReport returns the report of a week: protection, RPO, tests, incidents and capacity (target).
+	GetReport(context.Context, *v1.GetReportRequest) (*v1.GetReportResponse, error)
 	// GetTimeline returns the writes and events of any range of a group's past (target).
 	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
 	// ResolvePoint says which recovery point a time or a name means (target).
@@ -2622,6 +2645,13 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceGetLagHistoryProcedure,
 		svc.GetLagHistory,
 		connect.WithSchema(adminServiceMethods.ByName("GetLagHistory")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetReportHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetReportProcedure,
+		svc.GetReport,
+		connect.WithSchema(adminServiceMethods.ByName("GetReport")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -3305,6 +3335,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceWatchSiteHandler.ServeHTTP(w, r)
 		case AdminServiceGetLagHistoryProcedure:
 			adminServiceGetLagHistoryHandler.ServeHTTP(w, r)
+		case AdminServiceGetReportProcedure:
+			adminServiceGetReportHandler.ServeHTTP(w, r)
 		case AdminServiceGetTimelineProcedure:
 			adminServiceGetTimelineHandler.ServeHTTP(w, r)
 		case AdminServiceResolvePointProcedure:
@@ -3540,6 +3572,10 @@ func (UnimplementedAdminServiceHandler) WatchSite(context.Context, *v1.WatchSite
 
 func (UnimplementedAdminServiceHandler) GetLagHistory(context.Context, *v1.GetLagHistoryRequest) (*v1.GetLagHistoryResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetLagHistory is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetReport(context.Context, *v1.GetReportRequest) (*v1.GetReportResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetReport is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error) {

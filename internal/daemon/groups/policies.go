@@ -18,6 +18,11 @@ func By(set policy.Set) Policy {
 	}
 }
 
+// Labels returns a group's labels, which the caller must not change. It does not wait for a change.
+func (r *Registry) Labels(group string) map[string]string {
+	return (*r.site.specs.Load())[group].Labels
+}
+
 // Report returns what the secondary site is told of each group.
 func (r *Registry) Report() map[string]policy.Group {
 	out := map[string]policy.Group{}

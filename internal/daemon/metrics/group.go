@@ -13,6 +13,8 @@ func groupShelf() shelf[*adminv1.Group] {
 	s := shelf[group]{prefix: "redoubt_group_", labels: []string{"group", "role", "state"}}
 	s.gauge("lag_seconds", "Replication lag: age of the oldest unreplicated write (RPO).",
 		func(g group) (float64, bool) { return g.GetLagSeconds(), g.LagSeconds != nil })
+	s.gauge("rpo_target_seconds", "RPO target: the replication lag that a site policy allows; absent if no policy sets one.",
+		func(g group) (float64, bool) { return g.GetRpoTargetSeconds(), g.RpoTargetSeconds != nil })
 	s.gauge("head_lsn", "Sequence number (LSN) of the newest known write.", func(g group) (float64, bool) { return known(g.GetHead().GetLsn()) })
 	s.gauge("committed_lsn", "Sequence number (LSN) of the newest replicated write.", func(g group) (float64, bool) { return known(g.GetCommitted().GetLsn()) })
 	s.gauge("epoch", "Current epoch; each failover or failback starts a new one.", func(g group) (float64, bool) { return known(g.GetEpoch()) })

@@ -12,10 +12,11 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/report"
 )
 
 const (
-	lagSample  = 5 * time.Second
+	lagSample  = report.Interval
 	lagSteps   = 136 // of lagLongest: a day
 	lagLongest = 128 * lagSample
 	lagUnknown = -1
@@ -91,15 +92,20 @@ func (l *lags) GetLagHistory(_ context.Context, r *adminv1.GetLagHistoryRequest)
 	return out, nil
 }
 
-// Observe records the lag of the groups until ctx is done, and then ends the streams of
-// WatchSite. It is called once.
+// Observe samples the groups for the lag history and the weekly report until ctx is done, and then
+// ends the streams of WatchSite. It is called once.
 func (s *Service) Observe(ctx context.Context) {
 	defer s.watch.end()
 	if s.router.target == nil {
 		return
 	}
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	reporting.Go(func() { s.reporter.Run(ctx) })
 	start := time.Now()
 	for range uptime.NowAndEvery(ctx, lagSample) {
-		s.lags.record(time.Since(start), s.status.secondary.groups(""))
+		groups := s.status.secondary.groups("")
+		s.lags.record(time.Since(start), groups)
+		s.reporter.Record(groups)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -21,6 +22,8 @@ type HostPolicies interface {
 	// Refresh asks the site for them, and waits for a short time at most.
 	Refresh(ctx context.Context)
 	Explain(group string) policy.Explanation
+	// RPOTarget returns 0 if no policy sets a target. It does not wait.
+	RPOTarget(group string) time.Duration
 }
 
 // policies keeps site policies and the labels of hosts. A source only explains.
@@ -30,7 +33,17 @@ type policies struct {
 }
 
 // FollowPolicies is called at a source, before the first request.
-func (s *policies) FollowPolicies(host HostPolicies) { s.host = host }
+func (s *Service) FollowPolicies(host HostPolicies) {
+	s.policies.host, s.status.primary.policies = host, host
+}
+
+// secondsIfSet returns an optional duration in the schema's form, nil for 0.
+func secondsIfSet(d time.Duration) *float64 {
+	if d == 0 {
+		return nil
+	}
+	return new(d.Seconds())
+}
 
 // CreateGroup makes a group under the newest policies: some keys count only at its beginning.
 func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {

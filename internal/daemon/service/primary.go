@@ -25,6 +25,8 @@ type primary struct {
 	node   Node
 	source Source // nil without the role
 	meter  report.Meter
+
+	policies HostPolicies // nil until FollowPolicies
 }
 
 func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
@@ -36,6 +38,9 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 		if st := g.Status(); want == "" || st.ID == want {
 			group := s.group(st)
 			group.Machine = machineAtHome(g)
+			if s.policies != nil {
+				group.RpoTargetSeconds = secondsIfSet(s.policies.RPOTarget(group.Id))
+			}
 			out = append(out, group)
 		}
 	}

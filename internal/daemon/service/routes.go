@@ -83,6 +83,7 @@ var routes = map[string]route{
 
 	"WatchSite":     {masterTarget, "watch the site", nil},
 	"GetLagHistory": {masterTarget, "show the lag history", nil},
+	"GetReport":     {masterTarget, "write the report", nil},
 	"GetTimeline":   {masterTarget, "show the timeline of", nil},
 	"ResolvePoint":  {masterTarget, "find a recovery point of", nil},
 	"ListFiles":     {masterTarget, "list the files of", nil},

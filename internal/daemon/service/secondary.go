@@ -31,9 +31,11 @@ func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
 		return nil
 	}
 	var out []*adminv1.Group
+	rpoTarget := s.target.Policies.RPOTargets()
 	for _, g := range s.target.Node.Catalog().Groups() {
 		if want == "" || g.ID == want {
 			group := s.group(g)
+			group.RpoTargetSeconds = secondsIfSet(rpoTarget(&g))
 			if group.Machine == nil {
 				group.Machine = home.Reported(s.target.Node.Catalog(), group)
 			}

@@ -91,6 +91,7 @@ type Service struct {
 	*points
 	*watch
 	*lags
+	reports
 	*eventLog
 	*files
 	*retention
@@ -134,6 +135,7 @@ func New(n Node, src Source, t *Target) *Service {
 		status:      st,
 		watch:       newWatch(st),
 		lags:        newLags(),
+		reports:     newReports(here),
 		health:      h,
 		groups:      &groups{both},
 		hypervisor:  &hypervisor{src},

@@ -1,0 +1,39 @@
+package admin
+
+import (
+	"time"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// LagLimits returns the replication lags from which a group's health is Warning and Critical.
+// The first is the group's RPO target, or one minute if no policy sets a target.
+func LagLimits(g *adminv1.Group) (warning, critical time.Duration) {
+	warning = lagWarning
+	if g.GetRpoTargetSeconds() > 0 {
+		warning = fromSeconds(g.GetRpoTargetSeconds())
+	}
+	return warning, max(lagCritical, 2*warning)
+}
+
+func fromSeconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// lag reports a replication lag beyond the group's limits. A target that a policy has set also
+// holds while replication is paused, and for reverse replication.
+func (h *health) lag() {
+	g := h.g
+	lag, hasTarget := fromSeconds(g.GetLagSeconds()), g.GetRpoTargetSeconds() > 0
+	if reverse, _ := RPO(g); hasTarget && reverse != nil {
+		lag = max(lag, fromSeconds(*reverse))
+	}
+	applies := h.ships() || hasTarget && g.GetState() == states.Paused
+	switch warning, critical := LagLimits(g); {
+	case !applies || lag < warning:
+	case hasTarget:
+		h.add(lag >= critical, "lag", h.limitHint(), "the RPO target of %s is missed: the oldest unreplicated write is %s old", timeline.FormatSpan(warning), lag.Round(time.Second))
+	default:
+		h.add(lag >= critical, "lag", h.limitHint(), "replication lag: the oldest unreplicated write is %s old", lag.Round(time.Second))
+	}
+}
