@@ -10,7 +10,7 @@ declare -A package=(
 	[mke2fs]=e2fsprogs [e2fsck]=e2fsprogs [debugfs]=e2fsprogs [losetup]=mount [mount]=mount
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs [sfdisk]=fdisk
 	[pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2
-	[iptables]=iptables [fusermount3]=fuse3 [systemd-socket-activate]=systemd
+	[iptables]=iptables [fusermount3]=fuse3 [systemd-socket-activate]=systemd [promtool]=prometheus
 	[/usr/share/bash-completion/bash_completion]=bash-completion [fish]=fish [/usr/share/zoneinfo/UTC]=tzdata
 )
 declare -A platform=(
@@ -46,3 +46,8 @@ if ! { $install || { apt-get update && $install; }; } >"$log" 2>&1; then
 	exit 1
 fi
 rm -f "$log"
+# The tests need only promtool, but Debian starts the server that comes with it.
+if [[ " ${missing[*]} " == *" prometheus "* ]]; then
+	systemctl disable prometheus 2>/dev/null || true
+	systemctl stop prometheus 2>/dev/null || true
+fi

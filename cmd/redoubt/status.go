@@ -83,14 +83,18 @@ func printNotes(w io.Writer, st *adminv1.GetStatusResponse, runs []string) {
 }
 
 func printGroups(w io.Writer, st *adminv1.GetStatusResponse) {
-	t := newTable(w, "GROUP", "ROLE", "STATE", "HEALTH", "EPOCH", "WRITER", "OWNER", "HEAD", "SAFE", "LAG", "JOURNAL").
-		optional("EPOCH", "WRITER", "OWNER", "JOURNAL", "HEAD", "ROLE")
+	head := []string{"GROUP", "ROLE", "STATE", "HEALTH", "EPOCH", "WRITER", "OWNER", "HEAD", "SAFE", "LAG", "JOURNAL"}
+	if slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.RpoTargetSeconds != nil }) {
+		head = append(head, "RPO-TARGET")
+	}
+	t := newTable(w, head...).optional("EPOCH", "WRITER", "OWNER", "JOURNAL", "HEAD", "ROLE")
 	for _, g := range st.Groups {
 		journal := ""
 		if j := g.GetJournal(); j != nil {
 			journal = iec(j.UsedBytes) + " of " + iec(j.MaxBytes)
 		}
-		t.row(g.Id, g.Role, g.State, g.GetHealth().GetLevel(), number(g.Epoch), g.Writer, g.Owner, position(g.Head), position(g.Committed), rpo(g), journal)
+		cells := []string{g.Id, g.Role, g.State, g.GetHealth().GetLevel(), number(g.Epoch), g.Writer, g.Owner, position(g.Head), position(g.Committed), rpo(g), journal, rpoTarget(g)}
+		t.row(cells[:len(head)]...)
 	}
 	t.flush()
 }

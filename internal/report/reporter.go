@@ -2,7 +2,6 @@ package report
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"time"
 
@@ -80,5 +79,5 @@ func (r *Reporter) round(ctx context.Context) error {
 	defer cancel()
 	now, leads := time.Now(), leader.ID == r.o.Cluster.ID()
 	err := r.recorder.store(ctx, r.o.Cluster, func(m *minute) bool { return !now.Before(m.due(leads)) })
-	return errors.Join(err)
+	return err
 }

@@ -74,6 +74,7 @@ var tiers = []*group{
 				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing TestVerifyFindsDamageOfTheMetaFiles`,
 			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":         `TestModelFollowsAKernelFileSystem`,
+			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
 			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
 			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
