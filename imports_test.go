@@ -33,6 +33,7 @@ var importTable = []importRule{
 	{"internal/document", []string{".", "cluster/catalog"}},
 	{"internal/events", with(libraries, "cluster/catalog", "admin/v1")},
 	{"internal/groupspec", with(libraries, "cluster/catalog")},
+	{"internal/alert", with(libraries, "admin", "cluster", "internal/events")},
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/setup", with(libraries, "admin/v1", "cluster", "internal/config", "internal/enrol")},
 	{"internal/oracle", []string{"."}},
@@ -116,6 +117,7 @@ var importers = map[string][]string{
 	"connectrpc.com/connect":            {"admin", "cmd", "internal/daemon"},
 	"github.com/coreos/go-oidc":         {"console"},
 	"github.com/zitadel/oidc":           nil, // tests only
+	"github.com/wneessen/go-mail":       {"internal/alert"},
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/goccy/go-yaml":          {"internal/config", "cmd", "internal/daemon"},
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/oracle"},

@@ -80,6 +80,11 @@ func describe(l *raft.Log) DumpEntry {
 			break
 		}
 		e.Command, e.Client, e.Serial = catalog.Name(v.Cmd), hex.EncodeToString(v.Client[:]), v.Serial
+		if put, ok := v.Cmd.(catalog.PutDocuments); ok {
+			for i, d := range put.Documents {
+				put.Documents[i] = d.Redacted()
+			}
+		}
 		if v.Cmd != nil {
 			e.Body = v.Cmd
 		}

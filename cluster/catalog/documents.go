@@ -23,6 +23,17 @@ const (
 // They are replicated and stored like all others.
 const LogPrefix = "log-"
 
+// SecretSuffix ends the kinds of documents that hold passwords or keys. Dumps leave out their bodies.
+const SecretSuffix = "-secret"
+
+// Redacted returns d as a dump may show it.
+func (d Document) Redacted() Document {
+	if strings.HasSuffix(d.Kind, SecretSuffix) && len(d.Body) > 0 {
+		d.Body = []byte("[secret]")
+	}
+	return d
+}
+
 // Document is something that the site agrees on and that no rule of the catalog reads,
 // such as a host or a policy. The package that has the kind knows what the body means.
 type Document struct {

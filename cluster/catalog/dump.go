@@ -20,6 +20,7 @@ func (p *Snapshot) Dump(out *json.Encoder, path string) error {
 		err = errors.Join(err, out.Encode(map[string]any{"node": s.nodes[id]}))
 	}
 	for _, d := range s.documents.sorted() {
+		d = d.Redacted()
 		line := map[string]any{"document": d.Kind, "name": d.Name, "version": d.Version}
 		if utf8.Valid(d.Body) {
 			line["body"] = string(d.Body)

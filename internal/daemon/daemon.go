@@ -108,6 +108,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	undo.add(n.recordEvents(src, tgt))
 	svc := newService(n, src, tgt)
 	undo.add(svc.Close)
+	undo.add(sendAlerts(n, svc, src, tgt))
 	remind := time.NewTicker(certificateInterval)
 	defer remind.Stop()
 	go remindOfCertificates(ctx, remind.C, svc.Certificates, log)

@@ -19,6 +19,7 @@ var readOnlyCommands = []string{
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
 	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
+	"alert list", "alert incidents", "alert deliveries",
 	"vm check", "vm definition", "vm list", "vm screenshot", "vm status",
 	"catalog dump", "catalog verify", "index dump", "index verify", "journal dump", "journal verify",
 	"segment dump", "segment verify", "spool dump", "spool verify",
@@ -26,6 +27,7 @@ var readOnlyCommands = []string{
 
 // commandsLeftOut lists the other commands, by the reason.
 var commandsLeftOut = map[string][]string{
+	"needs a mail or web server":            {"alert setup", "alert test", "alert remove"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
 	"needs systemd or ssh":                  {"site init", "join", "host install"},
@@ -50,6 +52,7 @@ var commandOfCall = map[string]string{
 	"SetLink": "link set", "DeleteLink": "link delete", "ExportSeed": "seed export", "ImportSeed": "seed import",
 	"CreateGroup": "protect", "ChangeGroup": "group set", "DeleteGroup": "group delete", "ForgetGroup": "group forget",
 	"PauseGroup": "group pause", "ResumeGroup": "group resume", "ProtectGroup": "group protect", "UnprotectGroup": "group unprotect",
+	"PutAlertChannel": "alert setup", "SetAlertTiming": "alert setup", "DeleteAlertChannel": "alert remove", "TestAlerts": "alert test",
 	"GrowDisk": "disk grow", "RemoveDisk": "disk remove",
 	"AddNode": "node add", "DrainNode": "node drain", "ReplaceNode": "node replace", "RemoveNode": "node remove",
 	"PutPolicy": "policy put", "DeletePolicy": "policy delete", "AcceptPolicy": "policy accept", "LabelHost": "host label",

@@ -156,6 +156,19 @@ const (
 	AdminServiceDeleteLinkProcedure = "/redoubt.admin.v1.AdminService/DeleteLink"
 	// AdminServiceListLinksProcedure is the fully-qualified name of the AdminService's ListLinks RPC.
 	AdminServiceListLinksProcedure = "/redoubt.admin.v1.AdminService/ListLinks"
+	// AdminServiceListAlertsProcedure is the fully-qualified name of the AdminService's ListAlerts RPC.
+	AdminServiceListAlertsProcedure = "/redoubt.admin.v1.AdminService/ListAlerts"
+	// AdminServicePutAlertChannelProcedure is the fully-qualified name of the AdminService's
+	// PutAlertChannel RPC.
+	AdminServicePutAlertChannelProcedure = "/redoubt.admin.v1.AdminService/PutAlertChannel"
+	// AdminServiceDeleteAlertChannelProcedure is the fully-qualified name of the AdminService's
+	// DeleteAlertChannel RPC.
+	AdminServiceDeleteAlertChannelProcedure = "/redoubt.admin.v1.AdminService/DeleteAlertChannel"
+	// AdminServiceSetAlertTimingProcedure is the fully-qualified name of the AdminService's
+	// SetAlertTiming RPC.
+	AdminServiceSetAlertTimingProcedure = "/redoubt.admin.v1.AdminService/SetAlertTiming"
+	// AdminServiceTestAlertsProcedure is the fully-qualified name of the AdminService's TestAlerts RPC.
+	AdminServiceTestAlertsProcedure = "/redoubt.admin.v1.AdminService/TestAlerts"
 	// AdminServiceDropSpoolProcedure is the fully-qualified name of the AdminService's DropSpool RPC.
 	AdminServiceDropSpoolProcedure = "/redoubt.admin.v1.AdminService/DropSpool"
 	// AdminServiceExportSeedProcedure is the fully-qualified name of the AdminService's ExportSeed RPC.
@@ -419,6 +432,16 @@ type AdminServiceClient interface {
 	DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error)
 	// ListLinks lists them.
 	ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error)
+	// ListAlerts lists the alert channels without their secrets, the open incidents and the deliveries.
+	ListAlerts(context.Context, *v1.ListAlertsRequest) (*v1.ListAlertsResponse, error)
+	// PutAlertChannel adds or replaces an alert channel.
+	PutAlertChannel(context.Context, *v1.PutAlertChannelRequest) (*v1.PutAlertChannelResponse, error)
+	// DeleteAlertChannel removes an alert channel and its waiting messages.
+	DeleteAlertChannel(context.Context, *v1.DeleteAlertChannelRequest) (*v1.DeleteAlertChannelResponse, error)
+	// SetAlertTiming sets when problems are announced and repeated.
+	SetAlertTiming(context.Context, *v1.SetAlertTimingRequest) (*v1.SetAlertTimingResponse, error)
+	// TestAlerts sends a test message from this daemon. Failures are in the response.
+	TestAlerts(context.Context, *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error)
 	// DropSpool deletes what a relay holds of a group (relay).
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
@@ -844,6 +867,37 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			baseURL+AdminServiceListLinksProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ListLinks")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		listAlerts: connect.NewClient[v1.ListAlertsRequest, v1.ListAlertsResponse](
+			httpClient,
+			baseURL+AdminServiceListAlertsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListAlerts")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		putAlertChannel: connect.NewClient[v1.PutAlertChannelRequest, v1.PutAlertChannelResponse](
+			httpClient,
+			baseURL+AdminServicePutAlertChannelProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("PutAlertChannel")),
+			connect.WithClientOptions(opts...),
+		),
+		deleteAlertChannel: connect.NewClient[v1.DeleteAlertChannelRequest, v1.DeleteAlertChannelResponse](
+			httpClient,
+			baseURL+AdminServiceDeleteAlertChannelProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DeleteAlertChannel")),
+			connect.WithClientOptions(opts...),
+		),
+		setAlertTiming: connect.NewClient[v1.SetAlertTimingRequest, v1.SetAlertTimingResponse](
+			httpClient,
+			baseURL+AdminServiceSetAlertTimingProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SetAlertTiming")),
+			connect.WithClientOptions(opts...),
+		),
+		testAlerts: connect.NewClient[v1.TestAlertsRequest, v1.TestAlertsResponse](
+			httpClient,
+			baseURL+AdminServiceTestAlertsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("TestAlerts")),
 			connect.WithClientOptions(opts...),
 		),
 		dropSpool: connect.NewClient[v1.DropSpoolRequest, v1.DropSpoolResponse](
@@ -1328,6 +1382,11 @@ type adminServiceClient struct {
 	setLink             *connect.Client[v1.SetLinkRequest, v1.SetLinkResponse]
 	deleteLink          *connect.Client[v1.DeleteLinkRequest, v1.DeleteLinkResponse]
 	listLinks           *connect.Client[v1.ListLinksRequest, v1.ListLinksResponse]
+	listAlerts          *connect.Client[v1.ListAlertsRequest, v1.ListAlertsResponse]
+	putAlertChannel     *connect.Client[v1.PutAlertChannelRequest, v1.PutAlertChannelResponse]
+	deleteAlertChannel  *connect.Client[v1.DeleteAlertChannelRequest, v1.DeleteAlertChannelResponse]
+	setAlertTiming      *connect.Client[v1.SetAlertTimingRequest, v1.SetAlertTimingResponse]
+	testAlerts          *connect.Client[v1.TestAlertsRequest, v1.TestAlertsResponse]
 	dropSpool           *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
 	exportSeed          *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
 	importSeed          *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
@@ -1759,6 +1818,51 @@ func (c *adminServiceClient) DeleteLink(ctx context.Context, req *v1.DeleteLinkR
 // ListLinks calls redoubt.admin.v1.AdminService.ListLinks.
 func (c *adminServiceClient) ListLinks(ctx context.Context, req *v1.ListLinksRequest) (*v1.ListLinksResponse, error) {
 	response, err := c.listLinks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListAlerts calls redoubt.admin.v1.AdminService.ListAlerts.
+func (c *adminServiceClient) ListAlerts(ctx context.Context, req *v1.ListAlertsRequest) (*v1.ListAlertsResponse, error) {
+	response, err := c.listAlerts.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// PutAlertChannel calls redoubt.admin.v1.AdminService.PutAlertChannel.
+func (c *adminServiceClient) PutAlertChannel(ctx context.Context, req *v1.PutAlertChannelRequest) (*v1.PutAlertChannelResponse, error) {
+	response, err := c.putAlertChannel.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DeleteAlertChannel calls redoubt.admin.v1.AdminService.DeleteAlertChannel.
+func (c *adminServiceClient) DeleteAlertChannel(ctx context.Context, req *v1.DeleteAlertChannelRequest) (*v1.DeleteAlertChannelResponse, error) {
+	response, err := c.deleteAlertChannel.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetAlertTiming calls redoubt.admin.v1.AdminService.SetAlertTiming.
+func (c *adminServiceClient) SetAlertTiming(ctx context.Context, req *v1.SetAlertTimingRequest) (*v1.SetAlertTimingResponse, error) {
+	response, err := c.setAlertTiming.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// TestAlerts calls redoubt.admin.v1.AdminService.TestAlerts.
+func (c *adminServiceClient) TestAlerts(ctx context.Context, req *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error) {
+	response, err := c.testAlerts.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2467,6 +2571,16 @@ type AdminServiceHandler interface {
 	DeleteLink(context.Context, *v1.DeleteLinkRequest) (*v1.DeleteLinkResponse, error)
 	// ListLinks lists them.
 	ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error)
+	// ListAlerts lists the alert channels without their secrets, the open incidents and the deliveries.
+	ListAlerts(context.Context, *v1.ListAlertsRequest) (*v1.ListAlertsResponse, error)
+	// PutAlertChannel adds or replaces an alert channel.
+	PutAlertChannel(context.Context, *v1.PutAlertChannelRequest) (*v1.PutAlertChannelResponse, error)
+	// DeleteAlertChannel removes an alert channel and its waiting messages.
+	DeleteAlertChannel(context.Context, *v1.DeleteAlertChannelRequest) (*v1.DeleteAlertChannelResponse, error)
+	// SetAlertTiming sets when problems are announced and repeated.
+	SetAlertTiming(context.Context, *v1.SetAlertTimingRequest) (*v1.SetAlertTimingResponse, error)
+	// TestAlerts sends a test message from this daemon. Failures are in the response.
+	TestAlerts(context.Context, *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error)
 	// DropSpool deletes what a relay holds of a group (relay).
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
@@ -2888,6 +3002,37 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		svc.ListLinks,
 		connect.WithSchema(adminServiceMethods.ByName("ListLinks")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListAlertsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListAlertsProcedure,
+		svc.ListAlerts,
+		connect.WithSchema(adminServiceMethods.ByName("ListAlerts")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServicePutAlertChannelHandler := connect.NewUnaryHandlerSimple(
+		AdminServicePutAlertChannelProcedure,
+		svc.PutAlertChannel,
+		connect.WithSchema(adminServiceMethods.ByName("PutAlertChannel")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDeleteAlertChannelHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDeleteAlertChannelProcedure,
+		svc.DeleteAlertChannel,
+		connect.WithSchema(adminServiceMethods.ByName("DeleteAlertChannel")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceSetAlertTimingHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSetAlertTimingProcedure,
+		svc.SetAlertTiming,
+		connect.WithSchema(adminServiceMethods.ByName("SetAlertTiming")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceTestAlertsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceTestAlertsProcedure,
+		svc.TestAlerts,
+		connect.WithSchema(adminServiceMethods.ByName("TestAlerts")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceDropSpoolHandler := connect.NewUnaryHandlerSimple(
@@ -3411,6 +3556,16 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceDeleteLinkHandler.ServeHTTP(w, r)
 		case AdminServiceListLinksProcedure:
 			adminServiceListLinksHandler.ServeHTTP(w, r)
+		case AdminServiceListAlertsProcedure:
+			adminServiceListAlertsHandler.ServeHTTP(w, r)
+		case AdminServicePutAlertChannelProcedure:
+			adminServicePutAlertChannelHandler.ServeHTTP(w, r)
+		case AdminServiceDeleteAlertChannelProcedure:
+			adminServiceDeleteAlertChannelHandler.ServeHTTP(w, r)
+		case AdminServiceSetAlertTimingProcedure:
+			adminServiceSetAlertTimingHandler.ServeHTTP(w, r)
+		case AdminServiceTestAlertsProcedure:
+			adminServiceTestAlertsHandler.ServeHTTP(w, r)
 		case AdminServiceDropSpoolProcedure:
 			adminServiceDropSpoolHandler.ServeHTTP(w, r)
 		case AdminServiceExportSeedProcedure:
@@ -3724,6 +3879,26 @@ func (UnimplementedAdminServiceHandler) DeleteLink(context.Context, *v1.DeleteLi
 
 func (UnimplementedAdminServiceHandler) ListLinks(context.Context, *v1.ListLinksRequest) (*v1.ListLinksResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListLinks is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListAlerts(context.Context, *v1.ListAlertsRequest) (*v1.ListAlertsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListAlerts is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) PutAlertChannel(context.Context, *v1.PutAlertChannelRequest) (*v1.PutAlertChannelResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.PutAlertChannel is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DeleteAlertChannel(context.Context, *v1.DeleteAlertChannelRequest) (*v1.DeleteAlertChannelResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DeleteAlertChannel is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SetAlertTiming(context.Context, *v1.SetAlertTimingRequest) (*v1.SetAlertTimingResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetAlertTiming is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) TestAlerts(context.Context, *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.TestAlerts is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error) {

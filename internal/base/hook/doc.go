@@ -9,7 +9,7 @@
 // over, it would make "application-consistent" bookmarks without its application.
 //
 // A script runs with the daemon's user and within its sandbox, in a process group of its
-// own, in the folder /, with an empty standard input and no other environment than PATH,
+// own, in the folder /, with Job.Input as standard input and no other environment than PATH,
 // HOME=/, LC_ALL=C.UTF-8 and what the caller documents. Standard output and standard error
 // are kept together: the last bytes, which hold a checker's verdict, and a digest of all.
 // Exit code 0 is success, everything else a failure.

@@ -1,6 +1,7 @@
 package hook
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -33,6 +34,8 @@ type Job struct {
 	Args []string
 	Env  []string      // NAME=VALUE; added to the environment that every script has
 	Time time.Duration // limit; more than 0, at most MaxLimit
+	// Input is the script's standard input; nil: none.
+	Input []byte
 	// Grace is the time between SIGTERM and SIGKILL; 0: the constant Grace.
 	Grace time.Duration
 	// Output is how many of the last bytes of output are kept; 0: MaxOutput.
@@ -65,6 +68,9 @@ func (s Script) Run(ctx context.Context, j Job) (Result, error) {
 	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", out, out
 	cmd.Env = append([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/", "LC_ALL=C.UTF-8"}, j.Env...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if j.Input != nil {
+		cmd.Stdin = bytes.NewReader(j.Input)
+	}
 	cmd.WaitDelay = stragglers
 	r := Result{Script: s.Name, Started: time.Now(), Exit: -1}
 	if err := start(cmd); err != nil {

@@ -32,8 +32,9 @@ const (
 var quorumExceptions = map[string]quorumUse{
 	"CheckMachines": quorumRequired, // records its verdicts
 
-	"ListFiles": quorumOptional,
-	"Verify":    quorumOptional,
+	"ListFiles":  quorumOptional,
+	"Verify":     quorumOptional,
+	"TestAlerts": quorumOptional,
 
 	"CheckFailover":    quorumUnused, // reports a missing quorum itself
 	"CleanupTest":      quorumUnused, // frees this node in any case, and has a time limit of its own

@@ -162,6 +162,12 @@ var routes = map[string]route{
 	"AddBookmarkSet": {masterTarget, "add the multi-group bookmark", nil},
 	"Barrier":        {sourceHost, "add a multi-group bookmark to", nil},
 
+	"ListAlerts":         {by: everyNode},
+	"TestAlerts":         {by: everyNode},
+	"PutAlertChannel":    {masterTarget, "set up alert channel", nil},
+	"DeleteAlertChannel": {masterTarget, "remove alert channel", nil},
+	"SetAlertTiming":     {masterTarget, "set the timing of alerts", nil},
+
 	"CreateToken":     {masterTarget, "create token", nil},
 	"ListTokens":      {masterTarget, "list tokens", nil},
 	"DeleteToken":     {masterTarget, "delete token", nil},

@@ -93,6 +93,7 @@ type Service struct {
 	*lags
 	reports
 	*eventLog
+	*alerts
 	*files
 	*retention
 	*policies
@@ -130,13 +131,14 @@ func New(n Node, src Source, t *Target) *Service {
 	sc := &scripts{node: n}
 	ps := &points{target: t, tests: ts}
 	rs := &relays{name: n.Name, relay: n.Relay, board: report.NewBoard(time.Now)}
-	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs}
+	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs, alerts: &alerts{target: t}}
 	s := &Service{
 		status:      st,
 		watch:       newWatch(st),
 		lags:        newLags(),
 		reports:     newReports(here),
 		health:      h,
+		alerts:      st.alerts,
 		groups:      &groups{both},
 		hypervisor:  &hypervisor{src},
 		inventory:   &inventory{roles: both},

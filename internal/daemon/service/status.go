@@ -24,6 +24,7 @@ type status struct {
 	peers     *peers
 	health    *health
 	relays    *relays
+	alerts    *alerts
 }
 
 // GetStatus describes this node and what it knows. Of a group that is named it
@@ -50,6 +51,8 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 		beside.Site = slices.Concat(admin.WayHealth(g, out.Relays).Reasons, beside.Site)
 		g.Health = admin.Health(g, beside)
 	}
+	// A failing channel does not affect recovery, so it is no reason of the groups.
+	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
 	spooled := false
 	if s.node.Relay != nil {
 		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0

@@ -1,0 +1,196 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// alertSetup holds the flags of "alert setup".
+type alertSetup struct {
+	channel                                *adminv1.PutAlertChannelRequest
+	urlFile, passwordFile, keyFile, caFile string
+	hold, repeat                           string
+	reports                                bool
+}
+
+func alertSetupCommand(a *app) *cobra.Command {
+	s := alertSetup{channel: &adminv1.PutAlertChannelRequest{}}
+	c := &cobra.Command{
+		Use: "setup", Short: "add or replace an alert channel", Args: args(),
+		Long: `Run it on a node, with one of --email, --webhook and --command. The channel gets a message when a
+problem has lasted for the hold time, reminders while it lasts, and a message when it has ended.
+--hold and --repeat apply to all channels, and can be given alone.
+
+Secrets are read from files; the file - is standard input.
+
+A protected host alerts by itself when it cannot reach the secondary site. For that it needs a copy
+of the channel, secrets included. By default all hosts get one, unless the channel has a password
+or is a command.`,
+		Example: `  redoubt alert setup --email ops@example.org --smtp mail.example.org
+  redoubt alert setup --webhook slack-url.txt
+  redoubt alert setup --name pager --command page-oncall --level critical`,
+		RunE: a.runE(func(c *cobra.Command, _ []string) error { return s.run(a, c) }),
+	}
+	f, q := c.Flags(), s.channel
+	f.StringArrayVar(&q.Recipients, "email", nil, "send mail to this `ADDRESS`; repeatable")
+	f.StringVar(&q.Smtp, "smtp", "", "the mail server, as `HOST[:PORT]` (default port: 25, or 587 with --user)")
+	f.StringVar(&q.Sender, "from", "", "the sender's `ADDRESS` (default: the user, or redoubt at the recipient's domain)")
+	f.StringVar(&q.Tls, "tls", "", "`MODE` of mail encryption: starttls, tls or none (default: tls on port 465, none for localhost without a login, otherwise starttls)")
+	f.StringVar(&s.urlFile, "webhook", "", "post to the URL in this `FILE`")
+	f.StringVar(&q.Format, "format", "", "the webhook's `FORMAT`: json, slack or ntfy (default: json, except for hooks.slack.com and ntfy.sh)")
+	f.StringVar(&s.keyFile, "key-file", "", "`FILE` with the webhook's signing key (default: generate one)")
+	f.StringVar(&q.User, "user", "", "log in with this `NAME`")
+	f.StringVar(&s.passwordFile, "password-file", "", "`FILE` with the user's password, or with a webhook's bearer token")
+	f.StringVar(&s.caFile, "ca-file", "", "PEM `FILE` with the private CA that signed the server's certificate")
+	f.StringVar(&q.Script, "command", "", "run this `SCRIPT` from the script directory of the nodes")
+	f.StringVar(&q.Name, "name", "", "the channel's `NAME` (default: email, webhook, slack, ntfy or command)")
+	f.StringVar(&q.Level, "level", "", "the lowest `LEVEL` to send: warning (default) or critical")
+	f.BoolVar(&s.reports, "reports", false, "also send the weekly report (default: only by e-mail)")
+	f.StringVar(&q.Hosts, "hosts", "", "the protected `HOSTS` that get the channel and its secrets: all, none, or names separated by commas")
+	f.StringVar(&s.hold, "hold", "", "ignore problems that are shorter than this `DURATION` (initially 30s)")
+	f.StringVar(&s.repeat, "repeat", "", "remind of open incidents after this `DURATION`, or never if 0 (initially 4h)")
+	return c
+}
+
+func (s *alertSetup) run(a *app, c *cobra.Command) error {
+	hold, holdErr := optionalSpan(s.hold)
+	repeat, repeatErr := optionalSpan(s.repeat)
+	if err := cmp.Or(holdErr, repeatErr, s.readFiles(c)); err != nil {
+		return err
+	}
+	setsTiming, setsChannel := hold != nil || repeat != nil, false
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) { setsChannel = setsChannel || f.Changed && f.Name != "hold" && f.Name != "repeat" })
+	if q := s.channel; len(q.Recipients) == 0 && q.Url == "" && q.Script == "" && (setsChannel || !setsTiming) {
+		return usage(c, "for example: redoubt alert setup --email ops@example.org --smtp mail.example.org", "one of --email, --webhook and --command is needed")
+	}
+	if c.Flags().Changed("reports") {
+		s.channel.Reports = &s.reports
+	}
+	// The timing comes first, because an error after the channel is stored would hide its new key.
+	var timing *adminv1.SetAlertTimingResponse
+	if setsTiming {
+		var err error
+		if timing, err = ask(c.Context(), a, (*admin.Client).SetAlertTiming, &adminv1.SetAlertTimingRequest{Hold: hold, Repeat: repeat}); err != nil {
+			return err
+		}
+		if !a.json {
+			fmt.Fprintln(a.out, describeAlertTiming(timing))
+		}
+	}
+	if !setsChannel {
+		return a.show(timing, func(io.Writer) {})
+	}
+	return askAndShow(c.Context(), a, (*admin.Client).PutAlertChannel, s.channel, printNewChannel)
+}
+
+func optionalSpan(text string) (*durationpb.Duration, error) {
+	if text == "" {
+		return nil, nil
+	}
+	d, err := timeline.ParseSpan(text)
+	return durationpb.New(d), err
+}
+
+func (s *alertSetup) readFiles(c *cobra.Command) error {
+	if strings.Contains(s.urlFile, "://") {
+		return usage(c, "save the URL in a file and pass the file's name, or pass - and paste the URL", "--webhook takes a file, because the URL is a secret")
+	}
+	names := []string{s.urlFile, s.passwordFile, s.keyFile, s.caFile}
+	if i := slices.Index(names, "-"); i >= 0 && slices.Contains(names[i+1:], "-") {
+		return usage(c, "use a file for the others", "only one flag can read standard input")
+	}
+	q := s.channel
+	for i, value := range []*string{&q.Url, &q.Password, &q.Key, &q.Ca} {
+		if names[i] == "" {
+			continue
+		}
+		text, err := readTextFile(c, names[i])
+		if err != nil {
+			// The name is left out, in case it is the secret itself.
+			return &redoubt.Error{Op: "read the file of", Object: []string{"--webhook", "--password-file", "--key-file", "--ca-file"}[i], Err: err}
+		}
+		*value = text
+	}
+	return nil
+}
+
+// readTextFile reads a small file, or standard input for "-", as any editor may have saved it: with
+// a byte order mark, as UTF-16, or with line breaks at its end.
+func readTextFile(c *cobra.Command, name string) (string, error) {
+	const limit = 100 << 10
+	in := c.InOrStdin()
+	if name != "-" {
+		f, err := os.Open(name)
+		if pathErr, ok := err.(*os.PathError); ok {
+			return "", pathErr.Err
+		}
+		defer f.Close()
+		in = f
+	} else if isTerminal(os.Stdin) {
+		fmt.Fprintln(c.ErrOrStderr(), "Paste the text, then press Enter and Ctrl-D:")
+	}
+	data, err := io.ReadAll(io.LimitReader(transform.NewReader(in, unicode.BOMOverride(unicode.UTF8.NewDecoder())), limit+1))
+	text := strings.Trim(string(data), "\r\n")
+	switch {
+	case err != nil:
+		return "", err
+	case len(data) > limit:
+		return "", usageError("the file is too large")
+	case strings.TrimSpace(text) == "":
+		return "", usageError("the file is empty")
+	case strings.ContainsRune(text, '\uFFFD'):
+		return "", usageError("the file is not UTF-8 text")
+	}
+	return text, nil
+}
+
+func printNewChannel(w io.Writer, r *adminv1.PutAlertChannelResponse) {
+	ch, verb := r.Channel, "added"
+	if r.Replaced {
+		verb = "replaced"
+	}
+	fmt.Fprintf(w, "channel %s is %s: alerts from level %s go to %s\n", ch.Name, verb, ch.Level, ch.Destination)
+	if r.Key != "" && ch.Format == "json" {
+		fmt.Fprintf(w, "signing key, shown only now: %s\n", r.Key)
+	}
+	const why = "to alert when the secondary site is unreachable"
+	switch ch.Hosts {
+	case "none":
+		fmt.Fprintf(w, "protected hosts cannot use this channel %s;\nto give them a copy, secrets included, repeat the command with --hosts all\n", why)
+	case "all":
+		fmt.Fprintf(w, "every protected host gets a copy, secrets included, %s;\nto prevent that, repeat the command with --hosts none\n", why)
+	default:
+		fmt.Fprintf(w, "these hosts get a copy, secrets included, %s: %s\n", why, ch.Hosts)
+	}
+	fmt.Fprintln(w, "try it with: redoubt alert test")
+}
+
+func describeAlertTiming(t interface {
+	GetHold() *durationpb.Duration
+	GetRepeat() *durationpb.Duration
+}) string {
+	short := func(d time.Duration) string {
+		return strings.Replace(strings.Replace(d.String(), "m0s", "m", 1), "h0m", "h", 1)
+	}
+	text := "problems are announced after " + short(t.GetHold().AsDuration())
+	if repeat := t.GetRepeat().AsDuration(); repeat > 0 {
+		return text + ", and repeated every " + short(repeat)
+	}
+	return text + ", and not repeated"
+}

@@ -1,0 +1,158 @@
+package alert
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+)
+
+// Limits for each channel.
+const (
+	maxWaiting      = 100
+	maxWaitingBytes = 8 << 20
+	maxRecent       = 20
+
+	// failingAfter is the number of failed attempts after which a channel counts as failing.
+	failingAfter = 3
+)
+
+// The outbox has the queues of all channels. It is one document, so that the change that removes
+// the last reference to a message always knows that it does, and deletes the message.
+type outbox struct {
+	Queues map[string]queue `json:"queues"`
+
+	added map[string][]byte // bodies of the messages that this edit has queued
+}
+
+type queue struct {
+	Waiting []delivery `json:"waiting,omitempty"` // the oldest first
+	Recent  []delivery `json:"recent,omitempty"`  // finished, the oldest first
+
+	Failures int    `json:"failures,omitempty"` // attempts that failed since the last delivery
+	Error    string `json:"error,omitempty"`    // of the last attempt, also if it reached only some recipients
+
+	// Dropped counts the messages that did not fit. The channel is told before the next message.
+	Dropped     int    `json:"dropped,omitempty"`
+	LastDropped string `json:"last_dropped,omitempty"`
+}
+
+type delivery struct {
+	ID       string    `json:"id"`
+	Subject  string    `json:"subject"`
+	Size     int       `json:"size,omitempty"`
+	Queued   time.Time `json:"queued"`
+	Attempts int       `json:"attempts,omitempty"`
+	Finished time.Time `json:"finished,omitzero"`
+	Dropped  bool      `json:"dropped,omitempty"`
+	Error    string    `json:"error,omitempty"`
+}
+
+// editOutbox returns the documents that apply a change of the outbox, with the messages that it
+// adds and the deletions of those that are no longer queued.
+func editOutbox(c *catalog.Catalog, change func(*outbox)) ([]catalog.Document, error) {
+	o, err := outboxTable.Value(c, single)
+	if err != nil {
+		return nil, err
+	}
+	before := o.queued()
+	o.added = map[string][]byte{}
+	change(&o)
+	docs, err := outboxTable.Put(c, single, &o)
+	after := o.queued()
+	for id := range before {
+		if d := c.Document(messageTable.Kind, id); !after[id] {
+			d.Body = nil
+			docs = append(docs, d)
+		}
+	}
+	for id := range after {
+		if d := c.Document(messageTable.Kind, id); !before[id] {
+			d.Body = o.added[id]
+			docs = append(docs, d)
+		}
+	}
+	return docs, err
+}
+
+func (o *outbox) queued() map[string]bool {
+	ids := map[string]bool{}
+	for _, q := range o.Queues {
+		for _, d := range q.Waiting {
+			ids[d.ID] = true
+		}
+	}
+	return ids
+}
+
+// add queues m for the channels that receive it.
+func (o *outbox) add(channels []channel, m *message) {
+	body, _ := messageTable.Encode(m) // It has only strings and times.
+	o.added[m.ID] = body
+	for _, ch := range channels {
+		q, ok := o.Queues[ch.Name]
+		rendered := m.render(&ch)
+		unwanted := m.Type == typeReport && !ch.Reports || m.Type == typeReminder && len(q.Waiting) > 0
+		if !ok || rendered == nil || unwanted || q.has(m.ID) {
+			continue
+		}
+		q.Waiting = append(q.Waiting, delivery{ID: m.ID, Subject: rendered.Subject, Size: len(body), Queued: m.Time})
+		for q.overflows() {
+			q.Dropped, q.LastDropped = q.Dropped+1, q.Waiting[0].ID
+			q.Waiting[0].Dropped = true
+			q.finish(m.Time, q.Error)
+		}
+		o.Queues[ch.Name] = q
+	}
+}
+
+func (q *queue) has(id string) bool {
+	return slices.ContainsFunc(slices.Concat(q.Waiting, q.Recent), func(d delivery) bool { return d.ID == id })
+}
+
+func (q *queue) overflows() bool {
+	size := 0
+	for _, d := range q.Waiting {
+		size += d.Size
+	}
+	return len(q.Waiting) > maxWaiting || size > maxWaitingBytes
+}
+
+// finish moves the oldest waiting message to the recent ones.
+func (q *queue) finish(now time.Time, why string) {
+	d := q.Waiting[0]
+	d.Finished, d.Error = now.UTC(), why
+	q.Waiting, q.Recent = q.Waiting[1:], append(q.Recent, d)
+	q.Recent = q.Recent[max(0, len(q.Recent)-maxRecent):]
+}
+
+// failing reports whether messages do not reach all of the channel's recipients.
+func (q *queue) failing() bool {
+	return q.Error != "" && (q.Failures == 0 || q.Failures >= failingAfter)
+}
+
+// A Report is a ready-made message for the channels that receive reports.
+type Report struct {
+	ID      string // identifies it within the site, such as "weekly-2026-52"
+	Subject string
+	Text    string
+	HTML    string // optional; only e-mail uses it
+}
+
+// QueueReport returns the documents that queue r, or none if no channel receives reports. Commit
+// them in the same Amend as the record that r was sent. HTML that is too large is left out.
+func QueueReport(c *catalog.Catalog, r Report, now time.Time) ([]catalog.Document, error) {
+	s, err := loadSettings(c)
+	if err != nil || len(s.Channels) == 0 {
+		return nil, err
+	}
+	sum := sha256.Sum256([]byte(c.Cluster() + " " + r.ID))
+	m := &message{ID: fmt.Sprintf("msg_%x", sum[:12]), Type: typeReport, Time: now.UTC(),
+		Subject: subjectLine(r.Subject), Text: clip(r.Text, catalog.MaxDocument/8), HTML: r.HTML}
+	if body, err := messageTable.Encode(m); err != nil || len(body) > catalog.MaxDocument {
+		m.HTML = ""
+	}
+	return editOutbox(c, func(o *outbox) { o.add(s.Channels, m) })
+}

@@ -1,0 +1,395 @@
+package alert
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+// A change is due when it has lasted for the hold time. It then waits for the changes that are
+// about to become due, so that one cause gives one message.
+const (
+	// maxGrouping is the longest that a due change waits for others.
+	maxGrouping = 2 * time.Minute
+	// From stormSize changes on, they also wait until none has been added for stormPause, even if
+	// the hold time is shorter.
+	stormSize  = 10
+	stormPause = 20 * time.Second
+
+	// eventsPerCommit keeps the changed incidents within the size of a Raft command.
+	eventsPerCommit = 500
+
+	maxKey  = 255
+	maxText = 400
+	maxHint = 300
+)
+
+// inProgress are the health codes of work that ends by itself. They start no incident, but an
+// incident does not end before they do.
+var inProgress = []string{"copying", "seeding", "adding-disk", "job"}
+
+// A problem summarises the health reasons of an object. Its zero value means healthy.
+type problem struct {
+	Level    string   `json:"level"`
+	Codes    []string `json:"codes,omitempty"`
+	Critical []string `json:"critical,omitempty"` // the codes that are Critical
+	Text     string   `json:"text,omitempty"`
+	Hint     string   `json:"hint,omitempty"`
+}
+
+// problemOf summarises reasons that are sorted with the worst first.
+func problemOf(reasons []events.Reason) (p problem) {
+	var texts []string
+	for _, r := range reasons {
+		if p.Level == "" {
+			p.Level = r.Level
+		}
+		if p.Hint == "" {
+			p.Hint = oneLine(r.Hint, maxHint)
+		}
+		if !slices.Contains(p.Codes, r.Code) {
+			p.Codes = append(p.Codes, r.Code)
+		}
+		if r.Level == admin.HealthCritical {
+			p.Critical = append(p.Critical, r.Code)
+		}
+		if r.Text != "" {
+			texts = append(texts, r.Text)
+		}
+	}
+	p.Text = oneLine(strings.Join(texts, "; "), maxText)
+	return p
+}
+
+// An incident lasts from the first problem of an object until the end has been announced.
+type incident struct {
+	ID      string    `json:"id"`
+	Object  string    `json:"object"`
+	Problem problem   `json:"problem"`
+	Since   time.Time `json:"since"`
+	Ended   time.Time `json:"ended,omitzero"` // since when the object is healthy
+	Once    bool      `json:"once,omitempty"` // a failed job or check, which is forgotten once announced
+
+	News *news `json:"news,omitempty"`
+
+	Announced      string    `json:"announced,omitempty"` // the highest level that was announced
+	AnnouncedAt    time.Time `json:"announced_at,omitzero"`
+	AnnouncedCodes []string  `json:"announced_codes,omitempty"` // the Critical codes that were announced
+	Skip           []string  `json:"skip,omitempty"`            // channels that are not told about it
+}
+
+// news times a problem that has not been announced. The periods of a flapping problem add up.
+type news struct {
+	First   time.Time     `json:"first"`
+	Present bool          `json:"present,omitempty"`
+	Changed time.Time     `json:"changed"`          // when Present last changed
+	Lasted  time.Duration `json:"lasted,omitempty"` // how long the problem was present before Changed
+}
+
+func (n *news) lasted(now time.Time) time.Duration {
+	if n.Present {
+		return n.Lasted + max(now.Sub(n.Changed), 0)
+	}
+	return n.Lasted
+}
+
+// isNews reports whether p deserves a message: it is the first problem, or Critical in a new way.
+func (in *incident) isNews(p problem) bool {
+	if in.Announced == "" {
+		return len(p.Critical) > 0 || !containsAll(inProgress, p.Codes)
+	}
+	return !containsAll(in.AnnouncedCodes, p.Critical)
+}
+
+func containsAll(set, values []string) bool {
+	return !slices.ContainsFunc(values, func(v string) bool { return !slices.Contains(set, v) })
+}
+
+func (in *incident) item() item {
+	p := in.Problem
+	return item{ID: in.ID, Object: in.Object, Level: p.Level, Codes: p.Codes, Text: p.Text, Hint: p.Hint, Since: in.Since, Ended: in.Ended, Once: in.Once, Skip: in.Skip}
+}
+
+// progress is what a tracker remembers besides its incidents.
+type progress struct {
+	Cursor   uint64    `json:"cursor"` // the number of the last event that was read
+	Reminded time.Time `json:"reminded,omitzero"`
+}
+
+// A tracker turns changes of health into messages. It lives for one change of the catalog: load
+// it, report what has happened, and commit the result of finish.
+type tracker struct {
+	catalog   *catalog.Catalog
+	now       time.Time
+	settings  *settings
+	progress  progress
+	incidents map[string]*incident // by the name of the document
+
+	// The documents as they were read. Their versions make the commit fail if another node was faster.
+	progressDoc  catalog.Document
+	incidentDocs map[string]catalog.Document
+}
+
+func loadTracker(c *catalog.Catalog, now time.Time) (t *tracker, err error) {
+	t = &tracker{catalog: c, now: now.UTC(), incidents: map[string]*incident{}, incidentDocs: map[string]catalog.Document{}}
+	t.progressDoc = c.Document(progressTable.Kind, single)
+	if p, err := progressTable.Decode(t.progressDoc); err != nil {
+		return nil, err
+	} else if p != nil {
+		t.progress = *p
+	}
+	for _, d := range c.Documents(incidentTable.Kind) {
+		in, err := incidentTable.Decode(d)
+		if err != nil {
+			return nil, err
+		}
+		t.incidents[d.Name], t.incidentDocs[d.Name] = in, d
+		t.notLater(&in.Ended, &in.AnnouncedAt)
+		if in.News != nil {
+			t.notLater(&in.News.First, &in.News.Changed)
+		}
+	}
+	t.notLater(&t.progress.Reminded)
+	t.settings, err = loadSettings(c)
+	return t, err
+}
+
+// notLater moves times from the future to the present, so that a clock that was wrong delays nothing.
+func (t *tracker) notLater(times ...*time.Time) {
+	for _, at := range times {
+		if at.After(t.now) {
+			*at = t.now
+		}
+	}
+}
+
+// A subject is what an observation is about.
+type subject struct {
+	key    string // the name of the incident's document
+	object string
+	id     string // for a new incident; optional
+}
+
+// observe records that an object has had the problem p since the time at.
+func (t *tracker) observe(s subject, at time.Time, p problem) {
+	t.notLater(&at)
+	key := clip(s.key, maxKey)
+	in := t.incidents[key]
+	if in == nil {
+		in = &incident{ID: s.id, Object: oneLine(s.object, maxKey), Since: at}
+		if !in.isNews(p) {
+			return
+		}
+		if redoubt.ValidName("incident", in.ID) != nil { // It becomes part of a mail header.
+			in.ID = newID("", 12)
+		}
+		t.incidents[key] = in
+	}
+	isNews := in.isNews(p)
+	if isNews && in.News == nil {
+		in.News = &news{First: at}
+	}
+	if n := in.News; n != nil && n.Present != isNews {
+		n.Lasted, n.Present, n.Changed = n.lasted(at), isNews, at
+	}
+	// A problem that is due keeps its description until it is announced, even if it has eased.
+	if isNews || p.Level != "" && in.Announced != "" && !t.isDue(in.News) {
+		in.Problem = p
+	}
+	if p.Level != "" {
+		in.Ended = time.Time{}
+	} else if in.Ended.IsZero() {
+		in.Ended = at
+	}
+}
+
+func (t *tracker) isDue(n *news) bool {
+	return n != nil && (n.Present || n.Lasted > 0) && n.lasted(t.now) >= t.settings.Hold
+}
+
+// A batch collects the changes that share a message.
+type batch struct {
+	due            []string // keys of incidents
+	oldest, newest time.Time
+	growing        bool // Another change will soon be due.
+}
+
+func (b *batch) add(key string, since time.Time) {
+	if len(b.due) == 0 || since.Before(b.oldest) {
+		b.oldest = since
+	}
+	if since.After(b.newest) {
+		b.newest = since
+	}
+	b.due = append(b.due, key)
+}
+
+// ready returns the keys to announce now.
+func (b *batch) ready(now time.Time, hold time.Duration) []string {
+	storming := len(b.due) >= stormSize && now.Sub(b.newest) < stormPause
+	if (b.growing || storming) && now.Sub(b.oldest) < hold+maxGrouping {
+		return nil
+	}
+	return b.due[:min(len(b.due), maxItems)]
+}
+
+// announce returns the messages that are due, and updates the incidents as if they were sent.
+// failing names the channels that cannot deliver.
+func (t *tracker) announce(failing []string) (out []*message) {
+	hold := t.settings.Hold
+	var started, ended batch
+	for _, key := range slices.Sorted(maps.Keys(t.incidents)) {
+		in := t.incidents[key]
+		if n := in.News; n != nil && !n.Present && !t.isDue(n) && t.now.Sub(n.Changed) >= hold {
+			in.News = nil // It was too short.
+		}
+		switch {
+		case t.isDue(in.News):
+			started.add(key, in.News.First)
+		case in.News != nil && in.News.Present:
+			started.growing = true
+		case in.News == nil && in.Announced == "":
+			delete(t.incidents, key)
+		case in.Announced == "" || in.Ended.IsZero():
+		case t.now.Sub(in.Ended) >= hold:
+			ended.add(key, in.Ended)
+		default:
+			ended.growing = true
+		}
+	}
+	if keys := started.ready(t.now, hold); len(keys) > 0 {
+		out = append(out, t.announceStarts(keys, failing))
+	}
+	if keys := ended.ready(t.now, hold); len(keys) > 0 {
+		out = append(out, t.announceEnds(keys))
+	}
+	if at := t.nextReminder(); !at.IsZero() && !at.After(t.now) {
+		out = append(out, t.remind())
+	}
+	return out
+}
+
+func (t *tracker) announceStarts(keys, failing []string) *message {
+	var items []item
+	for _, key := range keys {
+		in := t.incidents[key]
+		if in.Announced == "" && slices.Equal(in.Problem.Codes, []string{codeFailing}) {
+			in.Skip = failing // Otherwise the messages about a flaky channel could fail and cause more of them.
+		}
+		in.News, in.Announced, in.AnnouncedAt = nil, in.Problem.Level, t.now
+		in.AnnouncedCodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(in.AnnouncedCodes, in.Problem.Critical))))
+		items = append(items, in.item())
+		if in.Once {
+			delete(t.incidents, key)
+		}
+	}
+	return messageAbout(typeFiring, t.now, items)
+}
+
+func (t *tracker) announceEnds(keys []string) *message {
+	var items []item
+	for _, key := range keys {
+		it := t.incidents[key].item()
+		it.Level = t.incidents[key].Announced // The end goes to every channel that was told of the start.
+		items = append(items, it)
+		delete(t.incidents, key)
+	}
+	return messageAbout(typeResolved, t.now, items)
+}
+
+func (in *incident) firing() bool { return in.Announced != "" && in.Ended.IsZero() }
+
+// nextReminder returns the zero time if no reminder is planned. All incidents share one.
+func (t *tracker) nextReminder() (oldest time.Time) {
+	for _, in := range t.incidents {
+		if in.firing() && (oldest.IsZero() || in.AnnouncedAt.Before(oldest)) {
+			oldest = in.AnnouncedAt
+		}
+	}
+	if oldest.IsZero() || t.settings.Repeat == 0 {
+		return time.Time{}
+	}
+	if t.progress.Reminded.After(oldest) {
+		oldest = t.progress.Reminded
+	}
+	return oldest.Add(t.settings.Repeat)
+}
+
+func (t *tracker) remind() *message {
+	var items []item
+	for _, in := range t.incidents {
+		if it := in.item(); in.firing() {
+			if in.Announced != admin.HealthCritical { // An escalation that is still on hold must not page.
+				it.Level = in.Announced
+			}
+			items = append(items, it)
+		}
+	}
+	slices.SortFunc(items, compareItems)
+	t.progress.Reminded = t.now
+	return messageAbout(typeReminder, t.now, items[:min(len(items), maxItems)])
+}
+
+// wait returns how long the tracker has nothing to do, unless something happens.
+func (t *tracker) wait() time.Duration {
+	for _, in := range t.incidents {
+		if in.News != nil || !in.Ended.IsZero() {
+			return 0
+		}
+	}
+	if at := t.nextReminder(); !at.IsZero() {
+		return min(at.Sub(t.now), time.Hour)
+	}
+	return time.Hour
+}
+
+// finish queues the messages that are due, and returns all changed documents.
+func (t *tracker) finish() ([]catalog.Document, error) {
+	docs, err := editOutbox(t.catalog, func(o *outbox) {
+		var failing []string
+		for name, q := range o.Queues {
+			if q.failing() && q.Failures > 0 {
+				failing = append(failing, name)
+			}
+		}
+		for _, m := range t.announce(failing) {
+			o.add(t.settings.Channels, m)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return t.changes(docs)
+}
+
+// changes appends the changed incidents and the progress to docs.
+func (t *tracker) changes(docs []catalog.Document) ([]catalog.Document, error) {
+	for key := range t.incidents {
+		if _, ok := t.incidentDocs[key]; !ok {
+			t.incidentDocs[key] = catalog.Document{Kind: incidentTable.Kind, Name: key}
+		}
+	}
+	for key, d := range t.incidentDocs {
+		body, err := incidentTable.Encode(t.incidents[key])
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Equal(body, d.Body) {
+			d.Body = body
+			docs = append(docs, d)
+		}
+	}
+	d := t.progressDoc
+	body, err := progressTable.Encode(&t.progress)
+	if err != nil || len(docs) == 0 && slices.Equal(body, d.Body) {
+		return nil, err
+	}
+	d.Body = body // It is part of every commit, so that two trackers cannot both succeed.
+	return append(docs, d), nil
+}

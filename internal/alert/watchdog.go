@@ -1,0 +1,222 @@
+package alert
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+const (
+	methodSettings = "alert.settings"
+	probeInterval  = 2 * time.Second
+	// refusedInterval applies while the site rejects the call, as an older version does.
+	refusedInterval = time.Minute
+	// settingsTimeout is how long a node waits for an up-to-date catalog before it answers without.
+	settingsTimeout = time.Second
+	watchdogKey     = "self"
+)
+
+// Options are what the site's alerts and the watchdogs need from their daemon.
+type Options struct {
+	Transport *Transport
+	Logger    *slog.Logger
+	Record    func(events.Event)
+	FS        vfs.FS
+	Dir       string // the daemon's data_dir
+}
+
+// A Watchdog alerts about the one problem that keeps the site from alerting, as this daemon sees it.
+type Watchdog struct {
+	o      Options
+	object string
+	store  *fileStore
+	probe  func(context.Context, settingsQuestion) probeResult
+}
+
+type probeResult struct {
+	answer  settingsAnswer
+	problem *problem      // nil if it is not known yet whether there is one
+	pause   time.Duration // until the next probe, if that is not probeInterval
+}
+
+type settingsQuestion struct {
+	Have string `json:"have,omitempty"` // the edition of the last answer
+}
+
+// settingsAnswer is empty if the settings have not changed, or if the node cannot be sure of them.
+type settingsAnswer struct {
+	Edition  string    `json:"edition,omitempty"`
+	Settings *settings `json:"settings,omitempty"`
+}
+
+func newWatchdog(o Options, role string) *Watchdog {
+	path := filepath.Join(o.Dir, "alerts-"+role)
+	store, err := openFileStore(o.FS, path, o.Logger)
+	if err != nil {
+		o.Logger.Error("cannot read the saved alert channels; this daemon cannot alert by itself until it has fetched them from the site", "file", path, "err", err)
+	}
+	return &Watchdog{o: o, object: role + "/" + o.Transport.Sender, store: store}
+}
+
+// WatchQuorum returns the watchdog of a node, which alerts while the node has no quorum. It has its
+// own copy of the channels, because a node that restarts without a quorum has an outdated catalog.
+func WatchQuorum(o Options, node *cluster.Node) *Watchdog {
+	w := newWatchdog(o, "node")
+	w.probe = func(ctx context.Context, q settingsQuestion) probeResult {
+		if _, ok := node.Leader(); ok {
+			return probeResult{answer: currentSettings(ctx, node, q, func(*channel) bool { return true }), problem: &problem{}}
+		}
+		quorum := node.Quorum()
+		if !quorum.Lost {
+			return probeResult{}
+		}
+		text := "this node cannot reach a quorum of the secondary site"
+		if len(quorum.Silent) > 0 {
+			text += " (no response from " + strings.Trim(fmt.Sprint(quorum.Silent), "[]") + ")"
+		}
+		return probeResult{problem: critical("no-majority", text+": unless the other nodes have one, writes are not replicated and no failover is possible",
+			"check that the nodes are running and can reach each other")}
+	}
+	return w
+}
+
+// WatchSite returns the watchdog of a protected host, which alerts while no node responds to call.
+// A node that responds but has no quorum alerts by itself.
+func WatchSite(o Options, call rpc.CallFunc) *Watchdog {
+	w := newWatchdog(o, "host")
+	w.probe = func(ctx context.Context, q settingsQuestion) (r probeResult) {
+		err := call(ctx, methodSettings, q, &r.answer)
+		switch {
+		case err == nil:
+			r.problem = &problem{}
+		case errors.Is(err, redoubt.ErrNotFound): // The node runs a version without alerts.
+			r.problem, r.pause = &problem{}, refusedInterval
+		default:
+			r.problem = critical("site-unreachable", "this host cannot reach any node of the secondary site, so its writes are not replicated: "+errtext.Describe(err),
+				"check the network link, and that redoubtd is running on the nodes")
+			if errors.Is(err, redoubt.ErrDenied) {
+				r.pause = refusedInterval
+			}
+		}
+		return r
+	}
+	return w
+}
+
+func critical(code, text, hint string) *problem {
+	return &problem{Level: admin.HealthCritical, Codes: []string{code}, Critical: []string{code}, Text: oneLine(text, maxText), Hint: hint}
+}
+
+// ServeHosts gives each protected host the channels that are shared with it.
+func ServeHosts(hosts *rpc.Server, node *cluster.Node) {
+	rpc.HandleJSON(hosts, methodSettings, func(ctx context.Context, peer pki.Identity, q settingsQuestion) (settingsAnswer, error) {
+		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget {
+			return settingsAnswer{}, &redoubt.Error{Op: "send alert channels to", Object: peer.String(), Err: redoubt.ErrDenied, Hint: "only protected hosts may make this call"}
+		}
+		return currentSettings(ctx, node, q, func(ch *channel) bool { return ch.sharedWith(peer.Name) }), nil
+	})
+}
+
+// currentSettings returns the settings, with the wanted channels, if they differ from those of q.
+func currentSettings(ctx context.Context, node *cluster.Node, q settingsQuestion, wanted func(*channel) bool) settingsAnswer {
+	c := node.Catalog()
+	edition := func() string { return fmt.Sprint(c.Cluster(), "/", c.Document(settingsTable.Kind, single).Version) }
+	if _, ok := node.Leader(); !ok || edition() == q.Have {
+		return settingsAnswer{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
+	defer cancel()
+	if node.Barrier(ctx) != nil {
+		return settingsAnswer{}
+	}
+	a := settingsAnswer{Edition: edition()} // Read first: if the settings change meanwhile, they are sent again.
+	s, err := loadSettings(c)
+	if err != nil {
+		return settingsAnswer{}
+	}
+	s.Channels, a.Settings = slices.DeleteFunc(s.Channels, func(ch channel) bool { return !wanted(&ch) }), s
+	return a
+}
+
+// Catalog returns the watchdog's documents, for a View.
+func (w *Watchdog) Catalog() *catalog.Catalog { return w.store.Catalog() }
+
+// Run probes and alerts until ctx is done.
+func (w *Watchdog) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() {
+		(&sender{o: w.o, store: w.store, active: func() bool { return true }}).run(ctx)
+	})
+	var q settingsQuestion
+	var result probeResult
+	var nextProbe time.Time
+	starting, quiet := true, false
+	for range uptime.NowAndAligned(ctx, probeInterval) {
+		if !time.Now().Before(nextProbe) {
+			result = w.probe(ctx, q)
+			nextProbe = time.Now().Add(result.pause)
+		}
+		if a := result.answer; a.Settings != nil && a.Edition != q.Have {
+			if err := w.adopt(ctx, a.Settings); err != nil {
+				w.o.Logger.Error("cannot store the site's alert channels", "err", err)
+			}
+			q.Have = a.Edition
+		}
+		if ctx.Err() != nil || result.problem == nil || quiet && result.problem.Level == "" && !w.store.unsaved.Load() {
+			continue
+		}
+		err := w.store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+			t, err := loadTracker(c, time.Now())
+			if err != nil || len(t.settings.Channels) == 0 {
+				quiet = err == nil
+				return nil, err
+			}
+			w.observe(t, *result.problem, starting)
+			docs, err := t.finish()
+			quiet = len(t.incidents) == 0
+			return docs, err
+		})
+		if starting = false; err != nil {
+			w.o.Logger.Error("cannot update this daemon's own alerts", "err", err)
+		}
+	}
+}
+
+func (w *Watchdog) observe(t *tracker, p problem, starting bool) {
+	in := t.incidents[watchdogKey]
+	switch {
+	case in != nil && in.Announced == "" && starting: // Nothing is known about the time while the daemon was stopped.
+		delete(t.incidents, watchdogKey)
+	case in != nil && p.Level != "": // The text varies between probes, and each change would be written to disk.
+		p = in.Problem
+	}
+	t.observe(subject{key: watchdogKey, object: w.object}, t.now, p)
+}
+
+// adopt stores the site's settings. A daemon that has never had a channel writes no file.
+func (w *Watchdog) adopt(ctx context.Context, s *settings) error {
+	return w.store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		if len(s.Channels) == 0 && c.DocumentRevision() == 0 {
+			return nil, nil
+		}
+		return s.save(c)
+	})
+}

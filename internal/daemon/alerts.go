@@ -1,0 +1,34 @@
+package daemon
+
+import (
+	"context"
+
+	"github.com/redoubt-dr/redoubt/internal/alert"
+	"github.com/redoubt-dr/redoubt/internal/base/hook"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+)
+
+// sendAlerts runs the alerts of each role. It comes before serveHosts, and before anything that
+// asks svc for its status.
+func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole) (stop func() error) {
+	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, Transport: &alert.Transport{
+		Site: n.cred.Certificate().Leaf.Issuer.CommonName, Sender: n.cfg.Name, Scripts: hook.Dir(n.cfg.Scripts), Dial: n.machine.Dial}}
+	var undo cleanup
+	var view alert.View
+	watch := func(w *alert.Watchdog) {
+		view = append(view, w.Catalog())
+		undo.add(inBackground(w.Run))
+	}
+	if tgt != nil {
+		view = append(view, tgt.node.Catalog())
+		alert.ServeHosts(tgt.hosts, tgt.node)
+		undo.add(inBackground(func(ctx context.Context) { alert.RunSite(ctx, o, tgt.node) }))
+		watch(alert.WatchQuorum(o, tgt.node))
+	}
+	if src != nil {
+		watch(alert.WatchSite(o, src.site.Call))
+	}
+	svc.UseAlerts(view, o.Transport)
+	return undo.run
+}

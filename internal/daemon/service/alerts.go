@@ -1,0 +1,63 @@
+package service
+
+import (
+	"context"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/alert"
+)
+
+// alerts answers the requests about alert channels.
+type alerts struct {
+	target    *Target // nil without the role
+	view      alert.View
+	transport *alert.Transport
+}
+
+// UseAlerts connects the service to the daemon's alerts. It is called once, before the first request.
+func (s *alerts) UseAlerts(view alert.View, t *alert.Transport) { s.view, s.transport = view, t }
+
+// ListAlerts lists the channels, the open incidents and the deliveries.
+func (s *alerts) ListAlerts(ctx context.Context, _ *adminv1.ListAlertsRequest) (*adminv1.ListAlertsResponse, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	return s.view.List()
+}
+
+// TestAlerts sends a test message from this daemon.
+func (s *alerts) TestAlerts(ctx context.Context, r *adminv1.TestAlertsRequest) (*adminv1.TestAlertsResponse, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	return s.view.Test(ctx, s.transport, r.GetName())
+}
+
+func (s *alerts) catchUp(ctx context.Context) error {
+	if s.target == nil {
+		return nil
+	}
+	return s.target.Node.Barrier(ctx)
+}
+
+// PutAlertChannel adds or replaces a channel.
+func (s *alerts) PutAlertChannel(ctx context.Context, r *adminv1.PutAlertChannelRequest) (*adminv1.PutAlertChannelResponse, error) {
+	out, err := alert.PutChannel(ctx, s.target.Node, r)
+	if err == nil && r.GetScript() != "" {
+		if warning := s.transport.ScriptWarning(r.GetScript()); warning != "" {
+			out.Warnings = append(out.Warnings, warning)
+		}
+	}
+	return out, err
+}
+
+// DeleteAlertChannel removes a channel and its waiting messages.
+func (s *alerts) DeleteAlertChannel(ctx context.Context, r *adminv1.DeleteAlertChannelRequest) (*adminv1.DeleteAlertChannelResponse, error) {
+	discarded, err := alert.DeleteChannel(ctx, s.target.Node, r.GetName())
+	return &adminv1.DeleteAlertChannelResponse{Discarded: uint32(discarded)}, err
+}
+
+// SetAlertTiming changes the hold time and the time between reminders.
+func (s *alerts) SetAlertTiming(ctx context.Context, r *adminv1.SetAlertTimingRequest) (*adminv1.SetAlertTimingResponse, error) {
+	return alert.SetTiming(ctx, s.target.Node, r)
+}
