@@ -72,6 +72,7 @@ func New(o Options) (*Server, error) {
 		mux.HandleFunc("GET "+callbackPath, s.finishOIDC)
 	}
 	mux.Handle("GET /download/", s.signedIn(downloads(o.Admin)))
+	mux.Handle("POST "+adminv1connect.AdminServiceCreateTokenProcedure, s.signedIn(hostTokens(o.Admin)))
 	mux.Handle("POST /"+adminv1connect.AdminServiceName+"/", s.signedIn(noCredentials(o.Admin.Proxy())))
 
 	s.http = &http.Server{Handler: s.sameOrigin(mux), ReadTimeout: 30 * time.Second, MaxHeaderBytes: 64 << 10,
@@ -94,7 +95,8 @@ func served(err error) error {
 // Close closes the listener and all connections.
 func (s *Server) Close() error { return s.http.Close() }
 
-// noCredentials refuses the calls by which a session would outlive its end.
+// noCredentials refuses the calls by which a session would outlive its end. Tokens are left to
+// hostTokens, and refused here in case a request for one takes this route.
 func noCredentials(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {

@@ -7,6 +7,18 @@ const showsScreen = (within: Locator) => expect(within.getByRole("img")).not.toH
 test("a machine shows its boot check, its test and its failover", async ({ page, site }) => {
   await expect(page.getByRole("row", { name: "vm1" })).toContainText("VM off");
 
+  await page.getByRole("link", { name: "Virtual machines" }).click();
+  const other = page.getByRole("row", { name: /^vm2/ });
+  await expect(other).toContainText("Not protected");
+  await button(other, "Protect").click();
+  await button(page, "Preview").click();
+  await expect(page.getByRole("dialog").locator("pre")).toContainText("vda");
+  await presentable(page);
+  await confirm(page, "Protect");
+  await expect(other).toContainText("Protected");
+  expect(await site.run("s1", "group", "list")).toContain("vm2");
+  await presentable(page);
+
   await site.run("t1", "check", "run", "vm1", "--boot");
   await page.goto("/#/groups/vm1/failover");
   await expect(card(page, "Last boot check")).toContainText("Passed");

@@ -1,38 +1,73 @@
 // These change the site for good. Files run in the order of their names, and this is the last.
 import { truncateSync } from "node:fs";
 import { accessible, expect, test } from "./bed";
-import { button, card, confirm } from "./operator";
+import { act, button, card, confirm } from "./operator";
 
-test("a host that waits is approved", async ({ page, site }) => {
-  const [authority, home] = [`${site.dir}/site.key`, `${site.dir}/s2`];
+test("a host is added, approved and revoked, and another is denied", async ({ page, site }) => {
+  const authority = `${site.dir}/site.key`;
   await site.run("t1", "ca", "delegate", "--ca", `${site.dir}/ca`, "--out", authority);
   await site.run("t1", "site", "rotate", "--authority", authority);
   await expect(async () => {
     const { key, rotation_step } = (await site.json("t1", "host", "list")).authority;
     expect(key && !rotation_step).toBe(true);
   }).toPass();
-  const { token } = await site.json("t1", "token", "create");
-  const flags = {
-    name: "s2",
-    advertise: "127.0.0.1:1",
-    listen: "127.0.0.1:0",
-    identity: `${home}/pki`,
-    config: `${home}/redoubtd.yaml`,
-    "data-dir": `${home}/data`,
-    "run-dir": `${home}/run`,
-  };
+  await page.goto("/#/site");
+  const hosts = card(page, "Hosts");
+  const row = (name: string) => hosts.getByRole("row", { name: new RegExp(`^${name}`) });
+  const stored = async (name: string) =>
+    (await site.json("t1", "host", "list")).hosts.find((host: { name: string }) => host.name === name);
 
-  async function approve() {
-    await page.getByRole("link", { name: "Review" }).click();
-    await button(page, "Approve").click();
-    await confirm(page, "Approve");
+  async function create(): Promise<string> {
+    await button(page, "Add host").click();
+    await page.getByLabel("Labels").fill("rack=4");
+    await confirm(page, "Create token");
+    return (await hosts.locator("pre").innerText()).split("'")[1]!;
   }
 
-  await Promise.all([
-    site.run("s2", "join", token, "--no-start", ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)),
-    approve(),
-  ]);
-  await expect(card(page, "Hosts").getByRole("row", { name: "s2" })).toContainText("Approved");
+  function join(name: string, token: string) {
+    const home = `${site.dir}/${name}`;
+    const flags = {
+      name,
+      advertise: "127.0.0.1:1",
+      listen: "127.0.0.1:0",
+      identity: `${home}/pki`,
+      config: `${home}/redoubtd.yaml`,
+      "data-dir": `${home}/data`,
+      "run-dir": `${home}/run`,
+    };
+    return site.run(
+      name,
+      "join",
+      token,
+      "--no-start",
+      ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
+    );
+  }
+
+  async function approve() {
+    await page.goto("/#/");
+    await page.getByRole("link", { name: "Review" }).click();
+    await act(page, "Approve");
+  }
+
+  const token = await create();
+  await accessible(page);
+  await Promise.all([join("s2", token), approve()]);
+  await expect(row("s2")).toContainText("Approved");
+  expect(await stored("s2")).toMatchObject({ state: "approved", labels: { rack: "4" } });
+
+  await button(row("s2"), "Revoke").click();
+  await accessible(page);
+  await confirm(page, "Revoke", "s2");
+  expect((await stored("s2")).state).toBe("revoked");
+  await act(page, "Remove");
+  expect(await stored("s2")).toBeUndefined();
+
+  const second = await create();
+  await Promise.all([expect(join("s3", second)).rejects.toThrow("denied"), act(page, "Deny")]);
+  const unused = await create();
+  await act(page, "Delete token");
+  await expect(join("s4", unused)).rejects.toThrow("does not know the token");
 });
 
 test("many groups scroll and are searched, of which only those near the screen are drawn", async ({ page, site }) => {

@@ -21,6 +21,21 @@ export const labels = (of: Record<string, string>) =>
     .toSorted()
     .join(", ");
 
+/** Reads what `labels` prints. It throws at anything that is not KEY=VALUE. */
+export function parseLabels(text: string): Record<string, string> {
+  const pairs = text
+    .replace(/\s*=\s*/g, "=")
+    .split(/[\s,]+/)
+    .filter(Boolean);
+  return Object.fromEntries(
+    pairs.map((pair) => {
+      const [, key, value] = /^([^=]+)=(.+)$/.exec(pair) ?? [];
+      if (!key || !value) throw new Error(`"${pair}" is not a label. Write labels as in env=prod, rack=4.`);
+      return [key, value];
+    }),
+  );
+}
+
 export function bytes(size: number | bigint): string {
   let n = Number(size);
   let unit = 0;
@@ -36,6 +51,17 @@ export function duration(s: number): string {
   if (s < 7200) return `${Math.round(s / 60)} min`;
   if (s < 172800) return `${Math.round(s / 3600)} h`;
   return `${count(Math.round(s / 86400))} days`;
+}
+
+/** A setting of s seconds, which unlike a measurement must not be rounded. */
+export function setting(s: number): string {
+  const units = [
+    [86400, "d"],
+    [3600, "h"],
+    [60, "min"],
+  ] as const;
+  const [size, unit] = units.find(([length]) => s % length === 0) ?? [1, "s"];
+  return `${s / size} ${unit}`;
 }
 
 /** "2026-03-01 14:03:07" in the browser's time zone; exact adds the milliseconds. */

@@ -16,6 +16,8 @@ export const stateName = (group: Group) => states[group.state] ?? group.state;
 export const allows = (group: Group, operation: string) => group.allowedOperations.includes(operation);
 export const suffers = (group: Group, code: string) =>
   group.health?.reasons.some((reason) => reason.code === code) ?? false;
+/** A notice is a lasting limitation, such as a site of one node, and needs no action. */
+export const worstReason = (group: Group) => group.health?.reasons.find(({ level }) => level !== "Notice");
 export const atSecondary = (group: Group) => group.writer.startsWith("target/");
 
 /** Whether the primary gets no new writes, or has no complete copy, since a failover. See RPO in package admin. */
@@ -36,6 +38,9 @@ export function rpo(group: Group): string {
   const seconds = lag(group);
   return atOneSite(group) ? "One site" : seconds === undefined ? "unknown" : duration(seconds);
 }
+
+/** Whether the lag has reached the RPO target that a policy sets. */
+export const missesTarget = (group: Group) => !!group.rpoTargetSeconds && (lag(group) ?? 0) >= group.rpoTargetSeconds;
 
 /** The host or node that has production. */
 export const writer = (group: Group) => group.writer.replace(/^\w+\//, "");

@@ -87,3 +87,13 @@ export function useAction() {
   }
   return { ...state, run };
 }
+
+/** The text, once the typing has paused. */
+export function useSettled(text: string): string {
+  const [settled, setSettled] = useState(text);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(text), 300);
+    return () => clearTimeout(timer);
+  }, [text]);
+  return settled;
+}

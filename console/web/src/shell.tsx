@@ -2,11 +2,16 @@
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import { follow, groups, heard, lost, noMajority } from "./live";
 import { useAction } from "./load";
+import { Alerts } from "./pages/alerts/page";
+import { Events } from "./pages/events/page";
 import { GroupPage } from "./pages/group";
+import { Machines } from "./pages/machines";
 import { Overview } from "./pages/overview/page";
 import { Plans } from "./pages/plans/list";
 import { NewPlan, Plan } from "./pages/plans/plan";
 import { Run } from "./pages/plans/run";
+import { NewPolicy, Policy } from "./pages/policy/page";
+import { Reports } from "./pages/reports";
 import { Site } from "./pages/site/page";
 import { route } from "./router";
 import { may, type Person, signOut } from "./session";
@@ -15,7 +20,15 @@ import { Heading, Tabs } from "./ui/layout";
 import { Badge, Loading, Notice, Problem } from "./ui/notice";
 import { Time } from "./ui/time";
 
-const sections: Record<string, string> = { plans: "Plans", runs: "Plans", site: "Site" };
+const sections: Record<string, string> = {
+  plans: "Plans",
+  runs: "Plans",
+  events: "Events",
+  alerts: "Alerts",
+  reports: "Reports",
+  site: "Site",
+  policies: "Site",
+};
 
 export function Shell({ person }: { person: Person }) {
   const { path } = route.value;
@@ -39,7 +52,14 @@ export function Shell({ person }: { person: Person }) {
         <Tabs
           label="Console"
           current={sections[path[0] ?? ""] ?? "Overview"}
-          links={{ Overview: "#/", Plans: "#/plans", Site: "#/site" }}
+          links={{
+            Overview: "#/",
+            Plans: "#/plans",
+            Events: "#/events",
+            Alerts: "#/alerts",
+            Reports: "#/reports",
+            Site: "#/site",
+          }}
         />
         <div class="row">
           <Connection />
@@ -56,7 +76,9 @@ export function Shell({ person }: { person: Person }) {
         {lost.value && <Lost />}
         {!may("operate") && (
           <div class="screen-only">
-            <Notice tone="plain">Your role is {person.role}. Actions that need the role operator are disabled.</Notice>
+            <Notice tone="plain">
+              Your role is {person.role}. Actions that need the role operator are hidden or disabled.
+            </Notice>
           </div>
         )}
         {noMajority.value && sections[path[0] ?? ""] === "Plans" && <NoMajority />}
@@ -119,7 +141,12 @@ function Page() {
   if (section === "groups" && name) return <GroupPage name={name} tab={rest[0]} />;
   if (section === "plans") return name ? <Plan name={name} /> : query.has("new") ? <NewPlan /> : <Plans />;
   if (section === "runs" && name) return <Run id={[name, ...rest].join("/")} />;
+  if (section === "events") return <Events />;
+  if (section === "alerts") return <Alerts />;
+  if (section === "reports") return <Reports />;
   if (section === "site") return <Site />;
+  if (section === "policies") return name ? <Policy name={name} /> : <NewPolicy />;
+  if (section === "machines") return <Machines />;
   return (
     <Heading title="No such page">
       <a href="#/">See all groups</a>

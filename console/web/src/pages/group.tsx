@@ -1,9 +1,9 @@
 // The frame of a group's pages.
-import { api } from "../api";
+import { useState } from "preact/hooks";
 import { condition, silentHosts } from "../contact";
-import { who } from "../format";
+import { setting, who } from "../format";
 import type { Group } from "../gen/admin/v1/admin_pb";
-import { allows, atOneSite, atSecondary, rpo, writer } from "../group";
+import { allows, atOneSite, atSecondary, missesTarget, rpo, writer } from "../group";
 import { groups } from "../live";
 import { href, route } from "../router";
 import { GroupState } from "../states";
@@ -13,20 +13,25 @@ import { Notice } from "../ui/notice";
 import { Reasons, State } from "../ui/state";
 import { Ago } from "../ui/time";
 import { Verified } from "../ui/verified";
+import { Checks } from "./checks";
 import { Failover } from "./failover/page";
 import { Files } from "./files";
 import { mend } from "./remedy";
+import { Retention } from "./retention";
 import { SilentHosts } from "./silent";
+import { bookmark, type Outcome, OutcomeNotice, pause, TaskButton } from "./tasks";
 import { Timeline } from "./timeline";
 import { Way } from "./way";
 
-const pages = { Timeline, Failover, Files };
+const pages = { Timeline, Failover, Files, Checks, Retention };
+const tabs = Object.keys(pages) as (keyof typeof pages)[];
 
 /** Reasons of a group's health of which the page Failover says more. */
 const ofFailover = ["job", "commit-pending", "failed-over"];
 
 export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const group = groups.value?.get(name);
+  const [outcome, setOutcome] = useState<Outcome>();
   if (!group)
     return (
       <Heading title={name}>
@@ -35,7 +40,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         </p>
       </Heading>
     );
-  const current = tab === "failover" ? "Failover" : tab === "files" ? "Files" : "Timeline";
+  const current = tabs.find((title) => title.toLowerCase() === tab) ?? "Timeline";
   const Page = pages[current];
   const { query } = route.value;
   const at = query.get("at"); // the chosen point goes along to the other tabs
@@ -43,7 +48,15 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const toldElsewhere = current === "Failover" ? ofFailover : banner ? ["silent"] : [];
   return (
     <>
-      <Heading title={name} actions={mend(group) ?? (allows(group, "Pause") && <Pause group={group} />)}>
+      <Heading
+        title={name}
+        actions={
+          <>
+            {!atSecondary(group) && <TaskButton task={bookmark} group={group} onDone={setOutcome} />}
+            {mend(group) ?? (allows(group, "Pause") && <Pause group={group} />)}
+          </>
+        }
+      >
         <State of={group.health?.level} />
         <span>
           {condition(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site
@@ -52,10 +65,13 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         {atOneSite(group) ? (
           <strong class="tinted warn">New writes are at one site only</strong>
         ) : (
-          <strong>RPO {rpo(group)}</strong>
+          <strong class={missesTarget(group) ? "tinted warn" : undefined}>RPO {rpo(group)}</strong>
         )}
+        {!!group.rpoTargetSeconds && <span>target {setting(group.rpoTargetSeconds)} ·</span>}
         <Verified group={group} />
+        <a href={href(["events"], { object: `group/${name}` })}>Event log</a>
       </Heading>
+      <OutcomeNotice of={outcome} />
       {banner && <SilentHosts host={group.source} />}
       <Reasons of={group.health?.reasons.filter(({ code }) => !toldElsewhere.includes(code))} />
       <Standing group={group} />
@@ -67,6 +83,8 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
           Timeline: href(["groups", name], at ? { at } : {}),
           Failover: href(["groups", name, "failover"], at ? { at, kind: "test" } : {}),
           Files: href(["groups", name, "files"], at ? { at } : {}),
+          Checks: href(["groups", name, "checks"]),
+          Retention: href(["groups", name, "retention"]),
         }}
       />
       <Page group={group} query={query} />
@@ -91,16 +109,8 @@ function Standing({ group: { state, standing } }: { group: Group }) {
 
 function Pause({ group }: { group: Group }) {
   return (
-    <Action
-      label="Pause replication"
-      name={group.id}
-      run={(fields) => api.pauseGroup({ group: group.id, reason: fields.get("reason") as string })}
-    >
-      <p>Until you resume, new writes are not replicated, and a disaster would lose them.</p>
-      <label class="field">
-        Reason
-        <input name="reason" />
-      </label>
+    <Action label={pause.label} name={group.id} run={(fields) => pause.run(group, fields)}>
+      <pause.Form groups={[group]} />
     </Action>
   );
 }

@@ -2,7 +2,7 @@
 import { api } from "../api";
 import { unheard } from "../contact";
 import type { Group } from "../gen/admin/v1/admin_pb";
-import { allows, suffers } from "../group";
+import { allows, suffers, worstReason } from "../group";
 import { noMajority } from "../live";
 import { href } from "../router";
 import { GroupState } from "../states";
@@ -68,7 +68,7 @@ function nextPage(group: Group): [label: string, address: string] | undefined {
   if (suffers(group, "writer-down") || mayBeLost(group)) return ["Fail over", href(failover, { kind: "unplanned" })];
   if (allows(group, "ReverseReplicate")) return ["Replicate back", href(failover)];
   if (group.state === GroupState.reverseReplicating) return ["Fail back", href(failover)];
-  const worst = group.health?.reasons[0];
+  const worst = worstReason(group);
   if (!worst) return undefined;
   return siteTroubles.includes(worst.code)
     ? ["See the nodes", "#/site"]

@@ -7,8 +7,15 @@ import { useAction, useSlow } from "../load";
 import { may, type Right } from "../session";
 import { Notice, Problem } from "./notice";
 
-interface Props {
+/** What an action returns if its dialog has a further step. */
+export const keepOpen = Symbol();
+
+export interface Props {
   label: string;
+  /** The label of the dialog's button, if it differs. */
+  submit?: string;
+  /** Called when the dialog has closed. */
+  onClose?: () => void;
   /** Gets the values of the fields among the children. */
   run: (fields: FormData) => Promise<unknown>;
   kind?: "primary" | "danger";
@@ -29,6 +36,10 @@ export function Action(props: Props) {
   const { busy, error, run } = useAction();
   const allowed = may(props.right ?? "operate");
   const blocked = !props.local && noMajority.value;
+  const close = () => {
+    setAsking(false);
+    props.onClose?.();
+  };
   const click = () => (props.children ? setAsking(true) : void run(() => props.run(new FormData())));
   return (
     <>
@@ -46,7 +57,7 @@ export function Action(props: Props) {
       </button>
       {busy && <StillWaiting button />}
       <Problem error={error} />
-      {asking && <Dialog {...props} onClose={() => setAsking(false)} />}
+      {asking && <Dialog {...props} onClose={close} />}
     </>
   );
 }
@@ -75,7 +86,7 @@ function StillWaiting({ button }: { button?: boolean }) {
   );
 }
 
-function Dialog(props: Props & { onClose: () => void }) {
+function Dialog(props: Props) {
   const { label, title, name, kind, disabled, children, run, onClose } = props;
   const blocked = !props.local && noMajority.value;
   const dialog = useRef<HTMLDialogElement>(null);
@@ -90,7 +101,9 @@ function Dialog(props: Props & { onClose: () => void }) {
   }, []);
 
   async function submit(form: HTMLFormElement) {
-    if (await action.run(() => run(new FormData(form)))) dialog.current?.close();
+    await action.run(async () => {
+      if ((await run(new FormData(form))) !== keepOpen) dialog.current?.close();
+    });
   }
 
   return (
@@ -138,9 +151,9 @@ function Dialog(props: Props & { onClose: () => void }) {
             type="submit"
             class={kind ?? "primary"}
             aria-busy={action.busy}
-            disabled={action.busy || blocked || disabled || typed.trim() !== (name ?? "")}
+            disabled={action.busy || blocked || disabled || (!!name && typed.trim() !== name)}
           >
-            {label}
+            {props.submit ?? label}
           </button>
         </div>
       </form>

@@ -1,6 +1,7 @@
 // The parts that pages are made of.
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
+import { may } from "../session";
 
 interface Titled {
   title: string;
@@ -58,15 +59,19 @@ interface TableProps<T> {
   /** What tells a row from the others, so that an open dialog stays with its row. */
   id: (row: T) => string | number;
   columns: Record<string, (row: T) => ComponentChildren>;
+  /** The buttons of a row, in a last column that only operators see. */
+  actions?: false | ((row: T) => ComponentChildren);
   empty?: ComponentChildren;
   /** How many rows are shown until the reader asks for all. */
   limit?: number;
 }
 
 /** On a narrow screen each row becomes a list of names and values. */
-export function Table<T>({ rows, id, columns, empty, limit = Infinity }: TableProps<T>) {
+export function Table<T>({ rows, id, columns: facts, actions, empty, limit = Infinity }: TableProps<T>) {
   const [shown, setShown] = useState(limit);
   if (!rows.length) return empty ? <p class="empty">{empty}</p> : null;
+  const columns =
+    actions && may("operate") ? { ...facts, Actions: (row: T) => <div class="row">{actions(row)}</div> } : facts;
   return (
     <>
       <table class="table">

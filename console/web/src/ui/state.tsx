@@ -5,10 +5,10 @@ import type { HealthReason } from "../gen/admin/v1/states_pb";
 import { Badge, Hint, Notice, type Tone } from "./notice";
 
 const states: [Tone, string[]][] = [
-  ["good", ["Normal", "done", "active", "approved", "passed", "ready"]],
+  ["good", ["Normal", "done", "active", "approved", "passed", "ready", "ok", "delivered"]],
   ["warn", ["Warning", "waiting", "draining", "held", "deviation", "cancelling", "undoing", "unproven"]],
-  ["bad", ["Critical", "failed", "stopped", "down", "crashed", "unreachable"]],
-  ["info", ["running", "joining", "starting", "booting"]],
+  ["bad", ["Critical", "failed", "stopped", "down", "crashed", "unreachable", "failing", "dropped", "denied"]],
+  ["info", ["running", "joining", "starting", "booting", "started"]],
 ];
 
 export const toneOf = (state = "") => states.find(([, names]) => names.includes(state))?.[0] ?? "plain";

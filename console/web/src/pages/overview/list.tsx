@@ -2,9 +2,9 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { api } from "../../api";
 import { condition, unheard } from "../../contact";
-import { bytes, sentence } from "../../format";
+import { bytes, sentence, setting } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { atOneSite, atSecondary, lag, redundancy, rpo, writer } from "../../group";
+import { atOneSite, atSecondary, lag, missesTarget, redundancy, rpo, worstReason, writer } from "../../group";
 import { every } from "../../live";
 import { useLoad } from "../../load";
 import { href } from "../../router";
@@ -13,6 +13,7 @@ import { Ago } from "../../ui/time";
 import { Remedy } from "../remedy";
 import { Verified } from "../../ui/verified";
 import { LagLine } from "./lagline";
+import type { Selection } from "./selection";
 
 const columns = ["Group", "Health", "RPO now", "RPO history", "Redundancy", "Production", "Action"];
 
@@ -40,7 +41,7 @@ function useWindow(rows: number) {
   return { body, first: Math.min(first, rows - 1), size };
 }
 
-export function GroupList({ groups }: { groups: Group[] }) {
+export function GroupList({ groups, selection }: { groups: Group[]; selection?: Selection }) {
   const { body, first, size } = useWindow(groups.length);
   const shown = groups.slice(first, first + size);
   const names = shown.map((group) => group.id);
@@ -63,6 +64,7 @@ export function GroupList({ groups }: { groups: Group[] }) {
             key={group.id}
             group={group}
             index={first + i}
+            selection={selection}
             lags={lags.get(group.id)}
             step={history?.stepSeconds ?? 0}
           />
@@ -72,13 +74,29 @@ export function GroupList({ groups }: { groups: Group[] }) {
   );
 }
 
-function Row({ group, index, lags = [], step }: { group: Group; index: number; lags?: number[]; step: number }) {
+interface RowProps {
+  group: Group;
+  index: number;
+  lags?: number[];
+  step: number;
+  selection?: Selection;
+}
+
+function Row({ group, index, lags = [], step, selection }: RowProps) {
   const { machine } = group;
-  const worst = group.health?.reasons[0];
+  const worst = worstReason(group);
   const reason = unheard(group) && worst?.code === "silent" ? `no contact with ${group.source}` : worst?.text;
   return (
     <tr aria-rowindex={index + 2}>
       <td>
+        {selection && (
+          <input
+            type="checkbox"
+            aria-label={group.id}
+            checked={selection.names.has(group.id)}
+            onChange={(event) => selection.set([group], event.currentTarget.checked)}
+          />
+        )}
         <a class="name" href={href(["groups", group.id])} title={group.id}>
           {group.id}
         </a>
@@ -106,8 +124,12 @@ function Row({ group, index, lags = [], step }: { group: Group; index: number; l
         </small>
       </td>
       <td data-label="RPO ">
-        <strong class={atOneSite(group) ? "tinted warn" : undefined}>{rpo(group)}</strong>
-        {atOneSite(group) && <small>no replica</small>}
+        <strong class={atOneSite(group) || missesTarget(group) ? "tinted warn" : undefined}>{rpo(group)}</strong>
+        {atOneSite(group) ? (
+          <small>no replica</small>
+        ) : (
+          !!group.rpoTargetSeconds && <small>target {setting(group.rpoTargetSeconds)}</small>
+        )}
       </td>
       <td>
         <LagLine lags={lags} now={lag(group)} step={step} />

@@ -7,12 +7,15 @@ import { bytes, count, list, plural } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { atOneSite, atSecondary, lag, rpo, writer } from "../../group";
 import { groups, site } from "../../live";
+import { may } from "../../session";
 import { Health, NodeState } from "../../states";
 import { Card, Heading } from "../../ui/layout";
 import { Empty, type Tone } from "../../ui/notice";
 import { Reasons, toneOf } from "../../ui/state";
 import { SilentHosts } from "../silent";
 import { GroupList } from "./list";
+import { Results } from "./results";
+import { Toolbar, useSelection } from "./selection";
 import { Waiting } from "./waiting";
 
 const names = new Intl.Collator("en", { numeric: true });
@@ -40,17 +43,26 @@ export function Overview() {
   const [search, setSearch] = useState("");
   const byName = groups.value;
   const all = useMemo(() => [...(byName?.values() ?? [])].toSorted(worstFirst), [byName]);
+  const selection = useSelection();
   const words = search.toLowerCase().split(/\s+/);
   const found = all.filter((group) => matches(group, words));
   return (
     <>
-      <Heading title="Overview">
+      <Heading
+        title="Overview"
+        actions={
+          <a class="button" href="#/machines">
+            Virtual machines
+          </a>
+        }
+      >
         {plural(all.length, "protection group")} on {plural(new Set(all.map((group) => group.source)).size, "host")}
       </Heading>
       <SilentHosts />
       <Reasons of={site.value?.node?.health?.reasons} />
       <Waiting />
       <Summary all={all} />
+      <Results />
       <Card
         title="Groups"
         actions={
@@ -68,13 +80,15 @@ export function Overview() {
           </>
         }
       >
+        {may("operate") && all.length > 0 && <Toolbar all={all} found={found} selection={selection} />}
         {found.length ? (
-          <GroupList groups={found} />
+          <GroupList groups={found} selection={may("operate") ? selection : undefined} />
         ) : all.length ? (
           <Empty>No group matches “{search}”.</Empty>
         ) : (
           <Empty>
-            Nothing is protected yet. Run <code>redoubt protect PATH</code> on a host that has joined.
+            Nothing is protected yet. <a href="#/site">Add a host</a>, then{" "}
+            <a href="#/machines">protect a virtual machine</a> or run <code>redoubt protect PATH</code> on the host.
           </Empty>
         )}
       </Card>
@@ -107,8 +121,13 @@ function Summary({ all }: { all: Group[] }) {
       <Tile name="Disks" value={bytes(disks.reduce((sum, disk) => sum + disk.size, 0n))}>
         {plural(disks.length, "disk")}, {plural(all.filter(atSecondary).length, "group")} failed over
       </Tile>
-      <Tile name="Nodes up" tone={up < nodes.length ? "bad" : undefined} value={`${up} of ${nodes.length}`}>
+      <Tile
+        name="Nodes up"
+        tone={up < nodes.length ? "bad" : nodes.length === 1 ? "warn" : undefined}
+        value={`${up} of ${nodes.length}`}
+      >
         {bytes(nodes.reduce((sum, node) => sum + node.shardBytes, 0n))} of history
+        {nodes.length === 1 && ", no redundancy"}
       </Tile>
     </dl>
   );

@@ -8,10 +8,11 @@ import { useLoad } from "../../load";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
+import type { Draft } from "../../ui/editor";
 import { Card, Heading, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
 import { Ago, Time, took } from "../../ui/time";
-import { type Draft, Editor } from "./editor";
+import { Editor } from "./editor";
 import { runAddress, runKind, RunState } from "./run";
 import { Start } from "./start";
 

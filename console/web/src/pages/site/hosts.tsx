@@ -1,26 +1,39 @@
 // Who belongs to the site, who wants to, and until when their certificates hold.
+import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { silentHosts } from "../../contact";
-import { count, labels, sentence } from "../../format";
+import { count, labels, list, parseLabels, plural, sentence } from "../../format";
 import type { Certificate } from "../../gen/admin/v1/admin_pb";
-import type { Host } from "../../gen/admin/v1/enrol_pb";
+import type { CreateTokenResponse, Host } from "../../gen/admin/v1/enrol_pb";
 import { changed } from "../../live";
 import { useLoad } from "../../load";
+import { may } from "../../session";
 import { HostState } from "../../states";
 import { Action } from "../../ui/action";
+import { LabelsField, text } from "../../ui/field";
 import { Card, Facts, Table } from "../../ui/layout";
 import { Answer, Badge, Notice } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
+import { Previewed } from "../../ui/previewed";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
+import { Changes, shortens } from "../policy/changes";
+import { AddHost, JoinCommand, Tokens } from "./tokens";
 
 const waits = (host: Host) => host.state === HostState.pending;
+const shutOut = (host: Host) => host.state === HostState.denied || host.state === HostState.revoked;
+const shown = (host: Host) => host.alias || host.name;
 const holder = (host: Host) => `${host.role}/${host.name}`;
 
 export function Hosts() {
   const answer = useLoad((o) => api.listHosts({}, o), [], [changed.hosts.value]);
   const authority = answer.value?.authority;
+  const [token, setToken] = useState<CreateTokenResponse>();
+  const [warnings, setWarnings] = useState<string[]>([]);
   return (
-    <Card title="Hosts">
+    <Card title="Hosts" actions={may("operate") && <AddHost onCreated={setToken} />}>
+      {token && <JoinCommand token={token} onClose={() => setToken(undefined)} />}
+      <Warnings of={warnings} />
       {!!authority?.rotationStep && (
         <Notice tone="info">
           The site's certificate authority is being replaced: step {authority.rotationStep} of 3
@@ -37,7 +50,7 @@ export function Hosts() {
             columns={{
               Host: (host) => (
                 <>
-                  <strong>{host.alias || host.name}</strong>
+                  <strong>{shown(host)}</strong>
                   <small>{labels(host.labels)}</small>
                 </>
               ),
@@ -47,10 +60,71 @@ export function Hosts() {
                 host.expires ? <Ago at={host.expires} /> : !host.key && <span class="muted">Issued manually</span>,
               State: (host) => (waits(host) ? <Approval host={host} /> : <Standing host={host} />),
             }}
+            actions={(host) => (
+              <>
+                {host.role === "source" && !shutOut(host) && <Labels host={host} />}
+                {host.state === HostState.approved && host.role !== "target" && (
+                  <Revoke host={host} onDone={setWarnings} />
+                )}
+                {shutOut(host) && !host.groups.length && <Remove host={host} />}
+              </>
+            )}
           />
         )}
       </Answer>
+      <Tokens onDeleted={(id) => id === token?.id && setToken(undefined)} />
     </Card>
+  );
+}
+
+function Labels({ host }: { host: Host }) {
+  function label(fields: FormData, how: { dryRun?: boolean; shorten?: boolean }) {
+    const set = parseLabels(text(fields, "labels"));
+    const remove = Object.keys(host.labels).filter((key) => !Object.hasOwn(set, key));
+    return api.labelHost({ name: host.name, set, remove, ...how });
+  }
+  return (
+    <Previewed
+      label="Edit labels"
+      submit="Save labels"
+      title={`Labels of ${shown(host)}`}
+      preview={async (fields) => (await label(fields, { dryRun: true })).changes}
+      show={(changes) => <Changes of={changes} />}
+      name={(changes) => (shortens(changes) ? shown(host) : undefined)}
+      run={(fields, changes) => label(fields, { shorten: shortens(changes) })}
+    >
+      <LabelsField initial={host.labels} />
+    </Previewed>
+  );
+}
+
+function Revoke({ host, onDone }: { host: Host; onDone: (warnings: string[]) => void }) {
+  return (
+    <Action
+      label="Revoke"
+      title={`Revoke ${shown(host)}`}
+      name={shown(host)}
+      run={async () => onDone((await api.revokeHost({ name: holder(host) })).warnings)}
+    >
+      <p>
+        The site refuses all certificates of {holder(host)} from now on. You cannot undo this: it has to join again with
+        a new key.
+      </p>
+      {host.groups.length > 0 && (
+        <Notice tone="bad">
+          <strong>Replication of {plural(host.groups.length, "group")} stops:</strong> {list(host.groups)}. A disaster
+          would lose all later writes. Existing recovery points are kept.
+        </Notice>
+      )}
+    </Action>
+  );
+}
+
+function Remove({ host }: { host: Host }) {
+  return (
+    <Action label="Remove" title={`Remove ${shown(host)}`} run={() => api.removeHost({ name: holder(host) })}>
+      <p>The site forgets this host and its labels, and another host can take its name.</p>
+    </Action>
   );
 }
 
@@ -61,6 +135,7 @@ function Standing({ host }: { host: Host }) {
 
 function Approval({ host }: { host: Host }) {
   const name = holder(host);
+  if (!may("operate")) return <State of="waiting" />;
   return (
     <div class="row">
       <State of="waiting" />

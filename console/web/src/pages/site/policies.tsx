@@ -4,6 +4,8 @@ import { count, labels, plural } from "../../format";
 import type { PolicySetting, SitePolicy } from "../../gen/admin/v1/policy_pb";
 import { changed, every } from "../../live";
 import { useLoad } from "../../load";
+import { href } from "../../router";
+import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Card, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
@@ -12,22 +14,29 @@ import { State } from "../../ui/state";
 export function Policies() {
   const answer = useLoad((o) => api.listPolicies({}, o), [], [changed.policies.value, every(10)]);
   return (
-    <Card title="Policies">
+    <Card
+      title="Policies"
+      actions={
+        may("operate") && (
+          <a class="button" href="#/policies">
+            New policy
+          </a>
+        )
+      }
+    >
       <Answer of={answer}>
         {({ policies, exceptions }) => (
           <>
             <Table
               rows={policies}
               id={(policy) => policy.name}
-              empty={
-                <>
-                  There are no policies yet. Add one with <code>redoubt policy put</code>.
-                </>
-              }
+              empty="There are no policies yet. A policy applies settings to every group that matches its labels."
               columns={{
                 Policy: (policy) => (
                   <>
-                    <strong>{policy.name}</strong>
+                    <a class="name" href={href(["policies", policy.name])}>
+                      {policy.name}
+                    </a>
                     <small>{policy.description}</small>
                   </>
                 ),

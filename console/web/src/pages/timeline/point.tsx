@@ -7,6 +7,7 @@ import { pointSpec, pointText, timeOf } from "../../point";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
+import { NameField } from "../../ui/field";
 import { Badge } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
 import { day, timestamp } from "./scale";
@@ -33,8 +34,6 @@ export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) 
   );
 }
 
-const nameRule = "Up to 64 letters, digits, dots, hyphens and underscores, such as before-the-upgrade";
-
 interface Props {
   group: string;
   at: string;
@@ -55,15 +54,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
       <StateOf time={point.time} point={point.point} />
     </p>
   );
-  const name = (
-    <>
-      <label class="field">
-        Name
-        <input name="name" required pattern="[A-Za-z0-9._\-]{1,64}" title={nameRule} autocomplete="off" />
-      </label>
-      <small>{nameRule}</small>
-    </>
-  );
+  const name = <NameField example="before-the-upgrade" />;
   return (
     <>
       <div aria-live={at === "latest" ? "off" : "polite"}>{state}</div>

@@ -1,0 +1,152 @@
+// Open incidents, the channels that are told of them, and what became of the messages.
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import { plural, sentence } from "../../format";
+import type { AlertChannel, ListAlertsResponse } from "../../gen/admin/v1/alert_pb";
+import { every } from "../../live";
+import { useLoad } from "../../load";
+import { may } from "../../session";
+import { Action } from "../../ui/action";
+import { Card, Heading, Table } from "../../ui/layout";
+import { Answer, Hint, Notice } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
+import { State } from "../../ui/state";
+import { Ago } from "../../ui/time";
+import { type Outcome, OutcomeNotice } from "../tasks";
+import { AddChannel } from "./add";
+
+export function Alerts() {
+  const answer = useLoad((o) => api.listAlerts({}, o), [], [every(3)]);
+  return (
+    <>
+      <Heading title="Alerts">One message when an incident begins, and one when it ends</Heading>
+      <Answer of={answer}>{(alerts) => <Incidents alerts={alerts} />}</Answer>
+      <Channels channels={answer.value?.channels} />
+      {answer.value && <Deliveries alerts={answer.value} />}
+    </>
+  );
+}
+
+const stages: Record<string, string> = { pending: "not announced yet", firing: "announced", recovering: "recovering" };
+
+function Incidents({ alerts }: { alerts: ListAlertsResponse }) {
+  return (
+    <Card title="Open incidents">
+      <Table
+        rows={alerts.incidents}
+        limit={20}
+        id={({ id, object }) => `${id} ${object}`}
+        empty="There is no open incident."
+        columns={{
+          Object: ({ object }) => object,
+          Level: ({ level, state }) => (
+            <>
+              <State of={level} />
+              <small>{stages[state] ?? state}</small>
+            </>
+          ),
+          Began: ({ since }) => <Ago at={since} />,
+          Problem: ({ text, hint }) => (
+            <>
+              <p class="verbatim">{text}</p>
+              <Hint text={hint} />
+            </>
+          ),
+        }}
+      />
+    </Card>
+  );
+}
+
+/** It stays on the page while the list cannot be loaded, because a signing key is shown only once. */
+function Channels({ channels }: { channels?: AlertChannel[] }) {
+  const [added, setAdded] = useState<{ key: string; warnings: string[] }>();
+  const [tested, setTested] = useState<Outcome>();
+
+  async function test(name: string) {
+    setTested(undefined);
+    const { sender, results } = await api.testAlerts({ name });
+    const failure = results.find(({ error }) => error);
+    setTested(
+      failure
+        ? { text: `The test of ${name} failed: ${failure.error}`, output: failure.hint, failed: true }
+        : { text: `${sender} delivered a test message to ${name}.` },
+    );
+  }
+
+  return (
+    <Card title="Channels" actions={may("operate") && <AddChannel onAdded={setAdded} />}>
+      {added?.key && (
+        <Notice tone="info">
+          <strong>The webhook's signing key is shown only once:</strong> <code>{added.key}</code>
+        </Notice>
+      )}
+      <Warnings of={added?.warnings ?? []} />
+      <OutcomeNotice of={tested} />
+      <Table
+        rows={channels ?? []}
+        id={({ name }) => name}
+        empty={channels && "There is no channel yet, so no one is told of incidents."}
+        columns={{
+          Channel: ({ name, kind, format }) => (
+            <>
+              <strong>{name}</strong>
+              <small>
+                {kind} {format}
+              </small>
+            </>
+          ),
+          Destination: ({ destination }) => destination,
+          Receives: ({ level, reports }) =>
+            `${level === "Critical" ? "Critical incidents" : "All incidents"}${reports ? " and reports" : ""}`,
+          "Last delivery": ({ lastDelivery, waiting, error }) => (
+            <>
+              <Ago at={lastDelivery} />
+              {waiting > 0 && <small>{plural(waiting, "message")} waiting</small>}
+              {error && <p class="tinted bad">{sentence(error)}</p>}
+            </>
+          ),
+        }}
+        actions={({ name, waiting }) => (
+          <>
+            <Action label="Test" local run={() => test(name)} />
+            <Action label="Remove" title={`Remove ${name}`} name={name} run={() => api.deleteAlertChannel({ name })}>
+              <p>
+                This channel gets no more alerts.
+                {waiting > 0 && ` This discards ${plural(waiting, "waiting message")}.`}
+              </p>
+            </Action>
+          </>
+        )}
+      />
+    </Card>
+  );
+}
+
+function Deliveries({ alerts }: { alerts: ListAlertsResponse }) {
+  return (
+    <Card title="Deliveries">
+      <Table
+        rows={alerts.deliveries}
+        limit={20}
+        id={({ id, channel }) => `${id} ${channel}`}
+        empty="No message has been sent recently."
+        columns={{
+          Queued: ({ queued }) => <Ago at={queued} />,
+          Message: ({ subject }) => subject,
+          Channel: ({ channel }) => channel,
+          State: ({ state, attempts, error }) => (
+            <>
+              <State of={state} />
+              {error && (
+                <small>
+                  {plural(attempts, "attempt")}: {error}
+                </small>
+              )}
+            </>
+          ),
+        }}
+      />
+    </Card>
+  );
+}

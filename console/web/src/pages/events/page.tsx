@@ -1,0 +1,180 @@
+// The site's event log, which is also its audit trail.
+import { useMemo, useState } from "preact/hooks";
+import { dateTime, sentence, who } from "../../format";
+import type { Event } from "../../gen/admin/v1/events_pb";
+import { every, groups } from "../../live";
+import { useAction, useLoad } from "../../load";
+import { href, replace, route } from "../../router";
+import { Field, Select } from "../../ui/field";
+import { Card, Facts, Heading, Table } from "../../ui/layout";
+import { Answer, Hint, Notice, Problem } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
+import { State } from "../../ui/state";
+import { Time } from "../../ui/time";
+import { saveCSV } from "./csv";
+import { type Filter, type Found, pageSize, search } from "./search";
+
+const anyOf = (values: string[]) => ({ "": "Any", ...Object.fromEntries(values.map((v) => [v, sentence(v)])) });
+const kinds = anyOf(["health", "action", "job", "plan", "check", "verification", "quorum", "alert", "log"]);
+const outcomes = anyOf(["ok", "failed", "denied", "cancelled", "started"]);
+
+export function Events() {
+  const { query } = route.value;
+  const filter: Filter = Object.fromEntries(query);
+  const saving = useAction();
+  const download = (
+    <button
+      type="button"
+      aria-busy={saving.busy}
+      disabled={saving.busy}
+      onClick={() => void saving.run(() => saveCSV(filter))}
+    >
+      Download CSV
+    </button>
+  );
+  return (
+    <>
+      <Heading title="Events" actions={download}>
+        What has happened at this site, and who did it
+      </Heading>
+      <Problem error={saving.error} />
+      <Card title="Filter" actions={query.toString() && <a href="#/events">Clear the filter</a>}>
+        <Filters filter={filter} />
+      </Card>
+      <Log key={query.toString()} filter={filter} />
+    </>
+  );
+}
+
+function Filters({ filter }: { filter: Filter }) {
+  function set(key: keyof Filter, value: string) {
+    replace(href(["events"], Object.fromEntries(Object.entries({ ...filter, [key]: value }).filter(([, v]) => v))));
+  }
+  const select = (key: keyof Filter) => ({ name: key, value: filter[key] ?? "", onChange: (v: string) => set(key, v) });
+  const words = (key: keyof Filter) => ({
+    value: filter[key] ?? "",
+    onChange: (event: { currentTarget: HTMLInputElement }) => set(key, event.currentTarget.value.trim()),
+  });
+  const time = (key: keyof Filter) => ({
+    type: "datetime-local" as const,
+    max: "9999-12-31T23:59",
+    value: local(filter[key]),
+    onChange({ currentTarget: { value } }: { currentTarget: HTMLInputElement }) {
+      set(key, value && new Date(value).toISOString());
+    },
+  });
+  return (
+    <div class="filters">
+      <Select label="Kind" options={kinds} {...select("kind")} />
+      <Select label="Outcome" options={outcomes} {...select("outcome")} />
+      <Field label="Object" type="search" placeholder="Group, host or node" {...words("object")} />
+      <Field label="Person" type="search" placeholder="Name" {...words("person")} />
+      <Field label="From" {...time("since")} />
+      <Field label="Until" {...time("until")} />
+    </div>
+  );
+}
+
+/** The value of a datetime-local field for a time of the address. */
+function local(time = ""): string {
+  const ms = Date.parse(time);
+  return Number.isNaN(ms) ? "" : dateTime(ms).slice(0, 16).replace(" ", "T");
+}
+
+function Log({ filter }: { filter: Filter }) {
+  const [cursors, setCursors] = useState<bigint[]>([]); // where each page after the first begins
+  const [follow, setFollow] = useState(true);
+  const before = cursors.at(-1) ?? 0n;
+  const known = useMemo<{ found?: Found }>(() => ({}), [before]);
+  const following = follow && !before;
+  const answer = useLoad(
+    async ({ signal }) => {
+      if (following || !known.found) known.found = await search(filter, before, signal, known.found);
+      return known.found;
+    },
+    [known],
+    [following && every(1)],
+  );
+  const events = answer.value?.events.slice(0, pageSize) ?? [];
+  const oldest = (answer.value?.events.length ?? 0) > pageSize ? events.at(-1) : undefined;
+  const controls = (
+    <>
+      <label class="option">
+        <input type="checkbox" checked={following} disabled={!!before} onChange={() => setFollow(!follow)} />
+        Follow
+      </label>
+      <button type="button" aria-disabled={!before} onClick={() => setCursors(cursors.slice(0, -1))}>
+        Newer
+      </button>
+      <button type="button" aria-disabled={!oldest} onClick={() => oldest && setCursors([...cursors, oldest.seq])}>
+        Older
+      </button>
+    </>
+  );
+  return (
+    <Card title="Log" actions={controls}>
+      <Answer of={answer}>
+        {({ warnings, noLeader }) => (
+          <>
+            {noLeader && (
+              <Notice tone="warn">The nodes have no elected leader, so recent events may be missing.</Notice>
+            )}
+            <Warnings of={warnings} />
+            <Table
+              rows={events}
+              id={({ seq }) => String(seq)}
+              empty={Object.keys(filter).length ? "No event matches the filter." : "Nothing has happened yet."}
+              columns={{
+                Time: ({ time }) => <Time at={time} />,
+                Event: ({ kind, action }) => (
+                  <>
+                    {sentence(kind)}
+                    <small>{action}</small>
+                  </>
+                ),
+                Object: ({ object }) => <Subject of={object} />,
+                Person: ({ person }) => who(person),
+                Outcome: ({ kind, outcome, newValue }) =>
+                  (outcome || (kind === "health" && newValue)) && <State of={outcome || newValue} />,
+                Details: (event) => <Details event={event} />,
+              }}
+            />
+          </>
+        )}
+      </Answer>
+    </Card>
+  );
+}
+
+/** An object of the log, such as "group/db", with a link if it has a page. */
+function Subject({ of }: { of: string }) {
+  const name = of.replace(/^group\//, "");
+  return name !== of && groups.value?.has(name) ? <a href={href(["groups", name])}>{of}</a> : <>{of}</>;
+}
+
+function Details({ event }: { event: Event }) {
+  const [open, setOpen] = useState(false);
+  const { seq, text, hint, oldValue, newValue, node, codes, hash } = event;
+  return (
+    <>
+      {text && <p class="verbatim">{text}</p>}
+      <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
+        <summary>Event {String(seq)}</summary>
+        {open && (
+          <>
+            <Hint text={hint} />
+            <Facts
+              of={{
+                "Old value": oldValue && <code class="verbatim">{oldValue}</code>,
+                "New value": newValue && <code class="verbatim">{newValue}</code>,
+                Codes: codes.join(", "),
+                "Recorded by": node,
+                Hash: <code>{hash}</code>,
+              }}
+            />
+          </>
+        )}
+      </details>
+    </>
+  );
+}

@@ -1,0 +1,207 @@
+// The virtual machines of all hosts, the unprotected ones first.
+import { api } from "../api";
+import { bytes, count, list, parseLabels, plural, sentence } from "../format";
+import type { HostInventory, InventoryMachine } from "../gen/admin/v1/inventory_pb";
+import { changed, every } from "../live";
+import { useLoad } from "../load";
+import { href } from "../router";
+import { Action } from "../ui/action";
+import { Field, LabelsField, Option, text } from "../ui/field";
+import { Card, Heading, Progress, Table } from "../ui/layout";
+import { Answer, Badge, Empty, Hint, Notice, type Tone } from "../ui/notice";
+import { Warnings } from "../ui/point";
+import { Previewed } from "../ui/previewed";
+
+const protections: Record<string, [Tone, string]> = {
+  unprotected: ["warn", "Not protected"],
+  blocked: ["bad", "Cannot be protected"],
+  protecting: ["info", "Moving disks"],
+  moving: ["info", "Moving disks"],
+  failed: ["bad", "Failed"],
+  partial: ["warn", "Partly protected"],
+  protected: ["good", "Protected"],
+};
+
+const isProtected = (machine: InventoryMachine) => machine.protection === "protected";
+
+export function Machines() {
+  const answer = useLoad((o) => api.listMachines({}, o), [], [changed.hosts.value, every(5)]);
+  const machines = answer.value?.hosts.flatMap((host) => host.machines);
+  return (
+    <>
+      <Heading title="Virtual machines">
+        {machines && `${count(machines.filter(isProtected).length)} of ${plural(machines.length, "machine")} protected`}
+      </Heading>
+      <Answer of={answer}>
+        {({ hosts }) => {
+          const others = hosts.filter(({ state }) => state === "no-libvirt");
+          return (
+            <>
+              {hosts.map((host) => !others.includes(host) && <Host key={host.host} host={host} />)}
+              {!hosts.length && (
+                <Empty>
+                  No host has joined yet. <a href="#/site">Add a host</a>
+                </Empty>
+              )}
+              {others.length > 0 && (
+                <Empty>
+                  There is no libvirt on {list(others.map(({ host }) => host))}. To protect a disk there, run{" "}
+                  <code>redoubt protect PATH</code> on the host.
+                </Empty>
+              )}
+            </>
+          );
+        }}
+      </Answer>
+    </>
+  );
+}
+
+function Host({ host }: { host: HostInventory }) {
+  const title = `Host ${host.host}`;
+  if (host.state !== "listed")
+    return (
+      <Card title={title}>
+        <Notice tone="warn">
+          <strong>Its machines cannot be listed:</strong> {host.problem}
+          <Hint text={host.hint} />
+        </Notice>
+      </Card>
+    );
+  return (
+    <Card title={title}>
+      {!host.protectAllowed && !host.machines.every(isProtected) && (
+        <Notice tone="plain">
+          This host does not allow the site to protect its machines.
+          <Hint text={host.allowHint} />
+        </Notice>
+      )}
+      <Table
+        rows={host.machines.toSorted((a, b) => Number(isProtected(a)) - Number(isProtected(b)))}
+        limit={20}
+        id={({ name }) => name}
+        empty="This host has no virtual machines."
+        columns={{
+          Machine: ({ name, state }) => (
+            <>
+              <strong>{name}</strong>
+              <small>{sentence(state)}</small>
+            </>
+          ),
+          Protection: (machine) => <Protection machine={machine} />,
+          Disks: ({ disks }) =>
+            disks.map((disk) => (
+              <p key={disk.target}>
+                {disk.target}
+                {disk.excluded && ", excluded"}
+                <small>{disk.problem || disk.source}</small>
+              </p>
+            )),
+          Group: ({ group }) => group && <a href={href(["groups", group])}>{group}</a>,
+        }}
+        actions={
+          host.protectAllowed &&
+          ((machine) => (
+            <>
+              {protectable(machine) && <Protect host={host.host} machine={machine} />}
+              {["protecting", "failed"].includes(machine.protection) && <Cancel host={host.host} name={machine.name} />}
+            </>
+          ))
+        }
+      />
+    </Card>
+  );
+}
+
+function Protection({ machine }: { machine: InventoryMachine }) {
+  const { protection, doneBytes, totalBytes, problem, hint, warnings } = machine;
+  const [tone, label] = protections[protection] ?? ["plain", sentence(protection)];
+  return (
+    <>
+      <Badge tone={tone}>{label}</Badge>
+      {protection === "protecting" && totalBytes > 0n && (
+        <>
+          <Progress label="Disks moved" done={doneBytes} total={totalBytes} />
+          <small>
+            {bytes(doneBytes)} of {bytes(totalBytes)}
+          </small>
+        </>
+      )}
+      {problem && <p>{sentence(problem)}</p>}
+      <Hint text={hint} />
+      {warnings.map((warning) => (
+        <small key={warning}>{warning}</small>
+      ))}
+    </>
+  );
+}
+
+/** A blocked machine can be protected without the disks that are at fault. */
+function protectable({ protection, disks }: InventoryMachine): boolean {
+  if (protection === "blocked") return disks.some((disk) => disk.problem) && disks.some((disk) => !disk.problem);
+  return ["unprotected", "partial", "failed"].includes(protection);
+}
+
+function Protect({ host, machine }: { host: string; machine: InventoryMachine }) {
+  const { name, group } = machine;
+  const disks = machine.disks.filter((disk) => !disk.protected);
+  const leftOut = (fields: FormData) =>
+    disks.map(({ target }) => target).filter((target) => !fields.getAll("disk").includes(target));
+
+  function protect(fields: FormData, dryRun: boolean) {
+    const exclude = leftOut(fields);
+    return api.protectMachine({
+      host,
+      name,
+      group: text(fields, "group"),
+      labels: parseLabels(text(fields, "labels")),
+      exclude: exclude.length ? exclude : ["none"],
+      dryRun,
+    });
+  }
+
+  return (
+    <Previewed
+      label="Protect"
+      title={`Protect ${name}`}
+      kind="primary"
+      preview={async (fields) => ({ ...(await protect(fields, true)), excluded: leftOut(fields) })}
+      show={({ notes, warnings, excluded }) => (
+        <>
+          {notes.length > 0 && <pre>{notes.join("\n")}</pre>}
+          <Warnings of={excluded.length ? [...warnings, `${list(excluded)} cannot be recovered.`] : warnings} />
+        </>
+      )}
+      run={(fields) => protect(fields, false)}
+    >
+      <p>The machine's disks are copied into images that Redoubt serves on {host}. A running machine keeps running.</p>
+      <fieldset class="field">
+        <legend>Disks to protect</legend>
+        {disks.map((disk) => (
+          <Option key={disk.target} name="disk" value={disk.target} on={!disk.excluded && !disk.problem}>
+            {disk.target}
+            <small>{disk.problem || disk.source}</small>
+          </Option>
+        ))}
+      </fieldset>
+      {!group && (
+        <>
+          <Field label="Group" name="group" help="Leave it empty to name the group after the machine." />
+          <LabelsField />
+        </>
+      )}
+    </Previewed>
+  );
+}
+
+function Cancel({ host, name }: { host: string; name: string }) {
+  return (
+    <Action
+      label="Cancel move"
+      title={`Cancel the move of ${name}`}
+      run={() => api.protectMachine({ host, name, cancel: true })}
+    >
+      <p>The new images are deleted. The machine keeps its old disks, which stay unprotected.</p>
+    </Action>
+  );
+}

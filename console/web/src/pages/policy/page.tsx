@@ -1,0 +1,162 @@
+// One site policy: its text, what an edit would change, and its versions.
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import { who } from "../../format";
+import type { GetPolicyResponse } from "../../gen/admin/v1/policy_pb";
+import { changed } from "../../live";
+import { useLoad, useSettled } from "../../load";
+import { go, href } from "../../router";
+import { may } from "../../session";
+import { Action } from "../../ui/action";
+import { type Draft, encode, Lines, Verdict } from "../../ui/editor";
+import { Card, Heading, Table } from "../../ui/layout";
+import { Answer, Empty, Problem } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
+import { Previewed } from "../../ui/previewed";
+import { Time } from "../../ui/time";
+import { Changes, shortens } from "./changes";
+
+const example = `name: silver
+description: Production servers
+match:
+  hosts: {env: prod}
+retention: every=15m,1s=1d,1m=3d,1h=14d,1d=90d
+bookmark_every: 1h
+rpo: 5m
+`;
+
+const decode = (text: Uint8Array) => new TextDecoder().decode(text);
+
+export function NewPolicy() {
+  return (
+    <>
+      <Heading title="New policy">A policy applies settings to every group that matches its labels</Heading>
+      <Editor draft={{ text: example }} onClose={(saved) => go(saved ? href(["policies", saved]) : "#/site")} />
+    </>
+  );
+}
+
+export function Policy({ name }: { name: string }) {
+  const answer = useLoad((o) => api.getPolicy({ name }, o), [name], [changed.policies.value]);
+  const policy = answer.value;
+  const [draft, setDraft] = useState<Draft>();
+
+  async function edit(version: bigint) {
+    const { text } = await api.getPolicy({ name, version });
+    setDraft({ name, version: policy?.text.length ? policy.version : undefined, text: decode(text) });
+  }
+
+  function close(saved = name) {
+    setDraft(undefined);
+    go(href(["policies", saved]));
+  }
+
+  const actions = !!policy?.text.length && !draft && may("operate") && (
+    <>
+      <Action label="Edit" run={() => edit(policy.version)} />
+      <Delete name={name} />
+    </>
+  );
+  return (
+    <>
+      <Heading title={`Policy ${name}`} actions={actions}>
+        <a href="#/site">See all policies</a>
+      </Heading>
+      {draft ? (
+        <Editor draft={draft} onClose={close} />
+      ) : (
+        <Answer of={answer}>{(stored) => <Stored policy={stored} edit={edit} />}</Answer>
+      )}
+    </>
+  );
+}
+
+function Stored({ policy, edit }: { policy: GetPolicyResponse; edit: (version: bigint) => Promise<void> }) {
+  return (
+    <>
+      <Card title="Definition">
+        {policy.text.length ? <pre>{decode(policy.text)}</pre> : <Empty>This policy has been deleted.</Empty>}
+      </Card>
+      <Card title="Versions">
+        <Table
+          rows={policy.versions.toReversed()}
+          limit={10}
+          id={({ version }) => String(version)}
+          columns={{
+            Version: ({ version, deleted }) => `${version}${deleted ? ", deleted" : ""}`,
+            Time: ({ at }) => <Time at={at} />,
+            By: ({ by }) => who(by),
+          }}
+          actions={({ version, deleted }) =>
+            !deleted && version !== policy.version && <Action label="Edit from here" run={() => edit(version)} />
+          }
+        />
+      </Card>
+    </>
+  );
+}
+
+function Delete({ name }: { name: string }) {
+  return (
+    <Previewed
+      label="Delete"
+      title={`Delete the policy ${name}`}
+      preview={async () => (await api.deletePolicy({ name, dryRun: true })).changes}
+      show={(changes) => <Changes of={changes} />}
+      name={() => name}
+      run={(_, changes) => api.deletePolicy({ name, shorten: shortens(changes) }).then(() => go("#/site"))}
+    >
+      <p>Its groups take their settings from other policies, or return to the defaults.</p>
+    </Previewed>
+  );
+}
+
+function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) => void }) {
+  const [text, setText] = useState(draft.text);
+  const settled = useSettled(text);
+  const preview = useLoad(
+    async (o) => ({ ...(await api.previewPolicy({ text: encode(settled) }, o)), text: settled }),
+    [],
+    [settled, changed.policies.value],
+  );
+  const { name, faults = [], changes = [], warnings = [] } = preview.value ?? {};
+  const checked = preview.value?.text === text;
+  const shorten = shortens(changes);
+
+  async function save() {
+    const replaces = name === draft.name ? draft.version : undefined;
+    if (!replaces && (await api.listPolicies({})).policies.some((policy) => policy.name === name))
+      throw new Error(`A policy named ${name} already exists. Choose another name, or edit that policy.`);
+    await api.putPolicy({ text: encode(text), replaces, shorten });
+    onClose(name);
+  }
+
+  const label = draft.name && name && name !== draft.name ? "Save as a new policy" : "Save";
+  const disabled = !checked || faults.length > 0;
+  return (
+    <Card title="Definition" actions={<Verdict checked={checked} faults={faults} />}>
+      <Lines label="The policy in YAML" text={text} faults={faults} onInput={setText} />
+      <Problem error={preview.error} />
+      <Warnings of={warnings} />
+      {preview.value && !faults.length && (
+        <>
+          <h3>What saving changes</h3>
+          <Changes of={changes} />
+        </>
+      )}
+      <div class="row end">
+        <button type="button" onClick={() => onClose()}>
+          {text === draft.text ? "Close" : "Discard changes"}
+        </button>
+        {may("operate") &&
+          (shorten ? (
+            <Action label="Save and shorten retention" kind="danger" name={name} disabled={disabled} run={save}>
+              <Changes of={changes.filter((change) => change.shortens)} />
+            </Action>
+          ) : (
+            <Action label={label} kind="primary" disabled={disabled} run={save} />
+          ))}
+      </div>
+    </Card>
+  );
+}

@@ -1,0 +1,117 @@
+// How long a group's recovery points are kept, and what another retention would delete.
+import { api } from "../api";
+import { bytes, count, duration, plural, sentence } from "../format";
+import type { PlanRetentionResponse, RetentionReason } from "../gen/admin/v1/admin_pb";
+import type { GroupProps } from "../group";
+import { changed, every } from "../live";
+import { useLoad } from "../load";
+import { may } from "../session";
+import { Field, text } from "../ui/field";
+import { Card, Facts, Table } from "../ui/layout";
+import { Answer, Hint, Notice } from "../ui/notice";
+import { Previewed } from "../ui/previewed";
+import { Time } from "../ui/time";
+
+export function Retention({ group: { id: group } }: GroupProps) {
+  const answer = useLoad((o) => api.getRetention({ group }, o), [group], [changed.policies.value, every(10)]);
+  const policy = answer.value?.policy;
+  return (
+    <Card title="Retention" actions={policy && may("operate") && <Change group={group} policy={policy} />}>
+      <Answer of={answer}>
+        {(retention) => (
+          <>
+            {retention.stopped && (
+              <Notice tone="warn">
+                <strong>Pruning has stopped:</strong> {retention.stopped}
+                <Hint text={retention.hint} />
+              </Notice>
+            )}
+            <Facts
+              of={{
+                Policy: <code>{retention.policy}</code>,
+                Origin: retention.chosen
+                  ? "Set for this group"
+                  : retention.bySitePolicy
+                    ? "Site policy"
+                    : "The default",
+                "Pins and holds": count(retention.pins.filter(({ kind }) => kind !== "export").length),
+                "Freed by pruning": bytes(retention.freedBytes),
+              }}
+            />
+            <Table
+              rows={retention.tiers}
+              id={({ name }) => name}
+              empty="There are no recovery points yet."
+              columns={{
+                Keeps: ({ name }) => sentence(name),
+                Points: ({ points }) => count(points),
+                Stored: ({ storedBytes }) => bytes(storedBytes),
+                Oldest: ({ oldest }) => <Time at={oldest} />,
+                Newest: ({ newest }) => <Time at={newest} />,
+              }}
+            />
+          </>
+        )}
+      </Answer>
+    </Card>
+  );
+}
+
+function Change({ group, policy }: { group: string; policy: string }) {
+  return (
+    <Previewed
+      label="Change retention"
+      title={`Change the retention of ${group}`}
+      preview={(fields) => api.planRetention({ group, policy: text(fields, "policy").replace(/\s+/g, "") })}
+      show={(plan) => <Effects plan={plan} />}
+      name={() => group}
+      run={(_, plan) => api.setRetention({ group, policy: plan.policy })}
+    >
+      <Field
+        label="Retention policy"
+        name="policy"
+        required
+        defaultValue={policy}
+        help="For example, every=1h,1m=7d,1d=90d keeps every write for an hour, one point per minute for 7 days, and one per day for 90 days."
+      />
+      <p>From then on, this group ignores the retention in site policies.</p>
+    </Previewed>
+  );
+}
+
+const total = (reasons: RetentionReason[]) => reasons.reduce((sum, { points }) => sum + points, 0n);
+
+function Effects({ plan }: { plan: PlanRetentionResponse }) {
+  const dropped = total(plan.drop);
+  return (
+    <>
+      {dropped ? (
+        <Notice tone="bad">
+          <strong>{plural(dropped, "recovery point")} will be deleted permanently</strong>, which frees up to{" "}
+          {bytes(plan.freesAtMostBytes)}.
+          <ul>
+            {plan.drop.map(({ reason, points, oldest, newest }) => (
+              <li key={reason}>
+                {count(points)} from <Time at={oldest} /> to <Time at={newest} />: {reason}
+              </li>
+            ))}
+          </ul>
+        </Notice>
+      ) : (
+        <Notice tone="good">
+          <strong>No recovery point is deleted now.</strong> Points are deleted as they age.
+        </Notice>
+      )}
+      <p>
+        This policy keeps {plural(total(plan.keep), "recovery point")} now, including all pins and holds.
+        {plan.needsBytes > 0n && ` It will need ${bytes(plan.needsBytes)} more, and ${bytes(plan.freeBytes)} are free.`}
+      </p>
+      {plan.shortAt && (
+        <Notice tone="warn">
+          <strong>Warning:</strong> at the present rate, space runs out on <Time at={plan.shortAt} />, when the history
+          is {duration(plan.shortReachSeconds)} long.
+        </Notice>
+      )}
+    </>
+  );
+}
