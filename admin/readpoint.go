@@ -23,18 +23,19 @@ type PointSink interface {
 // is what the node has verified, whole and in order. silence bounds the wait
 // for each message; 0: no bound.
 func (c *Client) ReadDisk(ctx context.Context, r *adminv1.ReadPointRequest, silence time.Duration, sink PointSink) error {
-	return receive(ctx, c, adminv1connect.AdminServiceReadPointProcedure, c.ReadPoint, r, silence, sink)
+	return receive(ctx, c, adminv1connect.AdminServiceReadPointProcedure, c.ReadPoint, r, silence, (&pointReader{sink: sink}).receive)
 }
 
 // CopyFile is ReadDisk for a file of a point.
 func (c *Client) CopyFile(ctx context.Context, r *adminv1.ReadFileRequest, silence time.Duration, sink PointSink) error {
-	return receive(ctx, c, adminv1connect.AdminServiceReadFileProcedure, c.ReadFile, r, silence, sink)
+	return receive(ctx, c, adminv1connect.AdminServiceReadFileProcedure, c.ReadFile, r, silence, (&pointReader{sink: sink}).receive)
 }
 
-// pointCall is a method that answers with the stream of ReadPoint.
-type pointCall[R any] func(context.Context, R) (*connect.ServerStreamForClient[adminv1.ReadPointResponse], error)
+// streamCall is a method that answers with a stream of messages of type M.
+type streamCall[R, M any] func(context.Context, R) (*connect.ServerStreamForClient[M], error)
 
-func receive[R any](ctx context.Context, c *Client, procedure string, call pointCall[R], r R, silence time.Duration, sink PointSink) error {
+// receive passes the messages of a stream to handle, until that reports the last one.
+func receive[R, M any](ctx context.Context, c *Client, procedure string, call streamCall[R, M], r R, silence time.Duration, handle func(*M) (ended bool, err error)) error {
 	caller := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -57,9 +58,9 @@ func receive[R any](ctx context.Context, c *Client, procedure string, call point
 		return fail(err)
 	}
 	defer st.Close()
-	p := pointReader{sink: sink}
-	for !p.ended && st.Receive() {
-		if err := p.message(st.Msg()); err != nil {
+	ended := false
+	for !ended && st.Receive() {
+		if ended, err = handle(st.Msg()); err != nil {
 			return err
 		}
 		heard()
@@ -67,7 +68,7 @@ func receive[R any](ctx context.Context, c *Client, procedure string, call point
 	if err := st.Err(); err != nil {
 		return fail(err)
 	}
-	if !p.ended {
+	if !ended {
 		return corruptStream("the stream ended too early")
 	}
 	return nil
@@ -84,6 +85,11 @@ type pointReader struct {
 
 func corruptStream(why string) error {
 	return &redoubt.Error{Op: "read a recovery point", Err: fmt.Errorf("the data stream is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again"}
+}
+
+func (p *pointReader) receive(m *adminv1.ReadPointResponse) (ended bool, err error) {
+	err = p.message(m)
+	return p.ended, err
 }
 
 func (p *pointReader) message(m *adminv1.ReadPointResponse) error {

@@ -11,12 +11,13 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/filetree"
 )
 
 // downloadPatience is how long a browser may take no data: it keeps a point open meanwhile.
 const downloadPatience = 10 * time.Minute
 
-// downloads serves a disk or a file of a recovery point as an attachment.
+// downloads serves a disk, a file or a directory of a recovery point as an attachment.
 func downloads(c *admin.Client) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/download/disk", func(w http.ResponseWriter, r *http.Request) {
@@ -34,6 +35,12 @@ func downloads(c *admin.Client) http.Handler {
 		file := r.FormValue("path")
 		a := &attachment{w: w, name: func(*adminv1.Position) string { return strings.ToValidUTF8(path.Base(file), "_") }}
 		a.end(r, c.CopyFile(r.Context(), &adminv1.ReadFileRequest{Group: r.FormValue("group"), Point: r.FormValue("at"), Path: []byte(file)}, 0, a))
+	})
+	mux.HandleFunc("/download/archive", func(w http.ResponseWriter, r *http.Request) {
+		dir := path.Clean("/" + r.FormValue("path"))
+		a := &attachment{w: w}
+		sink := filetree.NewTar(archiveBody{a, strings.ToValidUTF8(path.Base(dir), "_") + ".tar"}, path.Base(dir))
+		a.end(r, c.CopyTree(r.Context(), &adminv1.ReadTreeRequest{Group: r.FormValue("group"), Point: r.FormValue("at"), Path: []byte(dir), Extents: true}, 0, sink))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet { // HEAD would read everything for nothing
@@ -55,13 +62,34 @@ type attachment struct {
 }
 
 func (a *attachment) Begin(h *adminv1.PointHeader) error {
-	a.begun, a.size = true, h.GetSize()
+	a.size = h.GetSize()
+	a.w.Header().Set("Content-Length", strconv.FormatUint(a.size, 10))
+	a.begin(a.name(h.GetPosition()))
+	return nil
+}
+
+func (a *attachment) begin(name string) {
+	a.begun = true
 	header := a.w.Header()
 	header.Set("Content-Type", "application/octet-stream") // a guest's page must not run as the console's
-	header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": a.name(h.GetPosition())}))
-	header.Set("Content-Length", strconv.FormatUint(a.size, 10))
+	header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 	header.Set("Cache-Control", "no-store")
-	return nil
+}
+
+// archiveBody writes an attachment whose length is not known in advance.
+type archiveBody struct {
+	to   *attachment
+	name string
+}
+
+func (b archiveBody) Write(p []byte) (int, error) {
+	if !b.to.begun {
+		b.to.begin(b.name)
+	}
+	if err := b.to.write(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
 func (a *attachment) Data(off uint64, b []byte) error {

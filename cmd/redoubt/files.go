@@ -6,19 +6,17 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"path"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
 )
 
 func filesCommand(a *app) *cobra.Command {
-	var at, to string
-	var force bool
+	var at string
 	ls := &cobra.Command{
 		Use: "ls GROUP [PATH]", Short: "list a directory in a recovery point, or its volumes if PATH is omitted", Args: args("GROUP", "[PATH]"),
 		Example: "  redoubt files ls shop\n  redoubt files ls shop /system:1/etc --at bookmark:before-upgrade",
@@ -26,27 +24,35 @@ func filesCommand(a *app) *cobra.Command {
 			return a.listFiles(c.Context(), &adminv1.ListFilesRequest{Group: args[0], Point: at, Path: []byte(optional(args, 1))})
 		}),
 	}
-	get := &cobra.Command{
-		Use: "get GROUP PATH", Short: "copy a file from a recovery point to a local file with mode 0600", Args: args("GROUP", "PATH"),
-		Example: "  redoubt files get shop /data/orders.db --at 2026-03-01T12:00:00Z",
-		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return a.getFile(c.Context(), &adminv1.ReadFileRequest{Group: args[0], Point: at, Path: []byte(args[1])}, cmp.Or(to, path.Base(args[1])), force)
-		}),
-	}
-	get.Flags().StringVar(&to, "to", "", "local file to write (default: the same name in the current directory)")
-	get.Flags().BoolVar(&force, "force", false, "replace the local file if it exists")
-	c := parent("files", "list and restore single files from a recovery point without mounting it", ls, get)
+	get := filesGetCommand(a, &at)
+	atFlag(ls.Flags(), &at)
+	atFlag(get.Flags(), &at)
+	c := parent("files", "list and restore files and directories from a recovery point without mounting it", ls, get, fileVersionsCommand(a))
 	c.Long = `PATH starts with a volume: a disk, as in /data/orders.db, or a GPT or MBR partition, as in /system:1/etc/fstab.
-ext2, ext3 and ext4 are supported; for other file systems, LVM or encryption, mount a test failover.
+With LVM, the logical volume follows, as in /system:2/root/etc/fstab.
+ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need libguestfs on the node.
 Symbolic links are not followed. These commands ask a secondary node and require the operator role.`
-	atFlag(c.PersistentFlags(), &at)
 	return c
+}
+
+// listPage calls ListFiles, and shows what the node is waiting for until the listing is ready.
+func (a *app) listPage(ctx context.Context, r *adminv1.ListFilesRequest) (*adminv1.ListFilesResponse, error) {
+	ctx, w := a.waitFor(ctx, "the files of "+r.Group, r.Group)
+	defer w.end()
+	for r.WaitSeconds = 1; ; r.WaitSeconds = uint32(max(1, min(10*time.Second, cmp.Or(a.timeout, time.Minute)/2).Seconds())) {
+		page, err := ask(ctx, a, (*admin.Client).ListFiles, r)
+		if err != nil || page.Waiting == "" {
+			return page, err
+		}
+		r.Point = page.Point
+		w.report("%s", page.Waiting)
+	}
 }
 
 func (a *app) listFiles(ctx context.Context, r *adminv1.ListFilesRequest) error {
 	var all []*adminv1.FileEntry
 	for {
-		page, err := ask(ctx, a, (*admin.Client).ListFiles, r)
+		page, err := a.listPage(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -86,30 +92,86 @@ func fileName(b []byte) string {
 	return string(b)
 }
 
-func (a *app) getFile(ctx context.Context, r *adminv1.ReadFileRequest, to string, force bool) error {
-	// The listing brings the warnings of the file system.
-	found, err := ask(ctx, a, (*admin.Client).ListFiles, &adminv1.ListFilesRequest{Group: r.Group, Point: r.Point, Path: r.Path})
-	if err != nil {
-		return err
+func fileVersionsCommand(a *app) *cobra.Command {
+	r := &adminv1.ListFileVersionsRequest{}
+	c := &cobra.Command{
+		Use: "versions GROUP PATH", Short: "list when a file changed or vanished, and the recovery point of each version", Args: args("GROUP", "PATH"),
+		Long: `The search examines a sample of the recovery points, and narrows down each difference in the file's size, times,
+owner or mode. It can miss a file that was created and deleted between two samples.`,
+		Example: "  redoubt files versions shop /data/orders.db\n  redoubt files versions shop /data/orders.db --since 2026-03-01T00:00:00Z --samples 200",
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			r.Group, r.Path = args[0], []byte(args[1])
+			return a.listVersions(c.Context(), r)
+		}),
 	}
-	a.noteNoLeader(found.NoLeader)
+	c.Flags().StringVar(&r.Since, "since", "", "oldest recovery point to examine, written as for --at (default: the oldest)")
+	c.Flags().StringVar(&r.Until, "until", "", "newest recovery point to examine (default: the newest)")
+	c.Flags().Uint32Var(&r.Samples, "samples", 32, "how many recovery points to examine before narrowing down the changes")
+	return c
+}
+
+func (a *app) listVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest) error {
 	c, err := a.dial()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	image, err := imagefile.Write(to, imagefile.Options{Sparse: true, Replace: force}, func(im *imagefile.File) error {
-		ctx, w := a.waitFor(ctx, "the data of "+string(r.Path), r.Group)
-		defer w.end()
-		r.Point, im.Progress = found.Point, w.reportBytes
-		return c.CopyFile(ctx, r, a.timeout, im)
-	})
+	ctx, w := a.waitFor(ctx, "the versions of "+fileName(r.Path), r.Group)
+	found, err := c.FileVersions(ctx, r, a.timeout, func(text string) { w.report("%s", text) })
+	w.end()
 	if err != nil {
 		return err
 	}
-	if a.json {
-		return a.printJSON(map[string]any{"file": to, "point": found.Point, "time": stamp(found.Time), "size": image.Header.Size})
+	a.noteNoLeader(found.NoLeader)
+	a.warn(found.Warnings)
+	return a.show(found, func(w io.Writer) { printVersions(w, found) })
+}
+
+func printVersions(w io.Writer, r *adminv1.ListFileVersionsResponse) {
+	t := newTable(w, "SINCE", "CHANGE", "SIZE", "MODIFIED", "--at")
+	var problems []string
+	for i, v := range r.Versions {
+		change := versionChange(r.Versions[:i], v.Entry)
+		if v.Entry == nil || v.Entry.Problem != "" {
+			t.row(stamp(v.FirstTime), change, "", "", "")
+		} else {
+			t.row(stamp(v.FirstTime), change, iec(v.Entry.Size), stamp(v.Entry.Modified), v.Point)
+		}
+		if problem := v.Entry.GetProblem(); problem != "" {
+			problems = append(problems, fmt.Sprintf("%s is unreadable: %s", v.Point, oneLine(problem)))
+		}
 	}
-	fields(a.out, "file", to, "point", join(found.Point, stamp(found.Time)), "size", iec(image.Header.Size))
-	return nil
+	t.flush()
+	for _, p := range problems {
+		fmt.Fprintln(w, p)
+	}
+	if r.Examined < r.Points {
+		fmt.Fprintf(w, "examined %d of %d recovery points; a short-lived file may have been missed\n", r.Examined, r.Points)
+	}
+	if !r.Exact {
+		fmt.Fprintln(w, "there are more versions than these; narrow the search with --since and --until")
+	}
+}
+
+// versionChange names the difference between a version and those before it.
+func versionChange(before []*adminv1.FileVersion, e *adminv1.FileEntry) string {
+	var previous *adminv1.FileEntry
+	known := len(before) > 0
+	if known {
+		previous = before[len(before)-1].Entry
+		known = previous.GetProblem() == ""
+	}
+	switch {
+	case e.GetProblem() != "":
+		return "unreadable"
+	case e == nil && known:
+		return "deleted"
+	case e == nil:
+		return "absent"
+	case !known:
+		return "present"
+	case previous == nil:
+		return "created"
+	}
+	return "changed"
 }

@@ -2,7 +2,6 @@ package guestfs
 
 import (
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -19,18 +18,6 @@ type Entry struct {
 
 // File reads what the name stands for.
 func (e Entry) File() (*File, error) { return e.fs.inode(e.inode) }
-
-// Lookup finds a path without "." and "..". Symbolic links are not followed: where they lead
-// depends on what the guest mounts where.
-func (f *FS) Lookup(path string) (*File, error) {
-	at, err := f.inode(rootInode)
-	for name := range strings.SplitSeq(path, "/") {
-		if err == nil && name != "" {
-			at, err = at.child(name)
-		}
-	}
-	return at, err
-}
 
 func (f *File) child(name string) (*File, error) {
 	var found Entry
@@ -67,24 +54,10 @@ func (f *File) List(after string, limit int) (out []Entry, more bool, err error)
 	return out, more, err
 }
 
-// Expect refuses a file of another type than fs.ModeDir, or than 0 for a regular one.
-func (f *File) Expect(kind fs.FileMode) error {
-	target, err := f.Target()
-	switch {
-	case err != nil || f.Mode.Type() == kind:
-		return err
-	case target != "":
-		return fmt.Errorf("the path is a symbolic link to %q, which is not followed: %w", target, redoubt.ErrInvalid)
-	case kind.IsDir():
-		return fmt.Errorf("the path is not a directory: %w", redoubt.ErrInvalid)
-	}
-	return fmt.Errorf("the path is not a regular file: %w", redoubt.ErrInvalid)
-}
-
 // eachEntry reads all blocks: those of a hash index look like unused entries.
 func (f *File) eachEntry(fn func(Entry)) error {
-	if err := f.Expect(fs.ModeDir); err != nil {
-		return err
+	if !f.Mode.IsDir() {
+		return f.node("").Info().Expect(Directory)
 	}
 	return f.EachData(func(_ uint64, b []byte) error {
 		const head = 8

@@ -1,5 +1,6 @@
 // Package guestfs reads the files on a protected disk without mounting it: partitions of
-// GPT and MBR, and ext2, ext3 and ext4 with their journal replayed in memory.
+// GPT and MBR, and ext2, ext3 and ext4 with their journal replayed in memory. Package appliance
+// reads the other formats. Both present files as a Node, which Walk and Versions work on.
 //
 // A disk is hostile input. No allocation follows a number on it without a fixed bound, and
 // every loop without such a bound reads the disk: a reader that fails after a deadline

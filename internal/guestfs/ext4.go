@@ -1,7 +1,6 @@
 package guestfs
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 )
@@ -42,7 +41,7 @@ func Open(v Volume) (*FS, error) {
 		return nil, err
 	}
 	if format != "ext4" {
-		return nil, unsupported(cmp.Or(format, "an unknown format"))
+		return nil, UnsupportedFormat(format)
 	}
 	f := &FS{volume: v}
 	if err := f.readSuperblock(); err != nil {
@@ -135,5 +134,5 @@ func (f *FS) inode(n int64) (*File, error) {
 	if err := f.read(b, table*f.blockSize+(n-1)%f.groupInodes*f.inodeSize); err != nil {
 		return nil, err
 	}
-	return newFile(f, b)
+	return newFile(f, n, b)
 }

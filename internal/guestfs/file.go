@@ -24,12 +24,13 @@ type File struct {
 	Size     int64
 	Modified time.Time
 
-	fs    *FS
-	inode []byte
+	fs     *FS
+	number int64
+	inode  []byte
 }
 
-func newFile(in *FS, b []byte) (*File, error) {
-	f := &File{Mode: fs.FileMode(le16(b, 0)).Perm(), Size: le32(b, 0x4) | le32(b, 0x6c)<<32, fs: in, inode: b}
+func newFile(in *FS, number int64, b []byte) (*File, error) {
+	f := &File{Mode: fs.FileMode(le16(b, 0)).Perm(), Size: le32(b, 0x4) | le32(b, 0x6c)<<32, fs: in, number: number, inode: b}
 	switch le16(b, 0) >> 12 {
 	case 0x8:
 	case 0x4:
@@ -39,15 +40,20 @@ func newFile(in *FS, b []byte) (*File, error) {
 	default:
 		f.Mode |= fs.ModeIrregular
 	}
-	var extra int64 // nanoseconds, and two more bits of seconds
-	if len(b) >= 0x8c && le16(b, 0x80) >= 12 {
-		extra = le32(b, 0x88)
-	}
-	f.Modified = time.Unix(int64(int32(le32(b, 0x10)))+(extra&3)<<32, extra>>2)
+	f.Modified = f.time(0x10, 0x88)
 	if f.Size < 0 || f.Size > maxFileBlocks*in.blockSize || f.Mode&fs.ModeSymlink != 0 && f.Size > maxTarget {
 		return nil, damaged("a file has an invalid size")
 	}
 	return f, nil
+}
+
+// time reads a timestamp. Large inodes have a second field for its nanoseconds and two more bits of seconds.
+func (f *File) time(secondsAt, extraAt int64) time.Time {
+	var extra int64
+	if int64(len(f.inode)) >= extraAt+4 && 0x80+le16(f.inode, 0x80) >= extraAt+4 {
+		extra = le32(f.inode, extraAt)
+	}
+	return time.Unix(int64(int32(le32(f.inode, secondsAt)))+(extra&3)<<32, extra>>2)
 }
 
 func (f *File) has(flag int64) bool { return le32(f.inode, 0x20)&flag != 0 }

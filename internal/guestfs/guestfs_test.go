@@ -42,6 +42,18 @@ func image(t testing.TB, dir string) *io.SectionReader {
 	return io.NewSectionReader(f, 0, must(f.Stat()).Size())
 }
 
+// Lookup is the function Lookup for tests that need the inode.
+func (f *FS) Lookup(path string) (*File, error) {
+	n, err := f.Root()
+	if err == nil {
+		n, err = Lookup(n, path)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return n.(*ext4Node).File, nil
+}
+
 func content(f *File) []byte {
 	b := make([]byte, f.Size)
 	return must(b, f.EachData(func(off uint64, data []byte) error { copy(b[off:], data); return nil }))

@@ -1,6 +1,7 @@
 package guestfs
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -181,6 +182,9 @@ func (v Volume) gpt() (out []Volume, _ error) {
 func damaged(why string) error {
 	return fmt.Errorf("the volume is damaged: %s: %w", why, redoubt.ErrCorrupt)
 }
+
+// UnsupportedFormat is the error for a volume whose format, as Volume.Format names it, cannot be read.
+func UnsupportedFormat(format string) error { return unsupported(cmp.Or(format, "an unknown format")) }
 
 func unsupported(what string) error {
 	return fmt.Errorf("%s cannot be read without mounting it: %w", what, redoubt.ErrInvalid)

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	"log/slog"
 	"path"
 	"slices"
 	"strconv"
@@ -21,6 +21,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/guestfs"
+	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
@@ -34,19 +35,31 @@ const (
 
 // files lists and reads the files of recovery points.
 type files struct {
-	target *Target
-	slots  chan struct{}
+	target     *Target
+	slots      chan struct{}
+	appliances *appliance.Pool
+}
+
+func newFiles(t *Target, logger *slog.Logger) *files {
+	return &files{target: t, slots: make(chan struct{}, fileReaders), appliances: appliance.NewPool(logger)}
 }
 
 // openPoint is a point whose files are read for one request.
 type openPoint struct {
+	*files
 	ctx      context.Context
+	group    redoubt.GroupID
 	view     *view.View
 	time     time.Time
 	noLeader bool
 	warnings []string  // about the point, and about the file system once lookup has opened one
-	deadline time.Time // for reads
+	deadline time.Time // for reads; zero: none
 	path     string    // VOLUME/PATH
+
+	// appliance is set once the request has needed libguestfs.
+	appliance *appliance.Appliance
+	// starting is called every second while libguestfs starts. An error ends the wait. It may be nil.
+	starting func(phase string) error
 }
 
 type fileRequest interface {
@@ -55,15 +68,24 @@ type fileRequest interface {
 	GetPath() []byte
 }
 
-// browse has fn read the point of a request.
-func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) error) error {
+// takeSlot admits a request, which must call release when it ends.
+func (s *files) takeSlot(group string) (release func(), err error) {
 	select {
 	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
+		return func() { <-s.slots }, nil
 	default:
-		return &redoubt.Error{Op: "read files of", Object: r.GetGroup(), Err: fmt.Errorf("this node is already serving %d file requests, which is its limit: %w", fileReaders, redoubt.ErrUnavailable),
+		return nil, &redoubt.Error{Op: "read files of", Object: group, Err: fmt.Errorf("this node is already serving %d file requests, which is its limit: %w", fileReaders, redoubt.ErrUnavailable),
 			Hint: "try again later, or use another node"}
 	}
+}
+
+// browse has fn read the point of a request.
+func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) error) error {
+	release, err := s.takeSlot(r.GetGroup())
+	if err != nil {
+		return err
+	}
+	defer release()
 	ctx, read := cluster.ReadOnly(ctx)
 	id := redoubt.GroupID(r.GetGroup())
 	pos, at, err := s.target.resolve(ctx, id, r.GetPoint())
@@ -76,7 +98,9 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	}
 	defer v.Close()
 	name := path.Clean("/" + string(r.GetPath()))
-	p := &openPoint{ctx: ctx, view: v, time: at, noLeader: read.NoLeader(), deadline: time.Now().Add(filePatience), path: name[1:]}
+	p := &openPoint{files: s, ctx: ctx, group: id, view: v, time: at, noLeader: read.NoLeader(), path: name[1:]}
+	p.extendDeadline()
+	defer p.releaseAppliance()
 	p.warnings = s.target.pointWarnings(ctx, id, pos)
 	if err = fn(p); err == nil {
 		return nil
@@ -90,6 +114,10 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	return &redoubt.Error{Op: fmt.Sprintf("read %q at recovery point %s of", name, pos), Object: string(id), Err: err, Hint: hint}
 }
 
+func (p *openPoint) extendDeadline() { p.deadline = time.Now().Add(filePatience) }
+
+var errStillStarting = errors.New("libguestfs is still starting")
+
 // ListFiles lists the volumes of a point, a directory, or one file.
 func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out *adminv1.ListFilesResponse, err error) {
 	err = s.browse(ctx, r, func(p *openPoint) error {
@@ -98,19 +126,28 @@ func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out
 			out.Entries = p.volumeEntries()
 			return nil
 		}
-		f, err := p.lookup()
-		if err != nil {
+		began, wait := time.Now(), time.Duration(r.GetWaitSeconds())*time.Second
+		p.starting = func(phase string) error {
+			if wait == 0 || time.Since(began) < wait {
+				return nil
+			}
+			out.Waiting, out.Warnings = phase, nil
+			return errStillStarting
+		}
+		f, err := p.lookup(p.sharedAppliance)
+		if errors.Is(err, errStillStarting) {
+			return nil
+		} else if err != nil {
 			return err
 		}
 		out.Warnings = p.warnings
-		if out.Directory = f.Mode.IsDir(); !out.Directory {
-			out.Entries = append(out.Entries, fileEntry(path.Base(p.path), f, nil))
+		if out.Directory = f.Info().Type() == guestfs.Directory; !out.Directory {
+			out.Entries = append(out.Entries, fileEntry(f.Info()))
 			return nil
 		}
 		entries, more, err := f.List(string(r.GetAfter()), filePage)
 		for _, e := range entries {
-			f, err := e.File()
-			out.Entries = append(out.Entries, fileEntry(e.Name, f, err))
+			out.Entries = append(out.Entries, fileEntry(e.Info()))
 		}
 		out.Truncated = more
 		return err
@@ -121,24 +158,25 @@ func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out
 // ReadFile streams a regular file, without its holes.
 func (s *files) ReadFile(ctx context.Context, r *adminv1.ReadFileRequest, out *connect.ServerStream[adminv1.ReadPointResponse]) error {
 	return s.browse(ctx, r, func(p *openPoint) error {
-		f, err := p.lookup()
+		f, err := p.lookup(p.sharedAppliance)
 		if err != nil {
 			return err
 		}
-		if err := f.Expect(0); err != nil {
+		if err := f.Info().Expect(guestfs.Regular); err != nil {
 			return err
 		}
-		header := &adminv1.PointHeader{Position: admin.FromPosition(p.view.Position()), Time: stamp(p.time), Size: uint64(f.Size), NoLeader: p.noLeader, Warnings: p.warnings}
+		header := &adminv1.PointHeader{Position: admin.FromPosition(p.view.Position()), Time: stamp(p.time), Size: uint64(f.Info().Size), NoLeader: p.noLeader, Warnings: p.warnings}
 		return sendPoint(out, header, func(send sendData) error {
 			return f.EachData(func(off uint64, data []byte) error {
-				defer func() { p.deadline = time.Now().Add(filePatience) }()
+				defer p.extendDeadline()
 				return send(off, data)
 			})
 		})
 	})
 }
 
-func (p *openPoint) lookup() (_ *guestfs.File, err error) {
+// lookup finds the request's path. If the volume needs libguestfs, it calls acquire to set p.appliance.
+func (p *openPoint) lookup(acquire func() error) (_ guestfs.Node, err error) {
 	volume, rest, _ := strings.Cut(p.path, "/")
 	name, _, _ := strings.Cut(volume, ":")
 	var all []guestfs.Volume
@@ -149,14 +187,31 @@ func (p *openPoint) lookup() (_ *guestfs.File, err error) {
 	if i < 0 {
 		return nil, cmp.Or(err, fmt.Errorf("volume %q: %w", volume, redoubt.ErrNotFound))
 	}
-	in, err := guestfs.Open(all[i])
+	format, err := all[i].Format()
+	if err != nil {
+		return nil, err
+	}
+	var root guestfs.Node
+	if needsAppliance(format) {
+		root, err = p.applianceRoot(volume, format, acquire)
+	} else {
+		root, err = p.ext4Root(all[i])
+	}
+	if err != nil {
+		return nil, err
+	}
+	return guestfs.Lookup(root, rest)
+}
+
+func (p *openPoint) ext4Root(v guestfs.Volume) (guestfs.Node, error) {
+	in, err := guestfs.Open(v)
 	if err != nil {
 		return nil, err
 	}
 	if in.Warning != "" {
 		p.warnings = append(p.warnings, in.Warning)
 	}
-	return in.Lookup(rest)
+	return in.Root()
 }
 
 func (p *openPoint) volumes(d redoubt.Disk) ([]guestfs.Volume, error) {
@@ -172,8 +227,14 @@ func (p *openPoint) volumeEntries() (out []*adminv1.FileEntry) {
 		for _, v := range all {
 			format, _ := v.Format() // Open meets the same error
 			e := &adminv1.FileEntry{Name: []byte(volumeName(d.Name, v)), Kind: "volume", Size: uint64(v.Size()), Format: format}
-			if _, err := guestfs.Open(v); err != nil {
-				e.Problem = problem(cmp.Or(tableErr, err))
+			var err error
+			if needsAppliance(format) {
+				err = appliance.Check(format)
+			} else {
+				_, err = guestfs.Open(v)
+			}
+			if err != nil {
+				e.Problem = problem(cmp.Or(tableErr, err).Error())
 			}
 			out = append(out, e)
 		}
@@ -189,18 +250,20 @@ func volumeName(disk string, v guestfs.Volume) string {
 }
 
 // fileEntry describes a file, or why it could not be read: the others are listed all the same.
-func fileEntry(name string, f *guestfs.File, err error) *adminv1.FileEntry {
-	if err != nil {
-		return &adminv1.FileEntry{Name: []byte(name), Kind: "special", Problem: problem(err)}
+func fileEntry(i guestfs.Info) *adminv1.FileEntry {
+	kinds := map[uint32]string{guestfs.Regular: "file", guestfs.Directory: "directory", guestfs.Symlink: "link"}
+	e := &adminv1.FileEntry{Name: []byte(i.Name), Kind: cmp.Or(kinds[i.Type()], "special"), Size: uint64(i.Size),
+		Mode: i.Mode & 0o777, Target: []byte(i.Target), Format: i.Format, Problem: problem(i.Problem)}
+	if i.Volume {
+		e.Kind = "volume"
+	} else if t := timestamppb.New(i.Modified); i.Mode != 0 && t.IsValid() {
+		e.Modified = t
 	}
-	kinds := map[fs.FileMode]string{0: "file", fs.ModeDir: "directory", fs.ModeSymlink: "link", fs.ModeIrregular: "special"}
-	target, err := f.Target()
-	return &adminv1.FileEntry{Name: []byte(name), Kind: kinds[f.Mode.Type()], Size: uint64(f.Size), Modified: timestamppb.New(f.Modified),
-		Mode: uint32(f.Mode.Perm()), Target: []byte(target), Problem: problem(err)}
+	return e
 }
 
-func problem(err error) string {
-	return strings.TrimSuffix(errorText(err), ": "+redoubt.ErrInvalid.Error())
+func problem(text string) string {
+	return strings.ToValidUTF8(strings.TrimSuffix(text, ": "+redoubt.ErrInvalid.Error()), "?")
 }
 
 // pointDisk reads a disk until the request has ended or takes too long.
@@ -213,7 +276,7 @@ func (d pointDisk) ReadAt(p []byte, off int64) (int, error) {
 	if err := d.ctx.Err(); err != nil {
 		return 0, err
 	}
-	if time.Now().After(d.deadline) {
+	if !d.deadline.IsZero() && time.Now().After(d.deadline) {
 		return 0, fmt.Errorf("the file system took more than %s to read: %w", filePatience, redoubt.ErrUnavailable)
 	}
 	if err := d.view.ReadAt(d.id, p, uint64(off)); err != nil {

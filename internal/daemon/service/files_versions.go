@@ -1,0 +1,208 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"sort"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/guestfs"
+	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/target/history"
+)
+
+const (
+	defaultVersionSamples = 32
+	maxVersionSamples     = 1000
+	// pointsPerSample bounds the points that a search examines, including those that narrow changes down.
+	pointsPerSample = 8
+)
+
+// versionSearch looks for one path in a group's recovery points, which it numbers from the oldest.
+type versionSearch struct {
+	*files
+	ctx       context.Context
+	group     redoubt.GroupID
+	path      string
+	listing   *history.Listing
+	examined  map[int]history.Point
+	appliance *appliance.Appliance // private, and switched from point to point
+	warnings  []string
+	progress  func(string) error
+}
+
+// ListFileVersions finds the recovery points at which a file changed or vanished.
+func (s *files) ListFileVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest, out *connect.ServerStream[adminv1.ListFileVersionsResponse]) error {
+	release, err := s.takeSlot(r.GetGroup())
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, read := cluster.ReadOnly(ctx)
+	v := &versionSearch{files: s, ctx: ctx, group: redoubt.GroupID(r.GetGroup()), path: path.Clean("/" + string(r.GetPath()))[1:], examined: map[int]history.Point{},
+		progress: func(text string) error { return out.Send(&adminv1.ListFileVersionsResponse{Progress: text}) }}
+	defer v.releaseAppliance()
+	result, err := v.run(r)
+	if err != nil {
+		return &redoubt.Error{Op: fmt.Sprintf("find the versions of %q in", "/"+v.path), Object: r.GetGroup(), Err: err}
+	}
+	result.NoLeader = read.NoLeader()
+	return out.Send(result)
+}
+
+func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFileVersionsResponse, error) {
+	count := int(cmp.Or(r.GetSamples(), defaultVersionSamples))
+	if count < 2 || count > maxVersionSamples {
+		return nil, fmt.Errorf("the number of samples must be between 2 and %d: %w", maxVersionSamples, redoubt.ErrInvalid)
+	}
+	first, last, err := v.span(r)
+	if err != nil {
+		return nil, err
+	}
+	samples, err := v.samples(first, last, count)
+	if err != nil {
+		return nil, err
+	}
+	versions, exact, err := guestfs.Versions(samples, count*pointsPerSample, v.examine)
+	if err != nil {
+		return nil, err
+	}
+	if len(versions) == 1 && versions[0].Info == nil {
+		return nil, &redoubt.Error{Op: "look up the path", Err: fmt.Errorf("it is in none of the %d recovery points that were examined, out of %d: %w", len(v.examined), last-first+1, redoubt.ErrNotFound),
+			Hint: "a path must begin with a volume name (`redoubt files ls` lists them); for a short-lived file, narrow the search with --since and --until, or raise --samples"}
+	}
+	out := &adminv1.ListFileVersionsResponse{Examined: uint32(len(v.examined)), Points: uint32(last - first + 1), Exact: exact, Warnings: v.warnings}
+	for _, version := range versions {
+		from, to := v.examined[version.First], v.examined[version.Last]
+		m := &adminv1.FileVersion{FirstPoint: from.Position.String(), FirstTime: admin.FromNanos(from.Time), Point: to.Position.String(), Time: admin.FromNanos(to.Time)}
+		if version.Info != nil {
+			m.Entry = fileEntry(*version.Info)
+		}
+		out.Versions = append(out.Versions, m)
+	}
+	return out, nil
+}
+
+func (v *versionSearch) point(number int) (history.Point, error) {
+	found, err := v.listing.Points(v.ctx, v.listing.Len()-1-number, 1)
+	if err != nil {
+		return history.Point{}, err
+	}
+	return found[0], nil
+}
+
+// span returns the numbers of the first and the last point of the request. Both ends are rounded up to
+// the end of their batch of writes.
+func (v *versionSearch) span(r *adminv1.ListFileVersionsRequest) (first, last int, err error) {
+	until, _, err := v.target.resolve(v.ctx, v.group, cmp.Or(r.GetUntil(), "latest"))
+	if err != nil {
+		return 0, 0, err
+	}
+	var since redoubt.Position
+	if r.GetSince() != "" {
+		if since, _, err = v.target.resolve(v.ctx, v.group, r.GetSince()); err != nil {
+			return 0, 0, err
+		}
+	}
+	if v.listing, err = v.target.Store.History().List(v.ctx, v.group); err != nil {
+		return 0, 0, err
+	}
+	number := func(lsn redoubt.LSN) int {
+		return sort.Search(v.listing.Len()-1, func(i int) bool {
+			p, pointErr := v.point(i)
+			err = cmp.Or(err, pointErr)
+			return p.Position.LSN >= lsn
+		})
+	}
+	if v.listing.Len() == 0 || since.LSN > until.LSN {
+		return 0, 0, fmt.Errorf("there are no recovery points between --since and --until: %w", redoubt.ErrInvalid)
+	}
+	first, last = number(since.LSN), number(until.LSN)
+	return first, last, err
+}
+
+// samples chooses up to count points, including both ends. Half of them are spread evenly over the
+// time, which covers the thinned past, and half over the points, which covers busy periods.
+func (v *versionSearch) samples(first, last, count int) (out []int, err error) {
+	byNumber := count/2 + 1
+	if last-first < count {
+		count, byNumber = 0, last-first+1
+	}
+	for i := range byNumber {
+		out = append(out, first+(last-first)*i/max(byNumber-1, 1))
+	}
+	from, err := v.point(first)
+	to, toErr := v.point(last)
+	for i, byTime := 1, count-byNumber; i <= byTime; i++ {
+		at := from.Time + (to.Time-from.Time)/int64(byTime+1)*int64(i)
+		out = append(out, min(max(v.listing.Len()-1-v.listing.Around(at, 1), first), last))
+	}
+	return out, cmp.Or(err, toErr)
+}
+
+// examine looks up the path in one point. A point that cannot be read counts as a version of its own.
+func (v *versionSearch) examine(number int) (*guestfs.Info, error) {
+	at, err := v.point(number)
+	if err != nil {
+		return nil, err
+	}
+	v.examined[number] = at
+	if err := v.progress(fmt.Sprintf("examining recovery point %s (%d so far)", at.Position, len(v.examined))); err != nil {
+		return nil, err
+	}
+	view, err := v.target.Store.View(v.ctx, v.group, at.Position)
+	if errors.Is(err, redoubt.ErrNotFound) { // pruned during the search
+		return &guestfs.Info{Problem: err.Error()}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer view.Close()
+	p := &openPoint{files: v.files, ctx: v.ctx, group: v.group, view: view, path: v.path, starting: v.progress, deadline: time.Now().Add(filePatience)}
+	f, err := p.lookup(func() error { return v.switchTo(p) })
+	for _, w := range p.warnings {
+		if !slices.Contains(v.warnings, w) {
+			v.warnings = append(v.warnings, w)
+		}
+	}
+	switch {
+	case err == nil:
+		return new(f.Info()), nil
+	case errors.Is(err, redoubt.ErrNotFound):
+		return nil, nil
+	case errors.Is(err, appliance.ErrNotInstalled):
+		return nil, err
+	case errors.Is(err, redoubt.ErrCorrupt), errors.Is(err, redoubt.ErrInvalid):
+		return &guestfs.Info{Problem: err.Error()}, nil
+	}
+	return nil, err
+}
+
+// switchTo gives p the search's appliance. It starts another only if that cannot read p, for example
+// because a disk has grown.
+func (v *versionSearch) switchTo(p *openPoint) (err error) {
+	if v.appliance == nil || v.appliance.Wait(v.ctx) != nil || v.appliance.Switch(v.ctx, p.reopen) != nil {
+		if v.releaseAppliance(); v.ctx.Err() != nil {
+			return v.ctx.Err()
+		}
+		v.appliance, err = v.appliances.Acquire("", p.reopen)
+	}
+	p.appliance = v.appliance
+	return err
+}
+
+func (v *versionSearch) releaseAppliance() {
+	if v.appliance != nil {
+		v.appliance.Release()
+		v.appliance = nil
+	}
+}

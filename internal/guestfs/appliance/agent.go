@@ -1,0 +1,221 @@
+package appliance
+
+import (
+	"bytes"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/guestfs"
+)
+
+const (
+	maxCachedNames = 1 << 20  // of all directories but the one that is being listed
+	maxSkipped     = 32 << 20 // bytes of zeros that one request reads before it replies
+	holeBlock      = 4096
+)
+
+// agent answers requests inside the appliance.
+type agent struct {
+	volumes *volumes
+	names   map[string][]string // the sorted entries of directories that take several replies
+	cached  int
+	buffer  []byte
+}
+
+// runAgent serves the daemon until it disconnects.
+func runAgent() error {
+	port, err := os.OpenFile("/dev/virtio-ports/"+portName, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer port.Close()
+	a := &agent{volumes: newVolumes(), names: map[string][]string{}, buffer: make([]byte, maxData)}
+	in, out := gob.NewDecoder(port), gob.NewEncoder(port)
+	for answer := (reply{}); ; {
+		var r request
+		if err := out.Encode(answer); err != nil {
+			return err
+		}
+		if err := in.Decode(&r); err != nil {
+			return err
+		}
+		if answer, err = a.answer(r); err != nil {
+			answer = errorReply(err)
+		}
+	}
+}
+
+func (a *agent) answer(r request) (reply, error) {
+	switch r.Op {
+	case opUnmount:
+		clear(a.names)
+		return reply{}, a.volumes.unmount()
+	case opRefresh:
+		return reply{}, refreshDrives()
+	}
+	at, group, err := a.volumes.resolve(r.Drive, r.Path)
+	var out reply
+	switch {
+	case err != nil:
+		return out, err
+	case group != nil && r.Op == opList:
+		return reply{Entries: group.list(r.After)}, nil
+	case group != nil:
+		return reply{Entries: []guestfs.Info{{Mode: guestfs.Directory, Volume: true, Format: "LVM"}}}, nil
+	case r.Op == opList:
+		out, err = a.list(at, r.After)
+	case r.Op == opRead:
+		out, err = a.read(at, r.Offset)
+	default:
+		out.Entries = make([]guestfs.Info, 1)
+		out.Entries[0], err = stat(at)
+	}
+	return out, fileError(r.Path, err)
+}
+
+// fileError describes the failure of a system call without the paths of the appliance.
+func fileError(name string, err error) error {
+	errno, _ := errors.AsType[unix.Errno](err)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%q: %w", path.Base(name), redoubt.ErrNotFound)
+	case errno == 0:
+		return fmt.Errorf("the file system is damaged: %w: %w", err, redoubt.ErrCorrupt)
+	case errno == unix.EIO || errno == unix.EUCLEAN || errno == unix.EBADMSG:
+		return fmt.Errorf("the file system is damaged: %w: %w", errno, redoubt.ErrCorrupt)
+	}
+	return fmt.Errorf("the file cannot be read: %w: %w", errno, redoubt.ErrInvalid)
+}
+
+func stat(name string) (guestfs.Info, error) {
+	var s unix.Stat_t
+	if err := unix.Lstat(name, &s); err != nil {
+		return guestfs.Info{}, err
+	}
+	i := guestfs.Info{Name: path.Base(name), Mode: s.Mode, UID: s.Uid, GID: s.Gid, Size: s.Size,
+		Modified: time.Unix(s.Mtim.Unix()), Changed: time.Unix(s.Ctim.Unix()), ID: guestfs.FileID{Device: s.Dev, Inode: s.Ino},
+		Links: uint32(s.Nlink), Major: unix.Major(s.Rdev), Minor: unix.Minor(s.Rdev), Sparse: s.Blocks*512 < s.Size}
+	var err error
+	if i.Type() == guestfs.Symlink {
+		i.Target, err = os.Readlink(name)
+	}
+	return i, err
+}
+
+func (a *agent) list(dir, after string) (out reply, err error) {
+	names, err := a.sortedNames(dir)
+	if err != nil {
+		return out, err
+	}
+	first, found := slices.BinarySearch(names, after)
+	if found {
+		first++
+	}
+	size := 0
+	for _, name := range names[first:] {
+		if out.More = size >= maxData || len(out.Entries) == maxEntries; out.More {
+			break
+		}
+		i, err := stat(dir + "/" + name)
+		if err != nil {
+			i.Problem = fileError(name, err).Error()
+		}
+		i.Name = name
+		out.Entries = append(out.Entries, i)
+		size += len(name) + len(i.Target) + len(i.Problem)
+	}
+	return out, nil
+}
+
+// sortedNames remembers large directories, so that listing one takes linear time.
+func (a *agent) sortedNames(dir string) ([]string, error) {
+	if names, ok := a.names[dir]; ok {
+		return names, nil
+	}
+	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	names, err := f.Readdirnames(0)
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(names)
+	if len(names) > maxEntries {
+		if a.cached > maxCachedNames {
+			a.cached = 0
+			clear(a.names)
+		}
+		a.names[dir] = names
+		a.cached += len(names)
+	}
+	return names, nil
+}
+
+// read returns the next data of a regular file. The data is valid until the next call.
+func (a *agent) read(name string, off int64) (out reply, err error) {
+	i, err := stat(name)
+	if err != nil {
+		return out, err
+	}
+	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return out, err
+	}
+	defer f.Close()
+	for skipped := 0; off < i.Size && len(out.Pieces) == 0 && skipped < maxSkipped; {
+		start, err := f.Seek(off, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) { // the rest is a hole
+			return reply{Next: i.Size}, nil
+		} else if err != nil {
+			return out, err
+		}
+		end, err := f.Seek(start, unix.SEEK_HOLE)
+		if err != nil {
+			return out, err
+		}
+		if end <= start {
+			return out, io.ErrNoProgress
+		}
+		data := a.buffer[:min(end-start, maxData)]
+		if _, err := f.ReadAt(data, start); err != nil {
+			return out, err
+		}
+		out.Pieces = []piece{{start, data}}
+		if i.Sparse { // ntfs-3g reports holes as data
+			out.Pieces = withoutZeros(start, data)
+		}
+		off, skipped = start+int64(len(data)), skipped+len(data)
+	}
+	out.Next = off
+	return out, nil
+}
+
+// withoutZeros returns the runs of blocks that are not all zeros.
+func withoutZeros(off int64, data []byte) (out []piece) {
+	var zeros [holeBlock]byte
+	start := 0
+	for at := 0; start < len(data); at += holeBlock {
+		end := min(at, len(data))
+		if block := data[end:min(end+holeBlock, len(data))]; bytes.Equal(block, zeros[:len(block)]) {
+			if end > start {
+				out = append(out, piece{off + int64(start), data[start:end]})
+			}
+			start = at + holeBlock
+		}
+	}
+	return out
+}

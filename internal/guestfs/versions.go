@@ -1,0 +1,55 @@
+package guestfs
+
+import (
+	"maps"
+	"slices"
+)
+
+// Version is a range of recovery points in which a file looked the same whenever it was examined.
+type Version struct {
+	Info        *Info // nil if the file did not exist
+	First, Last int   // the numbers of the oldest and the newest point that were examined
+}
+
+// Versions finds where a file changed in a sequence of recovery points. It calls examine for the
+// points with the given numbers, and then halves each interval whose ends differ, until the ends are
+// neighbours or examine has been called limit times. All intervals are halved in turn, so a file that
+// changes constantly is sampled evenly. exact reports whether every change was narrowed down.
+//
+// The search cannot see a change that is undone between two examined points.
+func Versions(samples []int, limit int, examine func(point int) (*Info, error)) (versions []Version, exact bool, err error) {
+	seen := map[int]*Info{}
+	next := slices.Compact(slices.Sorted(slices.Values(samples)))
+	for len(next) > 0 && len(seen) < limit {
+		for _, point := range next[max(0, len(next)-(limit-len(seen))):] { // the newest, if not all fit
+			if seen[point], err = examine(point); err != nil {
+				return nil, false, err
+			}
+		}
+		versions, next = nil, nil
+		for _, point := range slices.Sorted(maps.Keys(seen)) {
+			if n := len(versions) - 1; n >= 0 && sameVersion(versions[n].Info, seen[point]) {
+				versions[n].Last = point
+				continue
+			} else if n >= 0 && point > versions[n].Last+1 {
+				next = append(next, (versions[n].Last+point)/2)
+			}
+			versions = append(versions, Version{Info: seen[point], First: point, Last: point})
+		}
+	}
+	return versions, len(next) == 0, nil
+}
+
+// sameVersion ignores inode numbers, which FAT invents at each mount, and the text of problems,
+// which may name the point.
+func sameVersion(a, b *Info) bool {
+	switch {
+	case a == nil || b == nil:
+		return a == b
+	case a.Problem != "" || b.Problem != "":
+		return a.Problem != "" && b.Problem != ""
+	}
+	sameTimes := a.Modified.Equal(b.Modified) && a.Changed.Equal(b.Changed)
+	sameAccess := a.Mode == b.Mode && a.UID == b.UID && a.GID == b.GID
+	return sameTimes && sameAccess && a.Size == b.Size && a.Target == b.Target
+}
