@@ -33,7 +33,9 @@ type Tar struct {
 
 // NewTar returns an archive in which the top of the tree has the given name. The tree should be
 // requested with extents, or holes are stored as zeros.
-func NewTar(w io.Writer, top string) *Tar { return &Tar{out: bufio.NewWriterSize(w, 256<<10), top: top} }
+func NewTar(w io.Writer, top string) *Tar {
+	return &Tar{out: bufio.NewWriterSize(w, 256<<10), top: top}
+}
 
 // Begin does nothing.
 func (t *Tar) Begin(*adminv1.TreeHeader) error { return nil }

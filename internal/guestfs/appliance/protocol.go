@@ -81,4 +81,6 @@ func oneLine(text string) string {
 }
 
 // driveLabel returns the name of a drive in /dev/disk/guestfs. libguestfs allows only letters.
-func driveLabel(drive int) string { return string([]byte{'v', 'a' + byte(drive/26), 'a' + byte(drive%26)}) }
+func driveLabel(drive int) string {
+	return string([]byte{'v', 'a' + byte(drive/26), 'a' + byte(drive%26)})
+}
