@@ -54,6 +54,6 @@ func TestFilesOfAMountedFileSystem(t *testing.T) {
 	}
 	b.refusal(n, "choose an earlier recovery point", "files", "get", groupName, "/a/100", "--to", to)
 	b.refusal(n, "already exists", "files", "get", groupName, "/a/200", "--to", to)
-	b.refusal(n, "not a regular file", "files", "get", groupName, "/a/lost+found", "--to", to, "--force")
+	b.refusal(n, "a file of another type already exists", "files", "get", groupName, "/a/lost+found", "--to", to, "--force")
 	b.refusal(n, "must begin with a volume", "files", "ls", groupName, "/etc")
 }
