@@ -30,6 +30,9 @@ test("walk to a file and download it, whatever its name", async ({ page, site })
   await link("100%?").click();
   const [download] = await Promise.all([page.waitForEvent("download"), link("<script>&ü.html").click()]);
   expect(readFileSync(await download.path()).equals(readFileSync(`${site.dir}/odd.want`))).toBe(true);
+  const [archive] = await Promise.all([page.waitForEvent("download"), link("Download this directory").click()]);
+  const unpacked = execFileSync("tar", ["-xOf", await archive.path()]);
+  expect(unpacked.equals(readFileSync(`${site.dir}/odd.want`))).toBe(true);
   await accessible(page);
 
   await page.goto("/#/groups/odd/files?path=data/many");
@@ -46,18 +49,19 @@ test("a viewer sees the past, and none of its data", async ({ page, site }) => {
       const answers = await Promise.all([
         fetch("/download/disk?group=shop&disk=data"),
         fetch("/download/file?group=shop&path=data/etc/hostname"),
+        fetch("/download/archive?group=shop&path=data/etc"),
         fetch("/redoubt.admin.v1.AdminService/ListFiles", list),
       ]);
       await Promise.all(answers.map((answer) => answer.body?.cancel()));
       return answers.map((answer) => answer.status);
     });
-  expect(await ask()).toEqual([200, 200, 200]);
+  expect(await ask()).toEqual([200, 200, 200, 200]);
   await site.signIn(page, "victor", "viewer");
-  expect(await ask()).toEqual([403, 403, 403]);
+  expect(await ask()).toEqual([403, 403, 403, 403]);
   await page.goto("/#/groups/shop");
   await expect(page.getByRole("button", { name: "Open as a test" })).toBeDisabled();
   await page.getByRole("link", { name: "Files", exact: true }).click();
   await expect(page.getByText("browsing them requires the role operator")).toBeVisible();
   await page.context().clearCookies();
-  expect(await ask()).toEqual([401, 401, 401]);
+  expect(await ask()).toEqual([401, 401, 401, 401]);
 });

@@ -1,4 +1,5 @@
 // The files of a recovery point. A name need not be UTF-8, so paths stay percent-encoded here.
+import { useState } from "preact/hooks";
 import { api } from "../api";
 import { bytes, sentence } from "../format";
 import type { FileEntry, ListFilesResponse } from "../gen/admin/v1/files_pb";
@@ -36,8 +37,18 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
     .filter(Boolean)
     .map((part) => encode(decode(part)));
   const path = parts.join("/");
+  const [waiting, setWaiting] = useState("");
   const listing = useLoad(
-    (options) => api.listFiles({ group, point: at, path: decode(path), after: decode(after) }, options),
+    async (options) => {
+      const request = { group, point: at, path: decode(path), after: decode(after), waitSeconds: 1 };
+      setWaiting("");
+      for (;;) {
+        const page = await api.listFiles(request, options);
+        setWaiting(page.waiting);
+        if (!page.waiting) return page;
+        Object.assign(request, { point: page.point, waitSeconds: 10 });
+      }
+    },
     [group, at, path, after],
   );
   // Links name the position: one walk stays in one point.
@@ -76,6 +87,8 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
   }
 
   const last = listing.value?.truncated && listing.value.entries.at(-1);
+  const holdsFiles = listing.value?.directory && listing.value.entries.some((entry) => entry.kind !== "volume");
+  const archive = `/download/archive?${new URLSearchParams({ group, at: listing.value?.point ?? at })}&path=${path}`;
   return (
     <Card title="Files" actions={<GoTo epochs={epoch} choose={(point) => go(link({ at: point }))} />}>
       <nav class="row" aria-label="Path">
@@ -86,6 +99,7 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
           </span>
         ))}
       </nav>
+      <p role="status">{waiting && !listing.error && `${sentence(waiting)}…`}</p>
       <Answer of={listing}>
         {(value) => (
           <>
@@ -114,6 +128,11 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
         )}
       </Answer>
       <div class="row">
+        {holdsFiles && (
+          <a class="button" download href={archive}>
+            Download this directory
+          </a>
+        )}
         {after && (
           <a class="button" href={link({})}>
             First page
