@@ -71,11 +71,10 @@ func serve() (err error) {
 	if os.Geteuid() == 0 {
 		return errors.New("the helper must not run as root")
 	}
-	runtime.LockOSThread() // guestfish inherits the next two settings from this thread
+	runtime.LockOSThread() // guestfish inherits the next setting from this thread
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}
-	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, 10) // fails only if the priority is lower already
 	dir, err := os.MkdirTemp("/var/tmp", "redoubt-files-")
 	if err != nil {
 		return err
