@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
+	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
 )
 
 // Exit codes.
@@ -35,6 +36,12 @@ func run() int {
 	switch {
 	case *showVersion || flag.NArg() == 1 && flag.Arg(0) == "version":
 		fmt.Println("redoubtd", version.String())
+		return exitOK
+	case flag.NArg() == 2 && flag.Arg(0) == appliance.HelperArgument:
+		if err := appliance.Main(flag.Arg(1)); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return exitFailed
+		}
 		return exitOK
 	case flag.NArg() > 0:
 		fmt.Fprintf(os.Stderr, "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))

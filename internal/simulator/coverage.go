@@ -15,7 +15,7 @@ var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "
 var readOnlyCommands = []string{
 	"status", "report", "points", "version", "man", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
-	"export", "export list", "files", "files get", "files ls", "failover receipt", "retention plan", "retention show",
+	"export", "export list", "files", "files get", "files ls", "files versions", "failover receipt", "retention plan", "retention show",
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
 	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
@@ -41,6 +41,7 @@ var commandsLeftOut = map[string][]string{
 // as free of side effects need no entry. A call is simulated if its command is.
 var commandOfCall = map[string]string{
 	"ReadPoint": "export", "ListFiles": "files ls", "ReadFile": "files get", "StreamBranch": "export", "WatchSite": "status",
+	"ReadTree": "files get", "ListFileVersions": "files versions",
 	"AddBookmark": "bookmark", "AddBookmarkSet": "bookmark", "Barrier": "bookmark",
 	"SetRetention": "retention set", "PinPoint": "retention pin", "UnpinPoint": "retention unpin",
 	"HoldPoint": "retention hold", "ConfirmClock": "retention confirm",

@@ -17,8 +17,10 @@ depends: [systemd]
 overrides:
   deb:
     recommends: [e2fsprogs, libnbd-bin, fuse3]
+    suggests: [libguestfs-tools, libguestfs-xfs]
   rpm:
     recommends: [e2fsprogs, libnbd, nbdfuse]
+    suggests: [libguestfs]
 contents:
   # Shared folders belong to other packages: only the files in them are listed.
   - {src: root/usr/, dst: /usr}

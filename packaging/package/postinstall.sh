@@ -15,6 +15,7 @@ if [ -f /etc/systemd/system/redoubtd.service ]; then
 	echo "If it comes from \"make install\": see /usr/share/doc/redoubt/docs/start/install.md"
 fi
 systemctl --quiet is-active redoubtd || exit 0
+systemctl start redoubt-files.socket || true # a reload would not start it
 
 later() {
 	echo "redoubt: the previous version is still running: $1"

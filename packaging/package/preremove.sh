@@ -16,8 +16,9 @@ if [ -d /run/systemd/system ]; then
 		used=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 { printf " %s/%s", $1, $2 }')
 		[ -z "$used" ] || refuse "clients are connected to$used."
 	fi
-	systemctl stop redoubtd.socket redoubtd.service
+	systemctl stop redoubt-files.socket redoubtd.socket redoubtd.service
 fi
 /usr/share/redoubt/libvirt/allow-qemu --undo || true
+rm -rf /var/cache/redoubt-files
 rm -f /etc/libvirt/hooks/qemu.d/redoubt # written by "redoubt vm protect"
 systemctl --quiet disable redoubtd.socket redoubtd.service || true # a masked unit

@@ -72,8 +72,8 @@ var tiers = []*group{
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
 				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing TestVerifyFindsDamageOfTheMetaFiles`,
-			"cmd/redoubtd": `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
-			"demo":         `TestModelFollowsAKernelFileSystem`,
+			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
+			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
 			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
@@ -179,6 +179,12 @@ var tiers = []*group{
 			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
 			"systest/guest_test.go",
 		},
+	},
+	// File systems that libguestfs reads.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem`},
+		code:  []string{"internal/guestfs/", "internal/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
 	},
 	// Packages and units, in a booted Debian.
 	{

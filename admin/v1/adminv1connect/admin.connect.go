@@ -67,6 +67,11 @@ const (
 	AdminServiceListFilesProcedure = "/redoubt.admin.v1.AdminService/ListFiles"
 	// AdminServiceReadFileProcedure is the fully-qualified name of the AdminService's ReadFile RPC.
 	AdminServiceReadFileProcedure = "/redoubt.admin.v1.AdminService/ReadFile"
+	// AdminServiceReadTreeProcedure is the fully-qualified name of the AdminService's ReadTree RPC.
+	AdminServiceReadTreeProcedure = "/redoubt.admin.v1.AdminService/ReadTree"
+	// AdminServiceListFileVersionsProcedure is the fully-qualified name of the AdminService's
+	// ListFileVersions RPC.
+	AdminServiceListFileVersionsProcedure = "/redoubt.admin.v1.AdminService/ListFileVersions"
 	// AdminServiceListEventsProcedure is the fully-qualified name of the AdminService's ListEvents RPC.
 	AdminServiceListEventsProcedure = "/redoubt.admin.v1.AdminService/ListEvents"
 	// AdminServiceListExportsProcedure is the fully-qualified name of the AdminService's ListExports
@@ -363,6 +368,10 @@ type AdminServiceClient interface {
 	ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error)
 	// ReadFile streams a file of a point as ReadPoint does a disk (target). It is not for viewers.
 	ReadFile(context.Context, *v1.ReadFileRequest) (*connect.ServerStreamForClient[v1.ReadPointResponse], error)
+	// ReadTree streams a directory of a point with everything in it (target). It is not for viewers.
+	ReadTree(context.Context, *v1.ReadTreeRequest) (*connect.ServerStreamForClient[v1.ReadTreeResponse], error)
+	// ListFileVersions finds the points at which a file changed (target). It is not for viewers.
+	ListFileVersions(context.Context, *v1.ListFileVersionsRequest) (*connect.ServerStreamForClient[v1.ListFileVersionsResponse], error)
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// ListExports returns the disks that the node serves at present.
@@ -658,6 +667,18 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceReadFileProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ReadFile")),
+			connect.WithClientOptions(opts...),
+		),
+		readTree: connect.NewClient[v1.ReadTreeRequest, v1.ReadTreeResponse](
+			httpClient,
+			baseURL+AdminServiceReadTreeProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ReadTree")),
+			connect.WithClientOptions(opts...),
+		),
+		listFileVersions: connect.NewClient[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse](
+			httpClient,
+			baseURL+AdminServiceListFileVersionsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListFileVersions")),
 			connect.WithClientOptions(opts...),
 		),
 		listEvents: connect.NewClient[v1.ListEventsRequest, v1.ListEventsResponse](
@@ -1349,6 +1370,8 @@ type adminServiceClient struct {
 	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
 	listFiles           *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
 	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
+	readTree            *connect.Client[v1.ReadTreeRequest, v1.ReadTreeResponse]
+	listFileVersions    *connect.Client[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse]
 	listEvents          *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
 	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
 	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
@@ -1529,6 +1552,16 @@ func (c *adminServiceClient) ListFiles(ctx context.Context, req *v1.ListFilesReq
 // ReadFile calls redoubt.admin.v1.AdminService.ReadFile.
 func (c *adminServiceClient) ReadFile(ctx context.Context, req *v1.ReadFileRequest) (*connect.ServerStreamForClient[v1.ReadPointResponse], error) {
 	return c.readFile.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ReadTree calls redoubt.admin.v1.AdminService.ReadTree.
+func (c *adminServiceClient) ReadTree(ctx context.Context, req *v1.ReadTreeRequest) (*connect.ServerStreamForClient[v1.ReadTreeResponse], error) {
+	return c.readTree.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// ListFileVersions calls redoubt.admin.v1.AdminService.ListFileVersions.
+func (c *adminServiceClient) ListFileVersions(ctx context.Context, req *v1.ListFileVersionsRequest) (*connect.ServerStreamForClient[v1.ListFileVersionsResponse], error) {
+	return c.listFileVersions.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // ListEvents calls redoubt.admin.v1.AdminService.ListEvents.
@@ -2502,6 +2535,10 @@ type AdminServiceHandler interface {
 	ListFiles(context.Context, *v1.ListFilesRequest) (*v1.ListFilesResponse, error)
 	// ReadFile streams a file of a point as ReadPoint does a disk (target). It is not for viewers.
 	ReadFile(context.Context, *v1.ReadFileRequest, *connect.ServerStream[v1.ReadPointResponse]) error
+	// ReadTree streams a directory of a point with everything in it (target). It is not for viewers.
+	ReadTree(context.Context, *v1.ReadTreeRequest, *connect.ServerStream[v1.ReadTreeResponse]) error
+	// ListFileVersions finds the points at which a file changed (target). It is not for viewers.
+	ListFileVersions(context.Context, *v1.ListFileVersionsRequest, *connect.ServerStream[v1.ListFileVersionsResponse]) error
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// ListExports returns the disks that the node serves at present.
@@ -2793,6 +2830,18 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceReadFileProcedure,
 		svc.ReadFile,
 		connect.WithSchema(adminServiceMethods.ByName("ReadFile")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceReadTreeHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceReadTreeProcedure,
+		svc.ReadTree,
+		connect.WithSchema(adminServiceMethods.ByName("ReadTree")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListFileVersionsHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceListFileVersionsProcedure,
+		svc.ListFileVersions,
+		connect.WithSchema(adminServiceMethods.ByName("ListFileVersions")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceListEventsHandler := connect.NewUnaryHandlerSimple(
@@ -3490,6 +3539,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListFilesHandler.ServeHTTP(w, r)
 		case AdminServiceReadFileProcedure:
 			adminServiceReadFileHandler.ServeHTTP(w, r)
+		case AdminServiceReadTreeProcedure:
+			adminServiceReadTreeHandler.ServeHTTP(w, r)
+		case AdminServiceListFileVersionsProcedure:
+			adminServiceListFileVersionsHandler.ServeHTTP(w, r)
 		case AdminServiceListEventsProcedure:
 			adminServiceListEventsHandler.ServeHTTP(w, r)
 		case AdminServiceListExportsProcedure:
@@ -3747,6 +3800,14 @@ func (UnimplementedAdminServiceHandler) ListFiles(context.Context, *v1.ListFiles
 
 func (UnimplementedAdminServiceHandler) ReadFile(context.Context, *v1.ReadFileRequest, *connect.ServerStream[v1.ReadPointResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ReadFile is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ReadTree(context.Context, *v1.ReadTreeRequest, *connect.ServerStream[v1.ReadTreeResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ReadTree is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListFileVersions(context.Context, *v1.ListFileVersionsRequest, *connect.ServerStream[v1.ListFileVersionsResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListFileVersions is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {

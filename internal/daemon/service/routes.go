@@ -88,6 +88,9 @@ var routes = map[string]route{
 	"ResolvePoint":  {masterTarget, "find a recovery point of", nil},
 	"ListFiles":     {masterTarget, "list the files of", nil},
 	"ReadFile":      {masterTarget, "read a file of", nil},
+	"ReadTree":      {masterTarget, "read a directory of", nil},
+
+	"ListFileVersions": {masterTarget, "find the versions of a file of", nil},
 
 	"ListEvents": {masterTarget, "list events", nil},
 

@@ -144,7 +144,7 @@ func New(n Node, src Source, t *Target) *Service {
 		inventory:   &inventory{roles: both},
 		bookmarks:   &bookmarks{both},
 		points:      ps,
-		files:       &files{target: t, slots: make(chan struct{}, fileReaders)},
+		files:       newFiles(t, n.Logger),
 		retention:   &retention{target: t},
 		policies:    &policies{target: t},
 		tests:       ts,
@@ -186,6 +186,7 @@ func (s *Service) DrivePlans(lease time.Duration) {
 // Close ends what runs in the background. No call may be under way, or follow.
 func (s *Service) Close() error {
 	defer s.comparisons.roots.close()
+	defer s.files.appliances.Close()
 	if s.plans.driver == nil {
 		return nil
 	}
