@@ -69,6 +69,9 @@ func (a *app) asPluginState(err error) error {
 	if err == nil || errors.As(err, new(pluginState)) {
 		return err
 	}
+	if mistake, ok := errors.AsType[usageError](err); ok {
+		err = errors.New(string(mistake)) // without the name of the command
+	}
 	return a.printPluginLine(pluginUnknown, errtext.Describe(err), "")
 }
 

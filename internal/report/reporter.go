@@ -2,6 +2,7 @@ package report
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -50,7 +51,7 @@ const (
 	lastStoreTimeout = time.Second
 )
 
-// Run stores the samples until ctx is done, and once more after that.
+// Run stores the samples and mails the weekly reports until ctx is done. Then it stores the rest.
 func (r *Reporter) Run(ctx context.Context) {
 	failing := false
 	for range uptime.Aligned(ctx, time.Minute) {
@@ -79,5 +80,8 @@ func (r *Reporter) round(ctx context.Context) error {
 	defer cancel()
 	now, leads := time.Now(), leader.ID == r.o.Cluster.ID()
 	err := r.recorder.store(ctx, r.o.Cluster, func(m *minute) bool { return !now.Before(m.due(leads)) })
+	if leads {
+		err = errors.Join(err, r.mail(ctx, now))
+	}
 	return err
 }
