@@ -77,6 +77,8 @@ var importTable = []importRule{
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline")},
 	{"internal/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/events", "internal/alert")},
+	{"internal/doctor", with(libraries, "admin", "source", "internal/config", "internal/daemon/groups", "internal/relay/tunnel", "internal/vm/libvirt")},
+	{"internal/support", with(libraries, "admin", "internal/config")},
 	{"internal/rates", with(libraries, "admin")},
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},
 	{"internal/diskrescue", with(libraries, "admin", "timeline", "cluster", "target/rescue", "internal/imagefile")},

@@ -24,7 +24,7 @@ func TestMove(t *testing.T) {
 		run  func(*hypervisorBed)
 	}{
 		{"three kinds of disks", moveThreeDisks}, {"offline", moveOffline}, {"cancel", moveCancelled},
-		{"again", moveAgain}, {"refusals", moveRefused}, {"no secondary", moveAlone},
+		{"again", moveAgain}, {"refusals", moveRefused}, {"from the site", moveFromTheSite}, {"no secondary", moveAlone},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(b.within(t)) })
 	}

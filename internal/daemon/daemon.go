@@ -119,6 +119,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
 	undo.add(checkReachability(n, svc, src, tgt))
+	serveDiagnosis(n, svc, tgt)
 	inventory := shareInventory(n, svc, src, tgt)
 	if tgt != nil {
 		tgt.serveHosts(n)
@@ -261,7 +262,7 @@ func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 		case src == nil:
 			return &redoubt.Error{Op: "authorise", Object: p.String(), Err: redoubt.ErrDenied, Hint: "this daemon only starts VMs (runner) or forwards writes (relay); send the request to a node of the secondary site"}
 		}
-		return src.host.Belongs(context.Background(), p.Name)
+		return src.belongs(p.Name)
 	}
 }
 

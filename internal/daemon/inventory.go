@@ -12,6 +12,7 @@ import (
 func shareInventory(n *node, svc *service.Service, src *sourceRole, tgt *targetRole) (run func(context.Context)) {
 	if tgt != nil {
 		svc.ServeAddresses(tgt.hosts)
+		tgt.serveMembership()
 	}
 	if src == nil {
 		return func(context.Context) {}

@@ -13,7 +13,7 @@ var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "
 
 // readOnlyCommands change nothing that a daemon uses.
 var readOnlyCommands = []string{
-	"status", "report", "points", "version", "man", "config check", "config show", "disk list", "group list", "group show",
+	"status", "report", "points", "version", "man", "doctor", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
 	"export", "export list", "files", "files get", "files ls", "files versions", "failover receipt", "retention plan", "retention show",
 	"check list", "check receipt", "check verify-receipt", "seed verify",

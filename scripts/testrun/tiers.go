@@ -103,7 +103,7 @@ var tiers = []*group{
 				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
 				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
 				TestDeletedPointsAreGone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
-				TestDisksComeAndGo TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
+				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
 				TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
 				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime

@@ -192,6 +192,8 @@ const (
 	// AdminServiceCheckFailoverProcedure is the fully-qualified name of the AdminService's
 	// CheckFailover RPC.
 	AdminServiceCheckFailoverProcedure = "/redoubt.admin.v1.AdminService/CheckFailover"
+	// AdminServiceDiagnoseProcedure is the fully-qualified name of the AdminService's Diagnose RPC.
+	AdminServiceDiagnoseProcedure = "/redoubt.admin.v1.AdminService/Diagnose"
 	// AdminServiceCheckReachabilityProcedure is the fully-qualified name of the AdminService's
 	// CheckReachability RPC.
 	AdminServiceCheckReachabilityProcedure = "/redoubt.admin.v1.AdminService/CheckReachability"
@@ -469,6 +471,8 @@ type AdminServiceClient interface {
 	// CheckFailover runs the checks that precede a failover or a failback, and starts nothing
 	// (target). A check that fails is part of the answer, not an error. It also answers without a quorum.
 	CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error)
+	// Diagnose runs the checks of "redoubt doctor" (all roles; a target can ask the whole site).
+	Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error)
 	// CheckReachability has the master targets connect to this host now (source).
 	CheckReachability(context.Context, *v1.CheckReachabilityRequest) (*v1.CheckReachabilityResponse, error)
 	// ListJobs returns what was and is done to a group (target).
@@ -971,6 +975,13 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		diagnose: connect.NewClient[v1.DiagnoseRequest, v1.DiagnoseResponse](
+			httpClient,
+			baseURL+AdminServiceDiagnoseProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("Diagnose")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		checkReachability: connect.NewClient[v1.CheckReachabilityRequest, v1.CheckReachabilityResponse](
 			httpClient,
 			baseURL+AdminServiceCheckReachabilityProcedure,
@@ -1418,6 +1429,7 @@ type adminServiceClient struct {
 	failback            *connect.Client[v1.FailbackRequest, v1.FailbackResponse]
 	plannedFailover     *connect.Client[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse]
 	checkFailover       *connect.Client[v1.CheckFailoverRequest, v1.CheckFailoverResponse]
+	diagnose            *connect.Client[v1.DiagnoseRequest, v1.DiagnoseResponse]
 	checkReachability   *connect.Client[v1.CheckReachabilityRequest, v1.CheckReachabilityResponse]
 	listJobs            *connect.Client[v1.ListJobsRequest, v1.ListJobsResponse]
 	getJob              *connect.Client[v1.GetJobRequest, v1.GetJobResponse]
@@ -1964,6 +1976,15 @@ func (c *adminServiceClient) PlannedFailover(ctx context.Context, req *v1.Planne
 // CheckFailover calls redoubt.admin.v1.AdminService.CheckFailover.
 func (c *adminServiceClient) CheckFailover(ctx context.Context, req *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error) {
 	response, err := c.checkFailover.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Diagnose calls redoubt.admin.v1.AdminService.Diagnose.
+func (c *adminServiceClient) Diagnose(ctx context.Context, req *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error) {
+	response, err := c.diagnose.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2636,6 +2657,8 @@ type AdminServiceHandler interface {
 	// CheckFailover runs the checks that precede a failover or a failback, and starts nothing
 	// (target). A check that fails is part of the answer, not an error. It also answers without a quorum.
 	CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error)
+	// Diagnose runs the checks of "redoubt doctor" (all roles; a target can ask the whole site).
+	Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error)
 	// CheckReachability has the master targets connect to this host now (source).
 	CheckReachability(context.Context, *v1.CheckReachabilityRequest) (*v1.CheckReachabilityResponse, error)
 	// ListJobs returns what was and is done to a group (target).
@@ -3131,6 +3154,13 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceCheckFailoverProcedure,
 		svc.CheckFailover,
 		connect.WithSchema(adminServiceMethods.ByName("CheckFailover")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDiagnoseHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDiagnoseProcedure,
+		svc.Diagnose,
+		connect.WithSchema(adminServiceMethods.ByName("Diagnose")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -3635,6 +3665,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServicePlannedFailoverHandler.ServeHTTP(w, r)
 		case AdminServiceCheckFailoverProcedure:
 			adminServiceCheckFailoverHandler.ServeHTTP(w, r)
+		case AdminServiceDiagnoseProcedure:
+			adminServiceDiagnoseHandler.ServeHTTP(w, r)
 		case AdminServiceCheckReachabilityProcedure:
 			adminServiceCheckReachabilityHandler.ServeHTTP(w, r)
 		case AdminServiceListJobsProcedure:
@@ -3992,6 +4024,10 @@ func (UnimplementedAdminServiceHandler) PlannedFailover(context.Context, *v1.Pla
 
 func (UnimplementedAdminServiceHandler) CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CheckFailover is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Diagnose is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CheckReachability(context.Context, *v1.CheckReachabilityRequest) (*v1.CheckReachabilityResponse, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -159,9 +160,15 @@ func (p *peers) connect(ctx context.Context, m member) (*admin.Client, error) {
 			hint = cmp.Or(redoubt.Hint(err), hint)
 		}
 		return nil, &redoubt.Error{Op: "connect to", Object: m.Name, Hint: hint,
-			Err: redoubt.NewRemoteError(fmt.Sprintf("%s cannot connect to %s at %s: %v", p.self, m.Name, m.addr, err), redoubt.ErrUnavailable)}
+			Err: redoubt.NewRemoteError(fmt.Sprintf("%s cannot connect to %s at %s: %v", p.self, m.Name, m.addr, causeText(err)), redoubt.ErrUnavailable)}
 	}
 	return p.forward(ctx, m.addr, m.Identity)
+}
+
+// causeText describes an error without the operations that led to it.
+func causeText(err error) string {
+	_, cause := errtext.Split(err)
+	return errtext.Describe(cause)
 }
 
 // askEach calls ask for all members at about the same time, and returns the answers in their order.

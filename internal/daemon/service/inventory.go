@@ -8,7 +8,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
@@ -57,8 +56,7 @@ func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInve
 		return s.machines.Inventory(ctx)
 	}
 	failure := func(state string, err error) *adminv1.HostInventory {
-		_, cause := errtext.Split(err)
-		return &adminv1.HostInventory{Host: m.Name, State: state, Problem: errtext.Describe(cause), Hint: redoubt.Hint(err)}
+		return &adminv1.HostInventory{Host: m.Name, State: state, Problem: causeText(err), Hint: redoubt.Hint(err)}
 	}
 	c, err := s.peers.connect(ctx, m)
 	if err != nil && m.unlisted {

@@ -73,6 +73,7 @@ type route struct {
 // another request of it.
 var routes = map[string]route{
 	"GetStatus":   {by: everyNode},
+	"Diagnose":    {by: everyNode},
 	"ListExports": {by: everyNode},
 
 	"ListPoints":    {masterTarget, "list the recovery points of", nil},

@@ -87,6 +87,7 @@ type Service struct {
 	*configuration
 	*hypervisor
 	*inventory
+	*diagnosis
 	*bookmarks
 	*points
 	*watch
@@ -141,6 +142,7 @@ func New(n Node, src Source, t *Target) *Service {
 		alerts:      st.alerts,
 		groups:      &groups{both},
 		hypervisor:  &hypervisor{src},
+		diagnosis:   &diagnosis{roles: both, status: st},
 		inventory:   &inventory{roles: both},
 		bookmarks:   &bookmarks{both},
 		points:      ps,

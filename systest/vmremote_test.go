@@ -1,0 +1,66 @@
+package systest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+// listedAs waits until a node lists the machine with this protection.
+func (m *moved) listedAs(protection string) {
+	m.Helper()
+	m.home.Until("the listing", func() error {
+		var r adminv1.ListMachinesResponse
+		m.must(m.site.Call(m.ctx, m.site.Targets[0], &r, "vm", "list", "--all"))
+		for _, h := range r.Hosts {
+			for _, vm := range h.Machines {
+				if vm.Name == m.name && vm.Protection == protection {
+					return nil
+				}
+			}
+		}
+		return fmt.Errorf("%s is not %s: %v", m.name, protection, &r)
+	})
+}
+
+// A node protects a machine only if its host allows that, and the move outlives the host's daemon.
+func moveFromTheSite(b *hypervisorBed) {
+	host, node := b.site.Source, b.site.Targets[0]
+	m := b.newMoved(virt.Domain{Name: "remote"})
+	m.virsh("start", m.name, "--paused")
+	m.write()
+	m.listedAs("unprotected")
+	protect := []string{"vm", "protect", m.name, "--host", host.Name, "--no-wait"}
+	if err := b.site.Call(b.ctx, node, nil, protect...); err == nil || !strings.Contains(err.Error(), "libvirt.allow_remote_protect") || len(m.images()) > 0 {
+		b.Fatalf("the host should refuse: %v", err)
+	}
+
+	b.must(host.Stop(patience))
+	defer b.rewrite(host.Config(), "source:", "libvirt: {allow_remote_protect: true}\nsource:")()
+	host.Env = []string{crashpoint.Env + "=vm.protect.copying"}
+	b.must(host.Start())
+	host.Env = nil
+	b.answers(host)
+	b.must(b.site.Call(b.ctx, node, nil, append(protect, "--dry-run")...))
+	_ = b.site.Call(b.ctx, node, nil, append(protect, "--timeout", "1s")...) // The daemon may die before the command has its listing.
+	m.home.Until("the crash", func() error {
+		if host.Alive() {
+			return fmt.Errorf("%s still runs", host.Name)
+		}
+		return nil
+	})
+	b.must(host.Start())
+	m.listedAs("protected")
+	m.write()
+	if part := m.whole(); part != 1 {
+		b.Errorf("%v of the disks are protected", part)
+	}
+	if hook, err := os.ReadFile(b.home.Path(libvirtHook)); !strings.Contains(string(hook), filepath.Join(binDir, "redoubt")+" ") {
+		b.Errorf("the hook does not run redoubt: %v: %s", err, hook)
+	}
+}
