@@ -23,13 +23,16 @@ func joinCommand(a *app) *cobra.Command {
 approval if needed. For a host, node, runner or relay, it also writes the configuration, and
 enables and starts redoubtd. People and NBD clients must give a directory with --identity.
 
+On a node, a host token of another site sets up a second daemon, and so does a node token of
+another site on a host. This lets two sites protect each other.
+
 Run the command again to complete an interrupted join. Use - as TOKEN to read standard input.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			token, err := readToken(c, args[0])
 			if err != nil {
 				return err
 			}
-			if err := m.prepare(c, token.Role, token.Nodes); err != nil {
+			if err := m.prepare(c, token); err != nil {
 				return err
 			}
 			ctx := c.Context()

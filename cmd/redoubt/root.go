@@ -62,6 +62,7 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 	root.SetCompletionCommandGroupID(setUp)
 	showExamples(root)
 	addConfirmations(a, root)
+	addDaemonChoice(a, root, localDaemons)
 	addStatusCheck(a, root)
 	return root
 }

@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/setup"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
@@ -38,13 +39,14 @@ func relayFlag(c *cobra.Command, relays *setup.Relays) {
 	c.Flags().Var(relays, "relay", "reach the secondary site through this relay; repeatable")
 }
 
-func (m *memberSetup) prepare(c *cobra.Command, role pki.Role, nodes []string) error {
+func (m *memberSetup) prepare(c *cobra.Command, token enrol.Token) error {
+	role := token.Role
 	if !role.RunsDaemon() && m.identity == defaultIdentity {
 		return usage(c, "give a directory for the certificate with --identity DIR", "the token is for the role %s, whose certificate must not be stored in the daemon's certificate directory", role)
 	}
 	m.Role, m.Identity = role, m.identity
 	m.UsageError = func(hint, format string, v ...any) error { return usage(c, hint, format, v...) }
-	return m.Prepare(nodes)
+	return m.Prepare(token)
 }
 
 // startDaemon writes the configuration, has systemd start the daemon, and reports whether it runs.
@@ -57,8 +59,11 @@ func (m *memberSetup) startDaemon(ctx context.Context, reload bool) (runs bool, 
 		return false, err
 	}
 	m.socket = cfg.AdminSocket()
+	if m.Instance != "" && !m.json {
+		fmt.Fprintf(m.err, "note: this computer also belongs to another site, so it runs a second daemon, %s; firewalls must allow connections to %s\n", m.Instance.Unit(), m.Advertise)
+	}
 	if m.HasUnit() && !m.noStart {
-		if err := setup.StartUnit(ctx, reload); err != nil {
+		if err := m.Instance.Start(ctx, reload); err != nil {
 			return false, err
 		}
 	} else if _, err := ask(ctx, m.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}); err != nil {
@@ -99,7 +104,7 @@ func (m *memberSetup) await(ctx context.Context, try func(context.Context, *admi
 		}
 		w.report("%v", err)
 	}
-	return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: setup.StartHint}
+	return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: m.Instance.StartHint()}
 }
 
 // report prints the result of the setup, and the next step.

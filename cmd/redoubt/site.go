@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 )
 
 func siteCommand(a *app) *cobra.Command {
@@ -27,10 +28,11 @@ func siteInit(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "init", Short: "create the secondary site, with this computer as its first node", Args: args(),
 		Long: `Creates the site's CA and this node's certificate and configuration, enables and starts
-redoubtd, and prints the join commands for the other nodes and the first host. Run it again to
-complete an interrupted setup or to get new tokens.`,
+redoubtd, and prints the join commands for two more nodes and the first host. One node is enough
+to start, but has no redundancy. Run it again to complete an interrupted setup or to get new
+tokens.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			if err := m.prepare(c, pki.RoleTarget, nil); err != nil {
+			if err := m.prepare(c, enrol.Token{Role: pki.RoleTarget}); err != nil {
 				return err
 			}
 			if err := m.CreateSite(authority); err != nil {
@@ -74,10 +76,10 @@ func (m *memberSetup) invite(ctx context.Context) error {
 	}
 	fmt.Fprintf(m.out, `%s runs the secondary site at %s.
 
-On two more nodes:
+One node has no redundancy. For redundancy, run on two more nodes, now or later:
   redoubt join %s
 
-Then on a host whose disks you want to protect:
+On a host whose disks you want to protect:
   redoubt join %s
 
 Keep these tokens secret. They expire in one hour. For more tokens, run redoubt token create.

@@ -59,3 +59,21 @@ func TestPackagedUnit(t *testing.T) {
 		}
 	}
 }
+
+// The unit of a second daemon differs from the first only in its directories and its order.
+func TestInstanceUnitMatches(t *testing.T) {
+	settings := func(name string) []string {
+		text, err := os.ReadFile("../../packaging/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool {
+			return strings.HasPrefix(line, "#") || strings.HasPrefix(line, "Description=") || line == "Before=redoubtd.service"
+		})
+	}
+	own := strings.NewReplacer("/etc/redoubt/", "/etc/redoubt-%i/", "Directory=redoubt\n", "Directory=redoubt-%i\n")
+	want := own.Replace(strings.Join(settings("redoubtd.service"), "\n"))
+	if got := strings.Join(settings("redoubtd@.service"), "\n"); got != want {
+		t.Errorf("redoubtd@.service has:\n%s\nwant:\n%s", got, want)
+	}
+}

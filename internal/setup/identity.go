@@ -2,14 +2,12 @@ package setup
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -83,7 +81,7 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 
 func otherRole(role pki.Role, here string) error {
 	return &redoubt.Error{Op: "set up this computer in the role", Object: string(role), Err: fmt.Errorf("%s, which is a different role than the one requested: %w", here, redoubt.ErrDenied),
-		Hint: "use a token for the role that this computer already has; a second role on one computer needs its own --identity and --config"}
+		Hint: "use a token for the role that this computer already has, or a token of another site; any other second role needs its own --identity and --config"}
 }
 
 // credentials returns the member's credentials, or nil if it has none or is replacing them.
@@ -126,8 +124,7 @@ func (m *Member) checkDataDir(authority pki.Fingerprint) error {
 		return nil
 	}
 	trust, err := enrol.StoredTrust(old.Catalog)
-	sameSite := err == nil && slices.ContainsFunc(trust.Certificates(), func(ca *x509.Certificate) bool { return pki.KeyOf(ca) == authority })
-	if sameSite { // the node has lost only its key
+	if err == nil && hasAuthority(trust, authority) { // the node has lost only its key
 		return nil
 	}
 	return refuse(fmt.Errorf("the directory holds the data of node %s, which belongs to another site: %w", old.ID, redoubt.ErrExists))

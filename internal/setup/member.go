@@ -1,22 +1,19 @@
 // Package setup makes this computer a member of a secondary site: as its first node, as a
 // further daemon, or as the holder of a person's certificate.
 //
-// The steps are Prepare, then CreateSite or Join, then WriteConfig and StartUnit. Prepare
+// The steps are Prepare, then CreateSite or Join, then WriteConfig and Start. Prepare
 // changes nothing, and finds what it can before a single-use token is spent. Every step can
 // be repeated, so a second run completes an interrupted one. An existing configuration is
 // never changed, and an existing certificate is replaced only on request.
 package setup
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,10 +24,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 )
-
-// StartHint is the hint for a daemon that does not start.
-const StartHint = "run journalctl -u redoubtd to see why, fix the problem, and run this command again without --replace"
 
 // Member is the computer or person that is being set up. The exported fields come from the
 // command line; Prepare completes them from the existing configuration or the defaults.
@@ -41,6 +36,7 @@ type Member struct {
 	Identity                string // the directory of its key and certificate
 	Relays                  Relays
 	Role                    pki.Role
+	Instance                Instance // the daemon that it becomes; set by Prepare
 
 	// UsageError returns the error for a mistake on the command line.
 	UsageError func(hint, format string, v ...any) error
@@ -51,9 +47,10 @@ type Member struct {
 	dataDirInUse string   // data_dir of the configuration, with its default
 }
 
-// Prepare completes and checks the settings for joining these nodes, or for a new site if there are none.
-func (m *Member) Prepare(nodes []string) (err error) {
-	m.nodes, m.registrars = nodes, m.Relays.Or(nodes)
+// Prepare completes and checks the settings for joining the token's site, or for a new site if the
+// token names no nodes.
+func (m *Member) Prepare(token enrol.Token) (err error) {
+	m.nodes, m.registrars = token.Nodes, m.Relays.Or(token.Nodes)
 	if len(m.Relays) > 0 && m.Role.RunsDaemon() && m.Role != pki.RoleSource {
 		return m.UsageError("omit --relay", "the token is for the role %s, which must reach the nodes directly", m.Role)
 	}
@@ -62,6 +59,9 @@ func (m *Member) Prepare(nodes []string) (err error) {
 	if !m.Role.RunsDaemon() {
 		m.Name = cmp.Or(m.Name, host)
 		return nil
+	}
+	if err := m.chooseInstance(token.Authority); err != nil {
+		return err
 	}
 	if cfg, err := config.Load(m.ConfigPath); err == nil {
 		return m.useConfig(cfg)
@@ -186,21 +186,5 @@ func (m *Member) WriteConfig() (*config.Config, error) {
 // HasUnit reports whether systemd is running, and its unit would use this member's configuration.
 func (m *Member) HasUnit() bool {
 	_, err := os.Stat("/run/systemd/system")
-	return err == nil && m.ConfigPath == config.DefaultPath
-}
-
-// StartUnit enables and starts redoubtd. With reload, a running daemon loads its new key.
-func StartUnit(ctx context.Context, reload bool) error {
-	// For a node that runs as the user redoubt; without the package there is no such file.
-	_ = exec.CommandContext(ctx, "systemd-tmpfiles", "--create", "redoubt.conf").Run()
-	start := "start"
-	if reload {
-		start = "reload-or-restart"
-	}
-	for _, verb := range []string{"enable", start} {
-		if out, err := exec.CommandContext(ctx, "systemctl", verb, "redoubtd.service").CombinedOutput(); err != nil {
-			return &redoubt.Error{Op: "run systemctl " + verb, Object: "redoubtd", Err: fmt.Errorf("%w: %s", err, bytes.TrimSpace(out)), Hint: StartHint}
-		}
-	}
-	return nil
+	return err == nil && m.ConfigPath == m.Instance.ConfigPath()
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
 )
 
 // A second run takes its settings from the first run's files, and refuses flags that contradict them.
@@ -16,7 +17,7 @@ func TestCreateSiteCanBeRepeated(t *testing.T) {
 	run := func(m Member) (Member, error) {
 		m.Role, m.ConfigPath, m.Identity = pki.RoleTarget, filepath.Join(dir, "redoubtd.yaml"), filepath.Join(dir, "identity")
 		m.UsageError = func(_, format string, v ...any) error { return fmt.Errorf(format, v...) }
-		if err := m.Prepare(nil); err != nil {
+		if err := m.Prepare(enrol.Token{}); err != nil {
 			return m, err
 		}
 		created := m.CreateSite("")

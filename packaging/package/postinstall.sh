@@ -14,17 +14,24 @@ if [ -f /etc/systemd/system/redoubtd.service ]; then
 	echo "redoubt: /etc/systemd/system/redoubtd.service is used in place of this package's unit."
 	echo "If it comes from \"make install\": see /usr/share/doc/redoubt/docs/start/install.md"
 fi
-systemctl --quiet is-active redoubtd || exit 0
-systemctl start redoubt-files.socket || true # a reload would not start it
 
 later() {
 	echo "redoubt: the previous version is still running: $1"
-	echo "Finish the upgrade with: systemctl reload redoubtd"
-	exit 0
+	echo "Finish the upgrade with: systemctl reload $unit"
 }
-disks=$(/usr/bin/redoubt --socket /run/redoubt/admin.sock --timeout 20s disk list) ||
-	later "the daemon did not report whether clients are connected."
-# Connections to a node's exports, and those over TLS, are not handed over.
-cut=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 && ($4 != "production" || / nbds:/) { printf " %s/%s", $1, $2 }')
-[ -z "$cut" ] || later "a reload would disconnect clients of$cut."
-systemctl reload redoubtd || later "the new version would not start; run journalctl -u redoubtd for details."
+for role in '' source target; do
+	unit=redoubtd${role:+@$role}
+	systemctl --quiet is-active "$unit" || continue
+	systemctl start redoubt-files.socket || true # a reload would not start it
+	if ! disks=$(/usr/bin/redoubt --socket "/run/redoubt${role:+-$role}/admin.sock" --timeout 20s disk list); then
+		later "the daemon did not report whether clients are connected."
+		continue
+	fi
+	# Connections to a node's exports, and those over TLS, are not handed over.
+	cut=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 && ($4 != "production" || / nbds:/) { printf " %s/%s", $1, $2 }')
+	if [ -n "$cut" ]; then
+		later "a reload would disconnect clients of$cut."
+	elif ! systemctl reload "$unit"; then
+		later "the new version would not start; run journalctl -u $unit for details."
+	fi
+done
