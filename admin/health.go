@@ -64,6 +64,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	h.journal()
 	h.gap()
 	h.history()
+	h.growth(g.GetRedundancy())
 	h.check()
 	h.reasons = append(h.reasons, b.Site...)
 	return h.sum()

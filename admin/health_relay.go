@@ -45,7 +45,7 @@ func RelayHealth(r *adminv1.Relay) *adminv1.Health {
 
 // JoinHealth returns the health of a daemon that has two roles.
 func JoinHealth(a, b *adminv1.Health) *adminv1.Health {
-	return (&health{reasons: slices.Concat(a.GetReasons(), b.GetReasons())}).sum()
+	return (&health{reasons: slices.Concat(a.GetReasons(), b.GetReasons(), a.GetNotices(), b.GetNotices())}).sum()
 }
 
 // relay: what concerns all groups that go through r.

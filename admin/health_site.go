@@ -42,6 +42,7 @@ func SiteHealth(s Site) *adminv1.Health {
 	h.founded(s)
 	h.majority(s)
 	h.away(s)
+	h.size(s.Nodes)
 	h.room(s.Nodes)
 	h.certificates(s)
 	return h.sum()
@@ -117,12 +118,19 @@ func (h *health) room(nodes []*adminv1.ClusterNode) {
 	}
 }
 
-// sum orders the reasons, the worst first, and takes the level of the first.
+// sum sets the notices apart, orders the reasons with the worst first, and takes the level of the first.
 func (h *health) sum() *adminv1.Health {
 	slices.SortStableFunc(h.reasons, func(a, b *adminv1.HealthReason) int { return cmp.Compare(a.Level, b.Level) }) // Critical comes first
-	out := &adminv1.Health{Level: HealthNormal, Reasons: h.reasons}
-	if len(h.reasons) > 0 {
-		out.Level = h.reasons[0].Level
+	out := &adminv1.Health{Level: HealthNormal}
+	for _, r := range h.reasons {
+		if r.Level == HealthNotice {
+			out.Notices = append(out.Notices, r)
+		} else {
+			out.Reasons = append(out.Reasons, r)
+		}
+	}
+	if len(out.Reasons) > 0 {
+		out.Level = out.Reasons[0].Level
 	}
 	return out
 }

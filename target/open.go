@@ -143,8 +143,8 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 				answer++
 			}
 		}
-		if answer < g.K {
-			return fmt.Errorf("only %d of the nodes that hold the group's newest writes are reachable, and %d are needed: %w", answer, g.K, redoubt.ErrUnavailable)
+		if answer < int(sg.K) {
+			return fmt.Errorf("only %d of the nodes that hold the group's newest writes are reachable, and %d are needed: %w", answer, sg.K, redoubt.ErrUnavailable)
 		}
 	}
 	v, err := o.views.Open(ctx, g, p, func() {}) // without a lease: a trial keeps no point
@@ -200,7 +200,7 @@ func needsLost(g *catalog.Group, v *view.View) error {
 		}
 		hint := "an earlier recovery point may still be readable: try redoubt failover test " + string(g.ID) + " --at TIME"
 		if g.Permits(catalog.OpResynchronise) == nil {
-			hint = fmt.Sprintf("run redoubt resync %s to make the host send the missing data again, which needs at least %d nodes; %s", g.ID, g.K+g.M, hint)
+			hint = fmt.Sprintf("run redoubt resync %s to make the host send the missing data again; %s", g.ID, hint)
 		}
 		return &redoubt.Error{Op: "read disk", Object: d.Name, Err: fmt.Errorf("some of the disk's data is in segments that are lost (too few shards remain): %w", redoubt.ErrCorrupt), Hint: hint}
 	}

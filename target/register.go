@@ -63,11 +63,7 @@ func (c *handshake) createGroup(ctx context.Context, renew bool) error {
 	if h.K == 0 {
 		create.K, create.M = c.k, c.m
 	}
-	var cmd catalog.Command = create
-	if renew {
-		cmd = catalog.RenewGroup(create)
-	}
-	if ok, err := c.update(ctx, g, cmd); !ok {
+	if ok, err := c.update(ctx, g, c.catalog.Creation(create, renew, c.node.Quorum().Voters)); !ok {
 		return cmp.Or[error](err, &redoubt.Error{Op: "create group", Object: string(h.Group), Err: redoubt.ErrUnavailable})
 	}
 	c.logger.Info("group created", "group", g.ID, "source", g.Source, "owner", g.Owner, "k", g.K, "m", g.M)

@@ -178,16 +178,17 @@ func (w *shardWriter) putShard(ctx context.Context, sr index.Series, it *item, i
 // storePruned stores d, the remainder of the segment old after pruning, with at least as many
 // shards as old has, and returns its manifest.
 func (w *shardWriter) storePruned(ctx context.Context, sr index.Series, old *catalog.Segment, d *ship.Delta) (catalog.Segment, error) {
-	it := &item{d: d, seg: newSegment(d, old.Ordinal, int(old.K), int(old.M))}
+	k, m := int(old.K), w.shards.ParityFor(sr, old)
+	it := &item{d: d, seg: newSegment(d, old.Ordinal, k, m)}
 	it.users.Store(1)
 	defer it.release()
 	it.seg.FirstTime, it.seg.LastTime, it.seg.Baseline = old.FirstTime, old.LastTime, old.Baseline
-	all, own, err := w.shards.Split(d.Encoded(), int(old.K), int(old.M))
+	all, own, err := w.shards.Split(d.Encoded(), k, m)
 	if err != nil {
 		return catalog.Segment{}, err
 	}
 	it.own = own
-	if it.seg.Nodes, err = w.shards.Homes(old); err != nil {
+	if it.seg.Nodes, err = w.shards.Homes(old, m); err != nil {
 		return catalog.Segment{}, err
 	}
 	it.seg.Stored = w.putShards(ctx, sr, it, all)

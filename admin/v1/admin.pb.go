@@ -1745,13 +1745,16 @@ func (x *Link) GetFigures() *ShipFigures {
 
 type Redundancy struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	Data             uint32                 `protobuf:"varint,1,opt,name=data,proto3" json:"data,omitempty"`     // k
-	Parity           uint32                 `protobuf:"varint,2,opt,name=parity,proto3" json:"parity,omitempty"` // m
+	Data             uint32                 `protobuf:"varint,1,opt,name=data,proto3" json:"data,omitempty"`     // k of new segments
+	Parity           uint32                 `protobuf:"varint,2,opt,name=parity,proto3" json:"parity,omitempty"` // m of new segments; 0 on a site of one node
 	Segments         uint64                 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
-	DegradedSegments uint64                 `protobuf:"varint,4,opt,name=degraded_segments,json=degradedSegments,proto3" json:"degraded_segments,omitempty"` // with fewer than k+m shards at present
-	StoredBytes      uint64                 `protobuf:"varint,5,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                // all shards on all nodes
-	BareSegments     uint64                 `protobuf:"varint,20,opt,name=bare_segments,json=bareSegments,proto3" json:"bare_segments,omitempty"`            // of the degraded ones: with k shards only, or fewer
-	LostSegments     uint64                 `protobuf:"varint,21,opt,name=lost_segments,json=lostSegments,proto3" json:"lost_segments,omitempty"`            // of the degraded ones: with fewer than k shards; they cannot be read
+	DegradedSegments uint64                 `protobuf:"varint,4,opt,name=degraded_segments,json=degradedSegments,proto3" json:"degraded_segments,omitempty"`  // with fewer than k+m shards at present
+	StoredBytes      uint64                 `protobuf:"varint,5,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                 // all shards on all nodes
+	BareSegments     uint64                 `protobuf:"varint,20,opt,name=bare_segments,json=bareSegments,proto3" json:"bare_segments,omitempty"`             // of the degraded ones: with k shards only, or fewer
+	LostSegments     uint64                 `protobuf:"varint,21,opt,name=lost_segments,json=lostSegments,proto3" json:"lost_segments,omitempty"`             // of the degraded ones: with fewer than k shards; they cannot be read
+	WantedData       uint32                 `protobuf:"varint,22,opt,name=wanted_data,json=wantedData,proto3" json:"wanted_data,omitempty"`                   // k, once the site has enough nodes
+	WantedParity     uint32                 `protobuf:"varint,23,opt,name=wanted_parity,json=wantedParity,proto3" json:"wanted_parity,omitempty"`             // m, once the site has enough nodes
+	UncopiedSegments uint64                 `protobuf:"varint,24,opt,name=uncopied_segments,json=uncopiedSegments,proto3" json:"uncopied_segments,omitempty"` // stored before nodes were added, and not copied to them yet
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1831,6 +1834,27 @@ func (x *Redundancy) GetBareSegments() uint64 {
 func (x *Redundancy) GetLostSegments() uint64 {
 	if x != nil {
 		return x.LostSegments
+	}
+	return 0
+}
+
+func (x *Redundancy) GetWantedData() uint32 {
+	if x != nil {
+		return x.WantedData
+	}
+	return 0
+}
+
+func (x *Redundancy) GetWantedParity() uint32 {
+	if x != nil {
+		return x.WantedParity
+	}
+	return 0
+}
+
+func (x *Redundancy) GetUncopiedSegments() uint64 {
+	if x != nil {
+		return x.UncopiedSegments
 	}
 	return 0
 }
@@ -8323,7 +8347,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"wire_bytes\x18\x05 \x01(\x04R\twireBytes\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x06 \x01(\tR\tlastError\x127\n" +
-	"\afigures\x18\a \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\"\xee\x01\n" +
+	"\afigures\x18\a \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\"\xe1\x02\n" +
 	"\n" +
 	"Redundancy\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\rR\x04data\x12\x16\n" +
@@ -8332,7 +8356,11 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x11degraded_segments\x18\x04 \x01(\x04R\x10degradedSegments\x12!\n" +
 	"\fstored_bytes\x18\x05 \x01(\x04R\vstoredBytes\x12#\n" +
 	"\rbare_segments\x18\x14 \x01(\x04R\fbareSegments\x12#\n" +
-	"\rlost_segments\x18\x15 \x01(\x04R\flostSegments\"j\n" +
+	"\rlost_segments\x18\x15 \x01(\x04R\flostSegments\x12\x1f\n" +
+	"\vwanted_data\x18\x16 \x01(\rR\n" +
+	"wantedData\x12#\n" +
+	"\rwanted_parity\x18\x17 \x01(\rR\fwantedParity\x12+\n" +
+	"\x11uncopied_segments\x18\x18 \x01(\x04R\x10uncopiedSegments\"j\n" +
 	"\aHealing\x120\n" +
 	"\x06repair\x18\x01 \x01(\v2\x18.redoubt.admin.v1.RepairR\x06repair\x12-\n" +
 	"\x05scrub\x18\x02 \x01(\v2\x17.redoubt.admin.v1.ScrubR\x05scrub\"\xf0\x03\n" +

@@ -727,6 +727,7 @@ type Health struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`     // "Normal", "Warning" or "Critical"
 	Reasons       []*HealthReason        `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"` // the worst first; none if the level is Normal
+	Notices       []*HealthReason        `protobuf:"bytes,3,rep,name=notices,proto3" json:"notices,omitempty"` // lasting limitations, such as a site without redundancy; they do not affect the level
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,9 +776,16 @@ func (x *Health) GetReasons() []*HealthReason {
 	return nil
 }
 
+func (x *Health) GetNotices() []*HealthReason {
+	if x != nil {
+		return x.Notices
+	}
+	return nil
+}
+
 type HealthReason struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"` // "Warning" or "Critical"
+	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"` // "Warning" or "Critical"; "Notice" in notices
 	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`   // stable, such as "lag" or "journal-full"
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	Hint          string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
@@ -890,10 +898,11 @@ const file_admin_v1_states_proto_rawDesc = "" +
 	"\bsegments\x18\x02 \x01(\x04R\bsegments\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x1d\n" +
 	"\n" +
-	"nodes_left\x18\x04 \x03(\tR\tnodesLeft\"X\n" +
+	"nodes_left\x18\x04 \x03(\tR\tnodesLeft\"\x92\x01\n" +
 	"\x06Health\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x128\n" +
-	"\areasons\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.HealthReasonR\areasons\"`\n" +
+	"\areasons\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.HealthReasonR\areasons\x128\n" +
+	"\anotices\x18\x03 \x03(\v2\x1e.redoubt.admin.v1.HealthReasonR\anotices\"`\n" +
 	"\fHealthReason\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
@@ -940,11 +949,12 @@ var file_admin_v1_states_proto_depIdxs = []int32{
 	12, // 5: redoubt.admin.v1.Standing.deletion:type_name -> redoubt.admin.v1.Deletion
 	15, // 6: redoubt.admin.v1.Deletion.began:type_name -> google.protobuf.Timestamp
 	14, // 7: redoubt.admin.v1.Health.reasons:type_name -> redoubt.admin.v1.HealthReason
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	14, // 8: redoubt.admin.v1.Health.notices:type_name -> redoubt.admin.v1.HealthReason
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_states_proto_init() }

@@ -74,7 +74,10 @@ func (c CreateGroup) check() error {
 	return nil
 }
 
-func (c CreateGroup) apply(s *state) (any, error) {
+func (c CreateGroup) apply(s *state) (any, error) { return c.create(s, c.K+c.M) }
+
+// create makes the group if the site has at least so many active nodes.
+func (c CreateGroup) create(s *state, nodes int) (any, error) {
 	if g, ok := s.groups[c.ID]; ok {
 		if g.UUID == c.UUID {
 			return *g, nil
@@ -86,9 +89,9 @@ func (c CreateGroup) apply(s *state) (any, error) {
 	if other, ok := s.byUUID[c.UUID]; ok {
 		return nil, fail("create group", string(c.ID), fmt.Errorf("its UUID is that of group %s: %w", other, redoubt.ErrExists), "")
 	}
-	if active := s.inState(NodeActive, ""); active < c.K+c.M {
+	if active := s.inState(NodeActive, ""); active < nodes {
 		return nil, fail("create group", string(c.ID),
-			fmt.Errorf("%d+%d shards need %d nodes, %d are registered: %w", c.K, c.M, c.K+c.M, active, redoubt.ErrUnavailable),
+			fmt.Errorf("%d+%d shards need %d nodes, %d are registered: %w", c.K, c.M, nodes, active, redoubt.ErrUnavailable),
 			"start more target nodes, or ask for fewer shards")
 	}
 	g := &Group{ID: c.ID, UUID: c.UUID, Source: c.Source, SourceAddr: c.SourceAddr, Disks: c.Disks, K: c.K, M: c.M,

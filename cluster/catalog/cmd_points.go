@@ -9,13 +9,15 @@ import (
 
 // NewestCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-const NewestCommandSet = 1
+const NewestCommandSet = 2
 
 // CommandSet returns the command set that every node must have before c is proposed.
 func CommandSet(c Command) int {
 	switch c.(type) {
 	case RevealEpoch, HidePoints, SetReservedPin:
 		return 1
+	case CreateSmallGroup, AddCopies:
+		return 2
 	}
 	return 0
 }

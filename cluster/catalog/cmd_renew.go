@@ -18,12 +18,14 @@ func (c RenewGroup) kind() kind        { return kindRenewGroup }
 func (c RenewGroup) encode(e *encoder) { CreateGroup(c).encode(e) }
 func (c RenewGroup) check() error      { return CreateGroup(c).check() }
 
-func (c RenewGroup) apply(s *state) (any, error) {
+func (c RenewGroup) apply(s *state) (any, error) { return c.renew(s, c.K+c.M) }
+
+func (c RenewGroup) renew(s *state, nodes int) (any, error) {
 	old, err := s.group("renew group", c.ID)
 	if err != nil {
 		return nil, err
 	}
-	g, err := CreateGroup(c).apply(s)
+	g, err := CreateGroup(c).create(s, nodes)
 	if err == nil && old.UUID != c.UUID {
 		s.forgetPast(c.ID)
 	}

@@ -100,6 +100,9 @@ const (
 	kindHidePoints  kind = 111
 
 	kindSetReservedPin kind = 115
+
+	kindCreateSmallGroup kind = 130
+	kindAddCopies        kind = 131
 )
 
 func (k kind) String() string {
@@ -117,6 +120,7 @@ func (k kind) String() string {
 		kindOperate: "Operate", kindEraseDone: "EraseDone", kindNoteDisks: "NoteDisks", kindChangeDisks: "ChangeDisks", kindRenewGroup: "RenewGroup",
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
 		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
+		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
@@ -282,6 +286,10 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return decodePutDocuments(d), true
 	case kindRenewGroup:
 		return RenewGroup(decodeCreateGroup(d)), true
+	case kindCreateSmallGroup:
+		return CreateSmallGroup{Group: decodeCreateGroup(d), Renew: d.bool()}, true
+	case kindAddCopies:
+		return AddCopies{Node: d.nodeID(), Shards: d.shardsOf()}, true
 	case kindOpenGap:
 		return decodeOpenGap(d), true
 	case kindInviteNode:

@@ -31,6 +31,9 @@ func (c *Catalog) NextMoves(live func(redoubt.NodeID) bool, least uint64) Comman
 			return PlanMoves{Moves: moves}
 		}
 	}
+	if len(c.s.uncopied()) > 0 {
+		return nil // redundancy comes before balance
+	}
 	if moves := c.s.levellingMoves(live, least, levelAtOnce); len(moves) > 0 {
 		return LevelShards{Moves: moves}
 	}

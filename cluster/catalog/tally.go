@@ -15,6 +15,7 @@ type tally struct {
 	bytes    uint64            // of all shards that are durable
 	gone     uint64            // segments of which nothing is left; they count as nothing else
 	uses     map[uint32]uint64 // segments by place
+	mirrored map[uint8]uint64  // readable segments with one data shard, by their number of parity shards
 }
 
 // Held is what lies on one node, by the manifests.
@@ -30,6 +31,7 @@ type Redundancy struct {
 	Bare     uint64 // of these, with no shard to lose
 	Bytes    uint64 // of all shards on all nodes
 	Lost     uint64 // of Degraded, with too few shards to be read
+	Uncopied uint64 // of Segments, from a smaller site and still waiting for copies on the new nodes
 }
 
 // Lost reports whether too few of the segment's shards are left to read or rebuild it.
@@ -104,7 +106,16 @@ func (s *state) tell(h *history, t *subtotal, sign uint64) {
 	if h.tally.uses[t.place] += sign * t.records; h.tally.uses[t.place] == 0 {
 		delete(h.tally.uses, t.place)
 	}
-	for _, id := range s.places.list[t.place].nodes {
+	p := &s.places.list[t.place]
+	if p.k == 1 {
+		if h.tally.mirrored == nil {
+			h.tally.mirrored = map[uint8]uint64{}
+		}
+		if h.tally.mirrored[p.m] += sign * (t.records - t.lost); h.tally.mirrored[p.m] == 0 {
+			delete(h.tally.mirrored, p.m)
+		}
+	}
+	for _, id := range p.nodes {
 		held := s.held[id]
 		if held == nil {
 			held = &Held{}
@@ -146,6 +157,7 @@ func (c *Catalog) Redundancy(id redoubt.GroupID) (r Redundancy) {
 	if !ok {
 		return r
 	}
+	_, parity := c.s.code(g)
 	for _, f := range g.Lineage {
 		h := c.s.history(id, f.Epoch)
 		r.Segments += h.len() - h.tally.gone
@@ -153,6 +165,7 @@ func (c *Catalog) Redundancy(id redoubt.GroupID) (r Redundancy) {
 		r.Bare += h.tally.bare
 		r.Lost += h.tally.lost
 		r.Bytes += h.tally.bytes
+		r.Uncopied += h.tally.uncopied(parity)
 	}
 	return r
 }

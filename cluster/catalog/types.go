@@ -46,7 +46,7 @@ type Group struct {
 	Source     string          `json:"source"`      // name of the host that protects the disks
 	SourceAddr string          `json:"source_addr"` // where it listens for the reverse direction; may be empty
 	Disks      []redoubt.Disk  `json:"disks"`
-	K          int             `json:"k"` // data shards of new segments
+	K          int             `json:"k"` // data shards of new segments; but see Catalog.Code
 	M          int             `json:"m"` // parity shards of new segments
 	CreatedAt  int64           `json:"created_at"`
 

@@ -105,6 +105,9 @@ func redundancy(r *adminv1.Redundancy) string {
 	if r == nil {
 		return ""
 	}
+	if r.Parity == 0 {
+		return fmt.Sprintf("none (the site has one node), %d segments, %s stored", r.Segments, iec(r.StoredBytes))
+	}
 	return fmt.Sprintf("%d+%d shards, %d segments, %s stored", r.Data, r.Parity, r.Segments, iec(r.StoredBytes))
 }
 

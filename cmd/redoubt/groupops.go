@@ -126,8 +126,8 @@ var toldElsewhere = map[string]bool{"failed": true, "silent": true, "redundancy"
 // worries are the reasons for a group's health, but for those of the whole node n,
 // which are told once.
 func worries(n *adminv1.NodeInfo, g *adminv1.Group) (out []string) {
-	for _, r := range g.GetHealth().GetReasons() {
-		ofNode := slices.ContainsFunc(n.GetHealth().GetReasons(), func(x *adminv1.HealthReason) bool { return x.Code == r.Code && x.Text == r.Text })
+	for _, r := range slices.Concat(g.GetHealth().GetReasons(), g.GetHealth().GetNotices()) {
+		ofNode := slices.ContainsFunc(slices.Concat(n.GetHealth().GetReasons(), n.GetHealth().GetNotices()), func(x *adminv1.HealthReason) bool { return x.Code == r.Code && x.Text == r.Text })
 		if !toldElsewhere[r.Code] && !ofNode {
 			out = append(out, worry(r))
 		}

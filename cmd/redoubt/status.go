@@ -59,7 +59,7 @@ func printStatus(w io.Writer, st *adminv1.GetStatusResponse, notes ...string) {
 		fmt.Fprintln(w)
 		printGroups(w, st)
 	}
-	for _, r := range n.GetHealth().GetReasons() {
+	for _, r := range slices.Concat(n.GetHealth().GetReasons(), n.GetHealth().GetNotices()) {
 		printNote(w, "%s: %s", n.GetName(), worry(r))
 	}
 	printNotes(w, st, slices.Concat(notes, runLines(st.GetOperations())))

@@ -36,6 +36,9 @@ const (
 // withRelay is the first step of a run whose site has a relay.
 const withRelay = "with-relay"
 
+// fromOneNode is a first step too: the site starts with one node, and grows to three.
+const fromOneNode = "from-one-node"
+
 // Files that commands of the steps read.
 var inputFiles = map[string]string{
 	"plan.yaml":   "version: 1\nname: shop\nnode: t1\nunattended: [test, planned, unplanned]\nstages: [{name: all, groups: [{name: g}]}]\n",
@@ -85,7 +88,11 @@ func (s *site) explore() {
 	if relay {
 		fmt.Println(stepPrefix + withRelay)
 	}
-	s.build(relay)
+	small := s.rand.IntN(5) == 0
+	if small {
+		fmt.Println(stepPrefix + fromOneNode)
+	}
+	s.build(relay, small)
 	s.take("backup all")
 	for range 15 + s.rand.IntN(30) {
 		for _, step := range s.drawMove(chosen) {
@@ -103,9 +110,13 @@ func (s *site) replay(steps []string) {
 	if relay {
 		fmt.Println(stepPrefix + withRelay)
 	}
-	s.build(relay)
+	small := slices.Contains(steps, fromOneNode)
+	if small {
+		fmt.Println(stepPrefix + fromOneNode)
+	}
+	s.build(relay, small)
 	for _, step := range steps {
-		if step != withRelay {
+		if step != withRelay && step != fromOneNode {
 			s.take(step)
 		}
 	}

@@ -102,11 +102,16 @@ func (s *site) addHost(name string, role pki.Role, roleConfig string) *host {
 
 const founders = `"t1:7700", "t2:7700", "t3:7700"`
 
-// build starts the daemons and protects one disk.
-func (s *site) build(withRelay bool) {
+// build starts the daemons and protects one disk. If small is set, t2 and t3 join only after the
+// first writes, so that the run has a history from a site of one node.
+func (s *site) build(withRelay, small bool) {
 	must(pki.InitCA("ca", "simulated", 2*certLifetime))
-	for _, name := range []string{"t1", "t2", "t3"} {
-		s.addHost(name, pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}, {name: t2, address: "t2:7700"}, {name: t3, address: "t3:7700"}]}`)
+	if small {
+		s.addHost("t1", pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}]}`)
+	} else {
+		for _, name := range []string{"t1", "t2", "t3"} {
+			s.addHost(name, pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}, {name: t2, address: "t2:7700"}, {name: t3, address: "t3:7700"}]}`)
+		}
 	}
 	targets := founders
 	if withRelay {
@@ -122,6 +127,22 @@ func (s *site) build(withRelay bool) {
 	if !s.settle(time.Minute) || !s.checkServed(source) {
 		fail("start", "a new site does not become Protected: %v", source.group)
 	}
+	if small {
+		s.grow()
+	}
+}
+
+// grow adds t2 and t3 to a site of one node between writes, and waits for full redundancy.
+func (s *site) grow() {
+	for i, name := range []string{"t2", "t3"} {
+		s.write("write", "data", i)
+		s.settle(time.Minute)
+		s.start(s.addHost(name, pki.RoleTarget, "target: {cache: 16MiB, join: ["+founders+"]}"))
+		if ok, out := s.redoubt(s.host("t1"), "node", "add", name); !ok {
+			fail("start", "node %s cannot join: %s", name, out)
+		}
+	}
+	s.recover()
 }
 
 // protect makes the group at the source, of images that exist.

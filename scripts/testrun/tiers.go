@@ -99,6 +99,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"systest": `TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds TestASilentRelayIsWaitedFor
 				TestAStuckRelayIsPassedOver TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
+				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree
 				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBytesOfTheCatchUp
 				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
 				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
@@ -190,12 +191,12 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"systest": `TestFiveMinutes TestPackages TestPackagesRPM TestPushInstallation TestRealBoot`,
+			"systest": `TestFiveMinutes TestPackages TestPackagesRPM TestPushInstallation TestRealBoot TestSmallSites`,
 		},
 		code: []string{
 			"packaging/package/", "packaging/redoubt", "packaging/target.conf", "scripts/package.sh",
 			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "internal/setup/",
-			"systest/boot/", "systest/boot_test.go", "systest/fleet_test.go", "Makefile",
+			"cmd/redoubt/daemons.go", "systest/smallboot_test.go", "systest/boot/", "systest/boot_test.go", "systest/fleet_test.go", "Makefile",
 		},
 	},
 	// The console in Chromium. These tests take turns, hence the timeout.

@@ -99,5 +99,6 @@ func (m *Manager) historyReadable(id redoubt.GroupID) bool {
 		}
 	}
 	r := c.Redundancy(id)
-	return r.Lost == 0 && (down == 0 || down <= g.M && r.Bare == 0)
+	_, parity := c.Code(g.K, g.M)
+	return r.Lost == 0 && (down == 0 || down <= parity && r.Bare+r.Uncopied == 0)
 }

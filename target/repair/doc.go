@@ -1,6 +1,7 @@
 // Package repair makes this node's part of the site fully redundant again: it finds the
 // shards that the catalog names here and the shard log has not, rebuilds each from k
-// others, and takes over those that are planned to move here. It goes no faster than
+// others, and takes over those that are planned to move here. After a small site has grown, it
+// also adds copies to the segments from before (copy.go). It goes no faster than
 // ingest allows (package pace), and lets other nodes' repair read here at the same pace.
 //
 // Every node knows its own part from the catalog, so there is no queue. What is looked at:

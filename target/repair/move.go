@@ -41,13 +41,12 @@ func (m *mover) loop() {
 	}
 }
 
-// takeOver makes shards that shall come here durable and tells the cluster.
-func (m *mover) takeOver(in []catalog.Incoming) {
-	r := m.r
+// fetchAll calls fetch for several shards at once. It returns those that are durable, and one of
+// the errors.
+func (r *Repairer) fetchAll(in []catalog.Incoming, fetch func(*catalog.Incoming) error) (stored []catalog.ShardOf, last error) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, moveParallel)
-	done := catalog.FinishMoves{Node: r.o.Self}
 	for i := range in {
 		if r.ctx.Err() != nil {
 			break
@@ -55,14 +54,25 @@ func (m *mover) takeOver(in []catalog.Incoming) {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			if m.fetch(&in[i]) {
-				mu.Lock()
-				done.Shards = append(done.Shards, catalog.ShardOf{ShardRef: in[i].ShardRef, CRC: in[i].Segment.CRC})
-				mu.Unlock()
+			err := fetch(&in[i])
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				last = err
+				return
 			}
+			stored = append(stored, catalog.ShardOf{ShardRef: in[i].ShardRef, CRC: in[i].Segment.CRC})
 		})
 	}
 	wg.Wait()
+	return stored, last
+}
+
+// takeOver makes shards that shall come here durable and tells the cluster.
+func (m *mover) takeOver(in []catalog.Incoming) {
+	r := m.r
+	done := catalog.FinishMoves{Node: r.o.Self}
+	done.Shards, _ = r.fetchAll(in, m.fetch) // the moves that failed stay planned
 	if len(done.Shards) == 0 || r.ctx.Err() != nil {
 		return
 	}
@@ -74,22 +84,22 @@ func (m *mover) takeOver(in []catalog.Incoming) {
 }
 
 // fetch gets the shard from its present home, or computes it from others.
-func (m *mover) fetch(in *catalog.Incoming) bool {
+func (m *mover) fetch(in *catalog.Incoming) error {
 	r := m.r
 	sr := index.Series{Group: in.Group, UUID: in.UUID, Epoch: in.Epoch}
 	sg, i := &in.Segment, int(in.Shard)
 	id := shards.ID(sr, sg, i)
-	if has, err := r.o.Log.Has(id); err != nil || has {
-		return has
+	if has, err := r.has(sr, sg, i); err != nil || has {
+		return err
 	}
 	if r.o.Shards.WorthAsking(sg, i) {
 		if err := r.pace.Wait(r.ctx, int64(sg.ShardSize)); err != nil {
-			return false
+			return err
 		}
 		if err := m.copyShard(sr, sg, i, id); err == nil {
 			r.moved.Add(1)
 			r.movedBytes.Add(uint64(sg.ShardSize))
-			return true
+			return nil
 		} else if r.ctx.Err() == nil {
 			r.o.Logger.Debug("cannot copy a shard from its current node; rebuilding it from the other shards instead", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "node", in.From, "err", err)
 		}
@@ -98,7 +108,7 @@ func (m *mover) fetch(in *catalog.Incoming) bool {
 	if err != nil && r.ctx.Err() == nil {
 		r.o.Logger.Debug("cannot rebuild a shard that is moving to this node; will retry", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "err", err)
 	}
-	return err == nil
+	return err
 }
 
 func (m *mover) copyShard(sr index.Series, sg *catalog.Segment, i int, id segment.ID) error {
@@ -111,7 +121,7 @@ func (m *mover) copyShard(sr index.Series, sg *catalog.Segment, i int, id segmen
 	if err != nil {
 		return err
 	}
-	return r.o.Log.Put(r.ctx, &segment.Shard{ID: id, K: sg.K, M: sg.M, Size: sg.Size, Head: head.Encoded(), Data: b})
+	return r.put(r.ctx, &segment.Shard{ID: id, K: sg.K, M: sg.M, Size: sg.Size, Head: head.Encoded(), Data: b})
 }
 
 // letGo deletes the shards that have a home elsewhere now. It looks at the

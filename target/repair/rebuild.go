@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,12 +35,32 @@ func (r *Repairer) rebuildShard(ctx context.Context, sr index.Series, sg *catalo
 	if err := r.o.Shards.Reconstruct(all, int(sg.K), int(sg.M), want); err != nil {
 		return err
 	}
-	if err := r.o.Log.Put(ctx, &segment.Shard{ID: shards.ID(sr, sg, want), K: sg.K, M: sg.M, Size: sg.Size, Head: head.Encoded(), Data: all[want]}); err != nil {
+	if err := r.put(ctx, &segment.Shard{ID: shards.ID(sr, sg, want), K: sg.K, M: sg.M, Size: sg.Size, Head: head.Encoded(), Data: all[want]}); err != nil {
 		return err
 	}
 	r.repaired.Add(1)
 	r.repairedBytes.Add(uint64(sg.ShardSize))
 	return nil
+}
+
+// has reports whether this node's log has shard n of the segment. A shard of another code does not
+// count: a delta that was resent after the site had grown was split differently the first time.
+func (r *Repairer) has(sr index.Series, sg *catalog.Segment, n int) (bool, error) {
+	info, err := r.o.Log.Info(shards.ID(sr, sg, n))
+	if errors.Is(err, redoubt.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil && info.K == sg.K, err
+}
+
+// put stores a shard of a committed segment, and replaces one of another code.
+func (r *Repairer) put(ctx context.Context, sh *segment.Shard) error {
+	if old, err := r.o.Log.Info(sh.ID); err == nil && old.K != sh.K {
+		if err := r.o.Log.Delete(ctx, sh.ID); err != nil {
+			return err
+		}
+	}
+	return r.o.Log.Put(ctx, sh)
 }
 
 // whole returns all data shards of a segment, checked against the

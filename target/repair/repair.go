@@ -95,12 +95,13 @@ func New(ctx context.Context, o Options) *Repairer {
 		todo: newBacklog(), reads: map[redoubt.NodeID]int{}, rotten: map[segment.ID]bool{}, seen: map[index.Series]uint64{}}
 }
 
-// Start runs what looks for missing shards, what measures the load, and what moves
-// shards, each by a call of run.
+// Start runs what looks for missing shards, what measures the load, what moves
+// shards and what adds copies, each by a call of run.
 func (r *Repairer) Start(run func(fn func())) {
 	run(r.loop)
 	run(r.measure)
 	run((&mover{r: r}).loop)
+	run(r.copyLoop)
 }
 
 // Pace is the rate that repair keeps to, for other work that writes to the log.
@@ -218,7 +219,7 @@ func (r *Repairer) examine(sr index.Series, sg *catalog.Segment, news *findings)
 		}
 		ref := catalog.ShardOf{ShardRef: catalog.ShardRef{Group: sr.Group, Epoch: sr.Epoch, Ordinal: sg.Ordinal, Shard: uint8(n)}, CRC: sg.CRC}
 		said := sg.Stored&(1<<n) != 0
-		has, err := r.o.Log.Has(shards.ID(sr, sg, n))
+		has, err := r.has(sr, sg, n)
 		if err != nil {
 			r.unread(sr, sg, err)
 			continue
@@ -336,7 +337,7 @@ func (r *Repairer) rebuild(m *missing) bool {
 		r.settle(m) // it was dropped or thinned, or has another home now
 		return false
 	}
-	has, err := r.o.Log.Has(shards.ID(m.series, &sg, m.shard))
+	has, err := r.has(m.series, &sg, m.shard)
 	if err == nil && !has {
 		err = r.rebuildShard(r.ctx, m.series, &sg, m.shard)
 	}

@@ -200,7 +200,7 @@ func decodeHeader(b []byte) (*header, error) {
 
 // same reports whether h and o hold the same content, whatever their chunk sizes.
 func (h *header) same(o *header) bool {
-	sameCode := h.K == o.K && h.M == o.M
+	sameCode := h.K == o.K && (h.M == o.M || h.K == 1) // with one data shard, all shards are copies
 	sameLengths := h.Size == o.Size && h.HeadLen == o.HeadLen && h.ShardLen == o.ShardLen
 	sameSums := h.HeadCRC == o.HeadCRC && h.joinChunks() == o.joinChunks()
 	return h.ID == o.ID && sameCode && sameLengths && sameSums

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
@@ -16,13 +17,27 @@ func (s *Site) Place(ordinal uint64, k, m int) ([]redoubt.NodeID, error) {
 	return s.layouts.place(s.o.Catalog.Nodes(), s.o.Peers.Up, ordinal, k+m, m)
 }
 
-// Homes chooses where the shards of a segment go that is written anew: where
-// they are now, or as for a new segment if one of these nodes leaves, is down, or
-// has a log that failed.
-func (s *Site) Homes(sg *catalog.Segment) ([]redoubt.NodeID, error) {
+// Storing reports whether a node answers and can store shards.
+func (s *Site) Storing(id redoubt.NodeID) bool { return s.o.Peers.Up(id) }
+
+// ParityFor returns the number of parity shards for a segment that is rewritten: those that it has,
+// or those that it is about to get because the site has grown.
+func (s *Site) ParityFor(sr index.Series, sg *catalog.Segment) int {
+	if sg.K > 1 {
+		return int(sg.M)
+	}
+	g, _ := s.o.Catalog.Group(sr.Group)
+	_, m := s.o.Catalog.Code(g.K, g.M)
+	return max(m, int(sg.M))
+}
+
+// Homes chooses where the shards of a segment go that is rewritten with m parity shards: where
+// they are now, or as for a new segment if it gets more shards, or if one of these nodes leaves, is
+// down, or has a log that failed.
+func (s *Site) Homes(sg *catalog.Segment, m int) ([]redoubt.NodeID, error) {
 	for _, id := range sg.Nodes {
-		if n, _ := s.o.Catalog.Node(id); n.State != catalog.NodeActive || !s.o.Peers.Up(id) {
-			return s.Place(sg.Ordinal, int(sg.K), int(sg.M))
+		if n, _ := s.o.Catalog.Node(id); m != int(sg.M) || n.State != catalog.NodeActive || !s.o.Peers.Up(id) {
+			return s.Place(sg.Ordinal, int(sg.K), m)
 		}
 	}
 	return sg.Nodes, nil

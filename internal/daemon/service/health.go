@@ -89,7 +89,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 
 // beside is what the health of g depends on, apart from g; site is this node's.
 func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
-	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: site.GetReasons()}
+	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: slices.Concat(site.GetReasons(), site.GetNotices())}
 	id := redoubt.GroupID(g.GetId())
 	if s.target != nil && g.GetRole() == states.RoleTarget {
 		b.Unreadable, b.WayOut = s.unreadable(id)
@@ -215,11 +215,16 @@ func (s *health) Troubles() []ship.Trouble {
 	if !t.at.IsZero() && time.Since(t.at) < troublesAge {
 		return t.last
 	}
-	t.at, t.last = time.Now(), nil
-	for _, r := range s.siteHealth(s.clusterNodes()).Reasons {
-		t.last = append(t.last, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: r.Text, Hint: r.Hint})
-	}
+	t.at, t.last = time.Now(), asTroubles(s.siteHealth(s.clusterNodes()))
 	return t.last
+}
+
+// asTroubles converts reasons and notices for sending to a host.
+func asTroubles(h *adminv1.Health) (out []ship.Trouble) {
+	for _, r := range slices.Concat(h.Reasons, h.Notices) {
+		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Notice: r.Level == admin.HealthNotice, Code: r.Code, Text: r.Text, Hint: r.Hint})
+	}
+	return out
 }
 
 // GroupTroubles is what the source of a group is told of its recovery points.
@@ -228,6 +233,9 @@ func (s *health) GroupTroubles(id redoubt.GroupID) (out []ship.Trouble) {
 		return nil
 	}
 	out = slices.Concat(s.noNewPoints(id), s.unreachable(id))
+	if g, ok := s.target.Node.Catalog().Group(id); ok {
+		out = append(out, asTroubles(admin.GrowthHealth(s.redundancy(g)))...)
+	}
 	why, wayOut := s.unreadable(id)
 	for _, r := range admin.RecoveryHealth(string(id), s.lastCheck(id), why, wayOut).Reasons {
 		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: s.node.Name + " reports: " + r.Text, Hint: r.Hint})
@@ -254,6 +262,8 @@ func reasons(all []ship.Trouble) (out []*adminv1.HealthReason) {
 		r := &adminv1.HealthReason{Level: admin.HealthWarning, Code: t.Code, Text: t.Text, Hint: t.Hint}
 		if t.Critical {
 			r.Level = admin.HealthCritical
+		} else if t.Notice {
+			r.Level = admin.HealthNotice
 		}
 		out = append(out, r)
 	}

@@ -158,7 +158,9 @@ func (s *secondary) redundancy(g catalog.Group) *adminv1.Redundancy {
 	if err != nil {
 		s.node.Logger.Warn("cannot determine the redundancy of a group's segments", "group", string(g.ID), "err", err)
 	}
-	return &adminv1.Redundancy{Data: uint32(g.K), Parity: uint32(g.M), Segments: r.Segments, DegradedSegments: r.Degraded, BareSegments: r.Bare, LostSegments: r.Lost, StoredBytes: r.Bytes}
+	k, m := s.target.Node.Catalog().Code(g.K, g.M)
+	return &adminv1.Redundancy{Data: uint32(k), Parity: uint32(m), WantedData: uint32(g.K), WantedParity: uint32(g.M), UncopiedSegments: r.Uncopied,
+		Segments: r.Segments, DegradedSegments: r.Degraded, BareSegments: r.Bare, LostSegments: r.Lost, StoredBytes: r.Bytes}
 }
 
 func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus {

@@ -1,0 +1,110 @@
+package systest
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/oracle"
+)
+
+func oneNodeBed(t *testing.T) *bed {
+	return newBedWith(t, site.Options{Targets: 1}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: 4 << 20})
+}
+
+// noticesAre waits until the group is Normal at a daemon, with exactly these notices.
+func (b *bed) noticesAre(n *site.Node, want string) {
+	b.Helper()
+	b.wait(n, "the notices "+want, func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		var codes []string
+		for _, r := range g.GetHealth().GetNotices() {
+			codes = append(codes, r.Code)
+		}
+		if g.GetHealth().GetLevel() != "Normal" || strings.Join(codes, " ") != want {
+			return fmt.Errorf("%v", g.GetHealth())
+		}
+		return nil
+	})
+}
+
+// A site of one node grows to three under load, and a new node is killed while it copies. Then the
+// first node is lost, and the other two have every earlier point.
+func TestOneNodeGrowsToThree(t *testing.T) {
+	b := oneNodeBed(t)
+	t1 := b.site.Targets[0]
+	var points []redoubt.Position
+	for range 4 {
+		b.change(50)
+		points = append(points, b.safe())
+	}
+	for _, n := range b.site.Nodes() {
+		b.noticesAre(n, "one-node")
+		out, err := b.site.Run(b.ctx, "--socket", n.AdminSocket(), "status")
+		b.must(err)
+		if !strings.Contains(out, "no redundancy") {
+			t.Errorf("status at %s:\n%s", n.Name, out)
+		}
+	}
+	b.judgePoint(t1, points[0])
+
+	stop := b.background()
+	t2 := b.add(t1)
+	points = append(points, b.head())
+	t3 := b.add(t1)
+	t2.Kill()
+	b.must(t2.Start())
+	b.committed(b.head().LSN + 50)
+	b.must(stop())
+	points = append(points, b.safe())
+	for _, n := range b.site.Targets {
+		b.noticesAre(n, "")
+	}
+	b.wait(t3, "three voters and full redundancy", func(st *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if r := g.GetRedundancy(); voters(st) != 3 || r.GetData() != 2 || r.Parity != 1 || r.UncopiedSegments+r.DegradedSegments > 0 {
+			return fmt.Errorf("%d voters, %v", voters(st), r)
+		}
+		return nil
+	})
+
+	t1.Kill()
+	for i, p := range points {
+		b.judgePoint([]*site.Node{t2, t3}[i%2], p)
+	}
+}
+
+// Everything that a site does works with one node.
+func TestOneNodeFailsOverAndBack(t *testing.T) {
+	b := oneNodeBed(t)
+	t1 := b.site.Targets[0]
+	b.change(100)
+	early := b.safe()
+	for _, command := range []string{"verify " + groupName, "node scrub --now", "retention plan " + groupName} {
+		b.must(b.site.Call(b.ctx, t1, nil, strings.Fields(command)...))
+	}
+	point := b.planned(t1, b.background())
+	_, g, err := b.site.Status(b.ctx, t1)
+	b.must(err)
+	b.judge(g.Disks, point)
+	b.must(b.site.Call(b.ctx, t1, nil, "failover", "commit", groupName))
+	b.wait(t1, "reverse replication", inSync)
+	b.must(b.site.Call(b.ctx, t1, nil, "failback", groupName))
+	b.writable(3)
+	b.judge(b.sourceGroup().Disks, point)
+
+	b.site.Source.Kill()
+	r := &adminv1.UnplannedFailoverResponse{}
+	b.must(b.site.Call(b.ctx, t1, r, "failover", "unplanned", groupName))
+	b.judge(r.Export.Disks, point)
+
+	b.must(t1.Stop(time.Minute))
+	file := filepath.Join(b.dir, "rescued")
+	_, err = b.site.Run(b.ctx, "rescue", filepath.Join(t1.Dir, "data"), "--group", groupName, "--disk", "a", "--at", early.String(), "--to", file)
+	b.must(err)
+	b.must(b.state.Seek(early))
+	b.must(b.state.Judge(1, file))
+}
