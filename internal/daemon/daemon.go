@@ -118,6 +118,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		undo.add(inBackground(n.groups.RunSync))
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
+	undo.add(keepEventLog(n, svc, tgt))
 	undo.add(checkReachability(n, svc, src, tgt))
 	serveDiagnosis(n, svc, tgt)
 	inventory := shareInventory(n, svc, src, tgt)
@@ -272,7 +273,7 @@ func serveAdmin(n *node, svc *service.Service, may admin.AuthoriseFunc) (stop fu
 	if err != nil {
 		return nil, err
 	}
-	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: may, Logger: n.log, Interceptors: []connect.Interceptor{svc.Router()}})
+	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: svc.AuditRefusals(may), Logger: n.log, Interceptors: []connect.Interceptor{svc.Auditor(), svc.Router()}})
 	stopConsole := serveConsole(n, svc, srv)
 	go n.report("admin", func() error { return srv.Serve(local) })
 	remote := n.mux.Listener(netmux.ProtoAdmin)

@@ -9,9 +9,21 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/events"
 )
+
+// keepEventLog starts a node's background work on the event log. It comes before serveHosts.
+func keepEventLog(n *node, svc *service.Service, tgt *targetRole) (stop func() error) {
+	var undo cleanup
+	if tgt != nil {
+		nodes := rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget))
+		undo.add(nodes.Close)
+		undo.add(inBackground(svc.ServeEvents(tgt.hosts, nodes)))
+	}
+	return undo.run
+}
 
 // recordEvents sets n.events, and delivers what it records to the log of the secondary site.
 func (n *node) recordEvents(src *sourceRole, tgt *targetRole) (stop func() error) {

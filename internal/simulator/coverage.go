@@ -9,13 +9,14 @@ import (
 // Every command of redoubt must be drawn by a move in draw.go, or be in one of these tables.
 
 // commandsOfSteps are run by steps that do more than run a command.
-var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "node replace", "node alone", "rescue"}
+var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "node replace", "node alone", "rescue", "events accept"}
 
 // readOnlyCommands change nothing that a daemon uses.
 var readOnlyCommands = []string{
 	"status", "report", "points", "version", "man", "doctor", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
 	"export", "export list", "files", "files get", "files ls", "files versions", "failover receipt", "retention plan", "retention show",
+	"events", "events export", "events verify",
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
 	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
@@ -28,6 +29,7 @@ var readOnlyCommands = []string{
 // commandsLeftOut lists the other commands, by the reason.
 var commandsLeftOut = map[string][]string{
 	"needs a mail or web server":            {"alert setup", "alert test", "alert remove"},
+	"needs a syslog server":                 {"events forward"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
 	"needs systemd or ssh":                  {"site init", "join", "host install"},
@@ -55,6 +57,7 @@ var commandOfCall = map[string]string{
 	"PauseGroup": "group pause", "ResumeGroup": "group resume", "ProtectGroup": "group protect", "UnprotectGroup": "group unprotect",
 	"PutAlertChannel": "alert setup", "SetAlertTiming": "alert setup", "DeleteAlertChannel": "alert remove", "TestAlerts": "alert test",
 	"GrowDisk": "disk grow", "RemoveDisk": "disk remove",
+	"AcceptEvents": "events accept", "ForwardEvents": "events forward",
 	"AddNode": "node add", "DrainNode": "node drain", "ReplaceNode": "node replace", "RemoveNode": "node remove",
 	"PutPolicy": "policy put", "DeletePolicy": "policy delete", "AcceptPolicy": "policy accept", "LabelHost": "host label",
 	"PutPlan": "plan put", "DeletePlan": "plan delete", "StartPlan": "plan run", "ConfirmPlanStep": "plan confirm",

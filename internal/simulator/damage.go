@@ -65,6 +65,7 @@ func (s *site) restore(which, part string) {
 		}
 	}
 	if s.model.restored(hosts); which == "secondary" {
+		s.model.siteRestored = true
 		s.model.forgetSince(hosts[0].known)
 	}
 }

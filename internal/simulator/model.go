@@ -14,6 +14,8 @@ import (
 // So the model keeps a history for each stretch of time in which one host wrote in one epoch, and
 // a recovery point is right if any history had its content at its position.
 type model struct {
+	siteRestored bool // all nodes were restored from backups
+
 	lastStamp stamp
 	histories []*history
 	seen      []content            // all that production has ever held, or may have

@@ -49,6 +49,7 @@ func (s *site) do(words []string) {
 		s.checkAfterVerification()
 	case "recover":
 		s.recover()
+		s.checkEventLog()
 
 	// What happens to hosts and to the network.
 	case "start": // HOSTS

@@ -74,6 +74,18 @@ const (
 	AdminServiceListFileVersionsProcedure = "/redoubt.admin.v1.AdminService/ListFileVersions"
 	// AdminServiceListEventsProcedure is the fully-qualified name of the AdminService's ListEvents RPC.
 	AdminServiceListEventsProcedure = "/redoubt.admin.v1.AdminService/ListEvents"
+	// AdminServiceVerifyEventsProcedure is the fully-qualified name of the AdminService's VerifyEvents
+	// RPC.
+	AdminServiceVerifyEventsProcedure = "/redoubt.admin.v1.AdminService/VerifyEvents"
+	// AdminServiceAcceptEventsProcedure is the fully-qualified name of the AdminService's AcceptEvents
+	// RPC.
+	AdminServiceAcceptEventsProcedure = "/redoubt.admin.v1.AdminService/AcceptEvents"
+	// AdminServiceForwardEventsProcedure is the fully-qualified name of the AdminService's
+	// ForwardEvents RPC.
+	AdminServiceForwardEventsProcedure = "/redoubt.admin.v1.AdminService/ForwardEvents"
+	// AdminServiceGetEventForwardingProcedure is the fully-qualified name of the AdminService's
+	// GetEventForwarding RPC.
+	AdminServiceGetEventForwardingProcedure = "/redoubt.admin.v1.AdminService/GetEventForwarding"
 	// AdminServiceListExportsProcedure is the fully-qualified name of the AdminService's ListExports
 	// RPC.
 	AdminServiceListExportsProcedure = "/redoubt.admin.v1.AdminService/ListExports"
@@ -376,6 +388,14 @@ type AdminServiceClient interface {
 	ListFileVersions(context.Context, *v1.ListFileVersionsRequest) (*connect.ServerStreamForClient[v1.ListFileVersionsResponse], error)
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
+	// VerifyEvents has every node check its copy of the event log (target).
+	VerifyEvents(context.Context, *v1.VerifyEventsRequest) (*v1.VerifyEventsResponse, error)
+	// AcceptEvents records the problems that VerifyEvents finds as accepted (target).
+	AcceptEvents(context.Context, *v1.AcceptEventsRequest) (*v1.AcceptEventsResponse, error)
+	// ForwardEvents sets the syslog destination of events (target).
+	ForwardEvents(context.Context, *v1.ForwardEventsRequest) (*v1.ForwardEventsResponse, error)
+	// GetEventForwarding returns that destination and its progress (target).
+	GetEventForwarding(context.Context, *v1.GetEventForwardingRequest) (*v1.GetEventForwardingResponse, error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -689,6 +709,32 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceListEventsProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ListEvents")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		verifyEvents: connect.NewClient[v1.VerifyEventsRequest, v1.VerifyEventsResponse](
+			httpClient,
+			baseURL+AdminServiceVerifyEventsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("VerifyEvents")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		acceptEvents: connect.NewClient[v1.AcceptEventsRequest, v1.AcceptEventsResponse](
+			httpClient,
+			baseURL+AdminServiceAcceptEventsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("AcceptEvents")),
+			connect.WithClientOptions(opts...),
+		),
+		forwardEvents: connect.NewClient[v1.ForwardEventsRequest, v1.ForwardEventsResponse](
+			httpClient,
+			baseURL+AdminServiceForwardEventsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ForwardEvents")),
+			connect.WithClientOptions(opts...),
+		),
+		getEventForwarding: connect.NewClient[v1.GetEventForwardingRequest, v1.GetEventForwardingResponse](
+			httpClient,
+			baseURL+AdminServiceGetEventForwardingProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetEventForwarding")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
@@ -1384,6 +1430,10 @@ type adminServiceClient struct {
 	readTree            *connect.Client[v1.ReadTreeRequest, v1.ReadTreeResponse]
 	listFileVersions    *connect.Client[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse]
 	listEvents          *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
+	verifyEvents        *connect.Client[v1.VerifyEventsRequest, v1.VerifyEventsResponse]
+	acceptEvents        *connect.Client[v1.AcceptEventsRequest, v1.AcceptEventsResponse]
+	forwardEvents       *connect.Client[v1.ForwardEventsRequest, v1.ForwardEventsResponse]
+	getEventForwarding  *connect.Client[v1.GetEventForwardingRequest, v1.GetEventForwardingResponse]
 	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
 	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
 	startMachine        *connect.Client[v1.StartMachineRequest, v1.StartMachineResponse]
@@ -1579,6 +1629,42 @@ func (c *adminServiceClient) ListFileVersions(ctx context.Context, req *v1.ListF
 // ListEvents calls redoubt.admin.v1.AdminService.ListEvents.
 func (c *adminServiceClient) ListEvents(ctx context.Context, req *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {
 	response, err := c.listEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// VerifyEvents calls redoubt.admin.v1.AdminService.VerifyEvents.
+func (c *adminServiceClient) VerifyEvents(ctx context.Context, req *v1.VerifyEventsRequest) (*v1.VerifyEventsResponse, error) {
+	response, err := c.verifyEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AcceptEvents calls redoubt.admin.v1.AdminService.AcceptEvents.
+func (c *adminServiceClient) AcceptEvents(ctx context.Context, req *v1.AcceptEventsRequest) (*v1.AcceptEventsResponse, error) {
+	response, err := c.acceptEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ForwardEvents calls redoubt.admin.v1.AdminService.ForwardEvents.
+func (c *adminServiceClient) ForwardEvents(ctx context.Context, req *v1.ForwardEventsRequest) (*v1.ForwardEventsResponse, error) {
+	response, err := c.forwardEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetEventForwarding calls redoubt.admin.v1.AdminService.GetEventForwarding.
+func (c *adminServiceClient) GetEventForwarding(ctx context.Context, req *v1.GetEventForwardingRequest) (*v1.GetEventForwardingResponse, error) {
+	response, err := c.getEventForwarding.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2562,6 +2648,14 @@ type AdminServiceHandler interface {
 	ListFileVersions(context.Context, *v1.ListFileVersionsRequest, *connect.ServerStream[v1.ListFileVersionsResponse]) error
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
+	// VerifyEvents has every node check its copy of the event log (target).
+	VerifyEvents(context.Context, *v1.VerifyEventsRequest) (*v1.VerifyEventsResponse, error)
+	// AcceptEvents records the problems that VerifyEvents finds as accepted (target).
+	AcceptEvents(context.Context, *v1.AcceptEventsRequest) (*v1.AcceptEventsResponse, error)
+	// ForwardEvents sets the syslog destination of events (target).
+	ForwardEvents(context.Context, *v1.ForwardEventsRequest) (*v1.ForwardEventsResponse, error)
+	// GetEventForwarding returns that destination and its progress (target).
+	GetEventForwarding(context.Context, *v1.GetEventForwardingRequest) (*v1.GetEventForwardingResponse, error)
 	// ListExports returns the disks that the node serves at present.
 	ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error)
 	// GetLossReceipt returns what an unplanned failover left behind (both roles).
@@ -2871,6 +2965,32 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceListEventsProcedure,
 		svc.ListEvents,
 		connect.WithSchema(adminServiceMethods.ByName("ListEvents")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceVerifyEventsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceVerifyEventsProcedure,
+		svc.VerifyEvents,
+		connect.WithSchema(adminServiceMethods.ByName("VerifyEvents")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceAcceptEventsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceAcceptEventsProcedure,
+		svc.AcceptEvents,
+		connect.WithSchema(adminServiceMethods.ByName("AcceptEvents")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceForwardEventsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceForwardEventsProcedure,
+		svc.ForwardEvents,
+		connect.WithSchema(adminServiceMethods.ByName("ForwardEvents")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetEventForwardingHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetEventForwardingProcedure,
+		svc.GetEventForwarding,
+		connect.WithSchema(adminServiceMethods.ByName("GetEventForwarding")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
@@ -3575,6 +3695,14 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListFileVersionsHandler.ServeHTTP(w, r)
 		case AdminServiceListEventsProcedure:
 			adminServiceListEventsHandler.ServeHTTP(w, r)
+		case AdminServiceVerifyEventsProcedure:
+			adminServiceVerifyEventsHandler.ServeHTTP(w, r)
+		case AdminServiceAcceptEventsProcedure:
+			adminServiceAcceptEventsHandler.ServeHTTP(w, r)
+		case AdminServiceForwardEventsProcedure:
+			adminServiceForwardEventsHandler.ServeHTTP(w, r)
+		case AdminServiceGetEventForwardingProcedure:
+			adminServiceGetEventForwardingHandler.ServeHTTP(w, r)
 		case AdminServiceListExportsProcedure:
 			adminServiceListExportsHandler.ServeHTTP(w, r)
 		case AdminServiceGetLossReceiptProcedure:
@@ -3844,6 +3972,22 @@ func (UnimplementedAdminServiceHandler) ListFileVersions(context.Context, *v1.Li
 
 func (UnimplementedAdminServiceHandler) ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListEvents is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) VerifyEvents(context.Context, *v1.VerifyEventsRequest) (*v1.VerifyEventsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.VerifyEvents is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) AcceptEvents(context.Context, *v1.AcceptEventsRequest) (*v1.AcceptEventsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.AcceptEvents is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ForwardEvents(context.Context, *v1.ForwardEventsRequest) (*v1.ForwardEventsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ForwardEvents is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetEventForwarding(context.Context, *v1.GetEventForwardingRequest) (*v1.GetEventForwardingResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetEventForwarding is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListExports(context.Context, *v1.ListExportsRequest) (*v1.ListExportsResponse, error) {

@@ -11,6 +11,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/events"
 )
 
@@ -18,6 +20,10 @@ import (
 type eventLog struct {
 	*roles
 	life context.Context // ends when the daemon begins to shut down
+
+	pool      *rpc.Pool // to the other nodes
+	witness   *events.Witness
+	verifying waitlock.Mutex // one verification at a time bounds what viewers can cost
 }
 
 // flushWait bounds the wait for this node's own events, so that a listing shows the command before it.

@@ -93,7 +93,11 @@ var routes = map[string]route{
 
 	"ListFileVersions": {masterTarget, "find the versions of a file of", nil},
 
-	"ListEvents": {masterTarget, "list events", nil},
+	"ListEvents":         {masterTarget, "list events", nil},
+	"VerifyEvents":       {masterTarget, "verify the event log", nil},
+	"AcceptEvents":       {masterTarget, "accept the event log", nil},
+	"ForwardEvents":      {masterTarget, "forward events", nil},
+	"GetEventForwarding": {masterTarget, "show where events are forwarded", nil},
 
 	"GetRetention":  {masterTarget, "show the retention policy of", nil},
 	"PlanRetention": {masterTarget, "preview a retention policy for", nil},

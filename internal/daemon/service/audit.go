@@ -1,0 +1,208 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+// syncWait bounds how long an answer waits for its event to become durable.
+const syncWait = 250 * time.Millisecond
+
+// auditor records every call that the schema does not mark as free of side effects, which includes
+// those that read disk content. A forwarded call is recorded only by the daemon that got it first.
+type auditor struct{ s *Service }
+
+// Auditor returns the interceptor that records calls in the event log. It comes before Router.
+func (s *Service) Auditor() connect.Interceptor { return auditor{s} }
+
+// AuditRefusals returns may, and records the calls that it refuses. They reach no interceptor.
+func (s *Service) AuditRefusals(may admin.AuthoriseFunc) admin.AuthoriseFunc {
+	return func(p admin.Peer, procedure string, readOnly bool) error {
+		err := may(p, procedure, readOnly)
+		if errors.Is(err, redoubt.ErrDenied) {
+			s.eventLog.node.Events.Record(events.Event{Kind: events.KindAction, Person: p.String(), Action: path.Base(procedure), Object: events.Site,
+				Outcome: events.Denied, Text: err.Error()})
+		}
+		return err
+	}
+}
+
+func audited(ctx context.Context, spec connect.Spec) bool {
+	p, _ := admin.PeerFrom(ctx)
+	forwarded := p.Role == pki.RoleTarget && len(admin.ForwardedBy(ctx)) > 0
+	return spec.IdempotencyLevel != connect.IdempotencyNoSideEffects && !forwarded
+}
+
+// changesNothing reports whether a successful request only asked a question, or was a middle part of a seed.
+func changesNothing(request any) bool {
+	switch r := request.(type) {
+	case interface{ GetDryRun() bool }:
+		return r.GetDryRun()
+	case *adminv1.ScrubRequest:
+		return !r.GetNow()
+	case *adminv1.ImportSeedRequest:
+		return !r.GetLast() && (r.GetFirst() > 0 || len(r.GetDeltas()) == 0)
+	}
+	return false
+}
+
+var errPanic = errors.New("internal error in the request handler")
+
+// WrapUnary records a call when it ends.
+func (a auditor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (resp connect.AnyResponse, err error) {
+		if !audited(ctx, req.Spec()) {
+			return next(ctx, req)
+		}
+		method, request := path.Base(req.Spec().Procedure), req.Any()
+		e := action(ctx, method, request)
+		e.Old, _ = a.s.setting(ctx, request)
+		err = errPanic
+		defer func() {
+			if err == nil && changesNothing(request) {
+				return
+			}
+			if err == nil {
+				e.Text = resultOf(resp.Any())
+				if now, ok := a.s.setting(context.WithoutCancel(ctx), request); ok {
+					e.New = now
+				}
+			}
+			a.record(ctx, e, request, err)
+		}()
+		return next(ctx, req)
+	}
+}
+
+// WrapStreamingHandler records a download when it begins, so that a crash cannot hide it.
+func (a auditor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
+		if !audited(ctx, conn.Spec()) {
+			return next(ctx, conn)
+		}
+		stream, done := &auditedStream{StreamingHandlerConn: conn}, false
+		stream.record = func(response any, err error) {
+			if !done {
+				done = true
+				e := action(ctx, path.Base(conn.Spec().Procedure), stream.request)
+				e.Text = resultOf(response)
+				a.record(ctx, e, stream.request, err)
+			}
+		}
+		err := next(ctx, stream)
+		stream.record(nil, err)
+		return err
+	}
+}
+
+// WrapStreamingClient does nothing: this is for handlers.
+func (a auditor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+	return next
+}
+
+type auditedStream struct {
+	connect.StreamingHandlerConn
+	request any
+	record  func(response any, err error)
+}
+
+func (s *auditedStream) Receive(request any) error {
+	s.request = request
+	return s.StreamingHandlerConn.Receive(request)
+}
+
+func (s *auditedStream) Send(response any) error {
+	s.record(response, nil)
+	return s.StreamingHandlerConn.Send(response)
+}
+
+// urgentMethods never wait for the spool. Their jobs and runs are in the catalog in any case.
+var urgentMethods = []string{"UnplannedFailover", "PlannedFailover", "ChangeRecoveryPoint", "CommitFailover", "CancelFailover", "Failback",
+	"StartPlan", "ConfirmPlanStep", "RunPlanScript", "StartMachine", "TestFailover"}
+
+func (a auditor) record(ctx context.Context, e events.Event, request any, err error) {
+	if e.Outcome = events.OK; err != nil {
+		e.Outcome, e.Codes, e.Text = events.Failed, []string{string(admin.ReasonOf(err))}, err.Error()
+		if errors.Is(err, redoubt.ErrDenied) {
+			e.Outcome = events.Denied
+		}
+	}
+	if m, ok := request.(proto.Message); ok && err != nil {
+		if _, secret := describe(m.ProtoReflect()); secret {
+			e.Text = "the error is not recorded, because it could quote a secret of the request"
+		}
+	}
+	recorder := a.s.eventLog.node.Events
+	recorder.Record(e)
+	if !slices.Contains(urgentMethods, e.Action) {
+		ctx, cancel := context.WithTimeout(ctx, syncWait)
+		defer cancel()
+		recorder.Sync(ctx)
+	}
+}
+
+func action(ctx context.Context, method string, request any) events.Event {
+	e := events.Event{Time: time.Now(), Kind: events.KindAction, Person: caller(ctx), Action: method, Object: objectOf(method, request)}
+	if m, ok := request.(proto.Message); ok {
+		e.New, _ = describe(m.ProtoReflect())
+	}
+	return e
+}
+
+// objectTypes give the type of a request's object by a word in the name of its method.
+var objectTypes = [][2]string{{"Policy", "policy"}, {"Plan", "plan"}, {"Host", "host"}, {"Node", "node"}, {"Scrub", "node"},
+	{"Link", "link"}, {"Token", "token"}, {"Console", "person"}, {"Alert", "alert"}, {"Machine", "machine"}}
+
+func objectOf(method string, request any) string {
+	if r, ok := request.(interface{ GetGroup() string }); ok && r.GetGroup() != "" {
+		return "group/" + r.GetGroup()
+	}
+	name := cmp.Or(subject(request), documentName(request))
+	for _, t := range objectTypes {
+		if name != "" && strings.Contains(method, t[0]) {
+			if t[1] == "plan" {
+				name, _, _ = strings.Cut(name, "/") // A run is PLAN/NUMBER.
+			}
+			return t[1] + "/" + name
+		}
+	}
+	return events.Site
+}
+
+// resultOf names the recovery point that a call used, because its request may only say "latest".
+func resultOf(response any) string {
+	var at *adminv1.Position
+	switch r := response.(type) {
+	case *adminv1.ReadPointResponse:
+		at = r.GetHeader().GetPosition()
+	case interface{ GetExport() *adminv1.Export }:
+		at = r.GetExport().GetPosition()
+	case interface{ GetPin() *adminv1.Pin }:
+		at = r.GetPin().GetPosition()
+	case interface{ GetPosition() *adminv1.Position }:
+		at = r.GetPosition()
+	case interface{ GetPoint() string }:
+		return "recovery point " + r.GetPoint()
+	case *adminv1.CreateTokenResponse:
+		return "token " + r.GetId()
+	}
+	if at == nil {
+		return ""
+	}
+	return fmt.Sprint("recovery point ", admin.ToPosition(at))
+}

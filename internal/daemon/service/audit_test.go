@@ -1,0 +1,53 @@
+package service
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+// A method escapes the audit only if the schema marks it as free of side effects, so that mark must
+// be limited to questions. Fields that look like secrets must be marked too.
+func TestEveryActionIsAudited(t *testing.T) {
+	question := regexp.MustCompile(`^(Get|List|Watch|Resolve|Check|Preview|Predict|Explain|Validate|PlanRetention|VerifyEvents|Diagnose)`)
+	content := regexp.MustCompile(`File|Folder|ReadPoint|StreamBranch|Seed`)
+	secret := regexp.MustCompile(`^(password|token|secret|url)$`)
+	var checkFields func(protoreflect.MessageDescriptor)
+	checkFields = func(m protoreflect.MessageDescriptor) {
+		for i := range m.Fields().Len() {
+			if f := m.Fields().Get(i); secret.MatchString(string(f.Name())) && !isSecret(f) {
+				t.Errorf("%s needs the option debug_redact", f.FullName())
+			} else if f.Message() != nil {
+				checkFields(f.Message())
+			}
+		}
+	}
+	methods := adminv1.File_admin_v1_admin_proto.Services().Get(0).Methods()
+	for i := range methods.Len() {
+		m := methods.Get(i)
+		o, _ := m.Options().(*descriptorpb.MethodOptions)
+		if audited(context.Background(), connect.Spec{IdempotencyLevel: connect.IdempotencyLevel(o.GetIdempotencyLevel())}) {
+			checkFields(m.Input())
+		} else if name := string(m.Name()); !question.MatchString(name) || content.MatchString(name) {
+			t.Errorf("%s is not audited", name)
+		}
+	}
+}
+
+func TestSecretsAreNotRecorded(t *testing.T) {
+	for _, request := range []any{
+		&adminv1.RunPlanScriptRequest{Script: "dns", Args: []string{"hunter2"}, Env: []string{"KEY=hunter2"}},
+		&adminv1.RotateAuthorityRequest{Authority: []byte("hunter2")},
+	} {
+		if e := action(t.Context(), "Method", request); e.New == "" || strings.Contains(e.New, "hunter2") {
+			t.Errorf("%T is recorded as %q", request, e.New)
+		}
+	}
+}

@@ -1,0 +1,16 @@
+package simulator
+
+// checkEventLog fails unless the event log verifies. After a mishap has destroyed or restored a
+// node's files, it must verify once the operator has accepted the break.
+func (s *site) checkEventLog() {
+	node := s.answeringNode()
+	if node == nil {
+		return
+	}
+	if s.victim != nil || s.model.siteRestored {
+		s.redoubt(node, "events", "accept", "files were lost")
+	}
+	if ok, output := s.redoubt(node, "events", "verify"); !ok {
+		fail("broken event log", "%s", output)
+	}
+}
