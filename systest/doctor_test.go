@@ -75,6 +75,9 @@ func TestDoctor(t *testing.T) {
 			}
 		}
 	}
+	if !slices.ContainsFunc(found, func(f *adminv1.Finding) bool { return strings.Contains(f.Fix, "redoubt alert setup") }) {
+		t.Errorf("doctor should warn that there is no alert channel: %v", found)
+	}
 	b.must(b.site.Call(b.ctx, t1, nil, "bookmark", groupName, "from-a-node"))
 	b.bundlesHaveNoSecrets(host, t1)
 
@@ -123,6 +126,12 @@ func (b *bed) bundlesHaveNoSecrets(host, node *site.Node) {
 	}
 	b.must(b.site.Call(b.ctx, node, nil, "bookmark", groupName, "fallback", "--app", "--or-crash"))
 	_ = b.site.Call(b.ctx, node, nil, "files", "ls", groupName+"/a", "/MARKER-file") // There is no file system.
+	closed, err := b.site.NewAddr()
+	b.must(err)
+	url := filepath.Join(b.dir, "webhook")
+	b.must(os.WriteFile(url, []byte("http://"+closed+"/MARKER-webhook\n"), 0o600))
+	b.must(b.site.Call(b.ctx, node, nil, "alert", "setup", "--webhook", url))
+	_ = b.site.Call(b.ctx, node, nil, "alert", "test") // Nothing listens.
 	for _, n := range []*site.Node{host, node} {
 		defer b.rewrite(n.Config(), "name:", "# password: MARKER-comment\nname:")()
 		log, err := os.OpenFile(n.LogPath(), os.O_APPEND|os.O_WRONLY, 0)

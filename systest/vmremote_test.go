@@ -60,7 +60,7 @@ func moveFromTheSite(b *hypervisorBed) {
 	if part := m.whole(); part != 1 {
 		b.Errorf("%v of the disks are protected", part)
 	}
-	if hook, err := os.ReadFile(b.home.Path(libvirtHook)); !strings.Contains(string(hook), filepath.Join(binDir, "redoubt")+" ") {
+	if hook, err := os.ReadFile(b.home.Path(libvirtHook)); !strings.Contains(string(hook), filepath.Join(binDir, "redoubt")+"' ") {
 		b.Errorf("the hook does not run redoubt: %v: %s", err, hook)
 	}
 }

@@ -52,6 +52,7 @@ fails, the others continue. Run the command again to complete the remaining step
 	f.StringArrayVar(&h.Protect, "protect", nil, "protect the disk `[NAME=]/PATH` on each host; repeatable")
 	f.StringVar(&h.Group, "group", "", "`NAME` of the group for these disks, with a single host only (default: the host's name)")
 	f.StringToStringVar(&h.labels, "label", nil, "give the hosts the label `KEY=VALUE`; repeatable")
+	f.BoolVar(&h.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the hosts' VMs (configuration key libvirt.allow_remote_protect)")
 	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older installed version")
 	f.IntVar(&h.parallel, "parallel", 10, "number of hosts to install at once")
 	f.StringVar(&h.SSHConfig, "ssh-config", "", "ssh configuration `FILE` (default: your own)")
@@ -68,6 +69,8 @@ func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 		return usage(c, "install nodes and protected hosts with separate commands", "--protect and --label require --role source")
 	case h.role != "source" && len(h.Relays) > 0:
 		return usage(c, "omit --relay: a "+h.role+" must reach the nodes directly", "--relay requires --role source")
+	case h.role != "source" && h.AllowRemoteProtect:
+		return usage(c, "omit --allow-remote-protect", "--allow-remote-protect requires --role source")
 	case h.Group != "" && len(h.Protect) == 0:
 		return usage(c, "give the group's disks with --protect", "--group requires --protect")
 	case h.Group != "" && len(hosts) > 1:

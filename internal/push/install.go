@@ -32,6 +32,8 @@ type Installation struct {
 	SSHConfig string        // a file; empty: the user's own configuration
 	Timeout   time.Duration // of the survey, and of each redoubt command at a host; 0: none
 
+	AllowRemoteProtect bool // passed on to "redoubt join"
+
 	// WithToken calls join with a token for one host, which is void afterwards.
 	WithToken func(ctx context.Context, join func(token string) error) error
 }
@@ -172,6 +174,9 @@ func (v *visit) install(ctx context.Context) error {
 func (v *visit) join(ctx context.Context) error {
 	v.begin(Join)
 	args := []string{"join", "-"}
+	if v.AllowRemoteProtect {
+		args = append(args, "--allow-remote-protect")
+	}
 	for _, relay := range v.Relays {
 		args = append(args, "--relay="+relay)
 	}

@@ -38,6 +38,8 @@ type Member struct {
 	Role                    pki.Role
 	Instance                Instance // the daemon that it becomes; set by Prepare
 
+	AllowRemoteProtect bool // the configuration key libvirt.allow_remote_protect
+
 	// UsageError returns the error for a mistake on the command line.
 	UsageError func(hint, format string, v ...any) error
 
@@ -53,6 +55,9 @@ func (m *Member) Prepare(token enrol.Token) (err error) {
 	m.nodes, m.registrars = token.Nodes, m.Relays.Or(token.Nodes)
 	if len(m.Relays) > 0 && m.Role.RunsDaemon() && m.Role != pki.RoleSource {
 		return m.UsageError("omit --relay", "the token is for the role %s, which must reach the nodes directly", m.Role)
+	}
+	if m.AllowRemoteProtect && m.Role != pki.RoleSource {
+		return m.UsageError("omit --allow-remote-protect", "the token is for the role %s, which has no VMs to protect", m.Role)
 	}
 	host, _ := os.Hostname() // without one the name is refused below
 	host, _, _ = strings.Cut(host, ".")
@@ -97,6 +102,9 @@ func (m *Member) useConfig(cfg *config.Config) error {
 		if f.given != "" && f.given != f.configured && !strings.HasPrefix(f.configured, f.given+":") {
 			return m.UsageError("change the configuration file, or omit the flag", "--%s differs from the value %s in %s", f.name, f.configured, m.ConfigPath)
 		}
+	}
+	if m.AllowRemoteProtect && !cfg.Libvirt.AllowRemoteProtect {
+		return m.UsageError("set libvirt.allow_remote_protect to true in that file, and reload redoubtd", "--allow-remote-protect cannot change the existing configuration %s", m.ConfigPath)
 	}
 	m.configured, m.Name, m.Advertise, m.Identity = true, cfg.Name, cfg.Advertise, cfg.Identity
 	m.dataDirInUse = cfg.DataDir
@@ -153,6 +161,9 @@ func (m *Member) configuration() []byte {
 		if kv[1] != "" {
 			b = fmt.Appendf(b, "%s: %q\n", kv[0], kv[1])
 		}
+	}
+	if m.AllowRemoteProtect {
+		b = append(b, "libvirt:\n  allow_remote_protect: true\n"...)
 	}
 	switch {
 	case m.Role == pki.RoleSource, m.Role == pki.RoleRunner, m.Role == pki.RoleRelay:

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
+	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
 )
 
 const (
@@ -43,7 +44,12 @@ func (s *diagnosis) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*
 	if s.target == nil && (s.source != nil || s.node.Config.Runner != nil) {
 		c.DialBack = s.askToDialBack
 	}
-	own := s.runner.Run(ctx, append(c.Checks(), doctor.Check{Name: doctor.Health, Subject: "the daemon's status", Run: s.healthFindings})...)
+	checks := append(c.Checks(), doctor.Check{Name: doctor.Health, Subject: "the daemon's status", Run: s.healthFindings})
+	if s.target != nil {
+		checks = append(checks, doctor.Check{Name: doctor.Tools, Subject: "libguestfs", Run: guestfsFindings},
+			doctor.Check{Name: doctor.Alerts, Subject: "the alert channels", Run: s.alertFindings})
+	}
+	own := s.runner.Run(ctx, checks...)
 	return &adminv1.DiagnoseResponse{Findings: slices.Concat(own.On(s.node.Name), <-others).Merged()}, ctx.Err()
 }
 
@@ -59,6 +65,25 @@ func (s *diagnosis) healthFindings(ctx context.Context) doctor.Findings {
 		return doctor.NotDiagnosed(err)
 	}
 	return doctor.FromStatus(st)
+}
+
+func guestfsFindings(context.Context) doctor.Findings {
+	if appliance.Check("") != nil {
+		return doctor.Found(doctor.Tools, doctor.Note, "libguestfs is not installed, so redoubt files cannot read XFS, Btrfs, NTFS, FAT or LVM", "install "+appliance.Packages)
+	}
+	return doctor.Passed(doctor.Tools, "libguestfs is installed")
+}
+
+// alertFindings reads this node's copy of the catalog, so it needs no quorum. Health reports channels that fail.
+func (s *diagnosis) alertFindings(context.Context) doctor.Findings {
+	r, err := s.status.alerts.view.List()
+	switch {
+	case err != nil:
+		return doctor.Failed(doctor.Alerts, doctor.Warning, err, "run redoubt alert for details")
+	case len(r.Channels) == 0:
+		return doctor.Found(doctor.Alerts, doctor.Warning, "no alert channel is set up, so nobody is told of problems", "run redoubt alert setup, then redoubt alert test")
+	}
+	return doctor.Passed(doctor.Alerts, "alert channels: %d", len(r.Channels))
 }
 
 // diagnoseSite returns the findings of the other nodes and of the protected hosts.
