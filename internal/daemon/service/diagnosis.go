@@ -81,7 +81,7 @@ func (s *diagnosis) alertFindings(context.Context) doctor.Findings {
 	case err != nil:
 		return doctor.Failed(doctor.Alerts, doctor.Warning, err, "run redoubt alert for details")
 	case len(r.Channels) == 0:
-		return doctor.Found(doctor.Alerts, doctor.Warning, "no alert channel is set up, so nobody is told of problems", "run redoubt alert setup, then redoubt alert test")
+		return doctor.Found(doctor.Alerts, doctor.Warning, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup, then redoubt alert test")
 	}
 	return doctor.Passed(doctor.Alerts, "alert channels: %d", len(r.Channels))
 }
