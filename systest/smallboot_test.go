@@ -35,6 +35,7 @@ func TestSmallSites(t *testing.T) {
 	t1.do("systemctl is-active redoubtd@source && redoubt protect /srv/images/mail.img --group mail")
 	opens(host, "mail", mailSum)
 	t1.do(install + " && redoubt group show mail && redoubt status | grep -E 'mail +source' && redoubt status | grep -E 'shop +target'")
+	t1.await("redoubt status --check | grep -c 'REDOUBT OK' | grep -x 2")
 	host.do("systemctl is-active redoubtd@target && redoubt bookmark shop both && redoubt points mail")
 
 	nodeToken := token(t1, "redoubt site init", 1)

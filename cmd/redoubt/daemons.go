@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/setup"
 )
 
@@ -28,7 +29,7 @@ var (
 		"status", "verify", "vm list", "vm status"}
 
 	// overviews run against both daemons if they name no group.
-	overviews = []string{"config show", "disk list", "export list", "group list", "relay list", "status", "vm list", "vm status"}
+	overviews = []string{"config show", "disk list", "doctor", "export list", "group list", "relay list", "status", "vm list", "vm status"}
 )
 
 // daemonPair holds the admin sockets of the two daemons.
@@ -45,7 +46,7 @@ func localDaemons() (pair daemonPair, ok bool) {
 
 // addDaemonChoice adds the flag --daemon, and makes each command choose its daemon before it does
 // anything else.
-func addDaemonChoice(a *app, root *cobra.Command, find func() (daemonPair, bool)) {
+func addDaemonChoice(a *app, root *cobra.Command) {
 	chosen := root.PersistentFlags().String("daemon", "", "on a computer that is both a protected host and a node, use the daemon of this `ROLE`: host or node")
 	var wrap func(c *cobra.Command)
 	wrap = func(c *cobra.Command) {
@@ -61,7 +62,7 @@ func addDaemonChoice(a *app, root *cobra.Command, find func() (daemonPair, bool)
 			var pair daemonPair
 			ok := false
 			if !addressed {
-				pair, ok = find()
+				pair, ok = localDaemons()
 			}
 			switch {
 			case !ok && c.Flags().Changed("daemon"):
@@ -103,7 +104,7 @@ func (p daemonPair) choose(a *app, c *cobra.Command, args []string, chosen strin
 		return []string{socket}, err
 	case !slices.Contains(overviews, name):
 		return []string{p.node}, nil
-	case a.json || given("watch"):
+	case a.json || given("watch") || given("bundle") || given("config"):
 		return nil, usage(c, daemonHint, "this computer runs two daemons, and this output can show only one")
 	}
 	return []string{p.node, p.host}, nil
@@ -148,15 +149,39 @@ func (a *app) hasGroup(ctx context.Context, socket, group string) (bool, error) 
 	return err == nil, err
 }
 
-// runAt runs a command against each socket, and returns the error with the highest exit code.
+// runAt runs a command against each socket, and returns the most serious error.
 func (p daemonPair) runAt(a *app, c *cobra.Command, sockets []string, run func() error) (worst error) {
 	for _, a.socket = range sockets {
 		if len(sockets) > 1 && !c.Flags().Changed("check") { // monitoring reads the first line
 			fmt.Fprint(a.out, map[string]string{p.node: "As a node of this site:\n", p.host: "\nAs a host that the other site protects:\n"}[a.socket])
 		}
-		if err := run(); err != nil && (worst == nil || exitCode(err) > exitCode(worst)) {
+		if err := run(); severity(err) > severity(worst) {
 			worst = err
 		}
 	}
 	return worst
+}
+
+// severity ranks errors by their exit code. For a monitoring plugin, critical outranks unknown.
+func severity(err error) int {
+	state, ok := errors.AsType[pluginState](err)
+	switch {
+	case !ok:
+		return exitCode(err)
+	case state == pluginCritical:
+		return int(pluginUnknown) + 1
+	}
+	return int(state)
+}
+
+// configPathFor returns the configuration file of the packaged daemon that listens on a socket, or
+// else the default file.
+func configPathFor(socket string) string {
+	host, node, ok := setup.Pair()
+	for _, daemon := range []setup.Instance{host, node} {
+		if ok && daemon.Socket() == socket {
+			return daemon.ConfigPath()
+		}
+	}
+	return config.DefaultPath
 }

@@ -63,7 +63,7 @@ func (a *app) findConfig(v *doctor.Visit, given string) {
 	if !a.local() {
 		return
 	}
-	path := cmp.Or(given, config.DefaultPath)
+	path := cmp.Or(given, configPathFor(a.socket))
 	cfg, err := config.Load(path)
 	switch socket := cmp.Or(a.socket, strings.TrimPrefix(a.server, "unix:")); {
 	case "unix:"+socket == defaultServer && a.socket == "":

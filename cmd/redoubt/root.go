@@ -62,8 +62,8 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 	root.SetCompletionCommandGroupID(setUp)
 	showExamples(root)
 	addConfirmations(a, root)
-	addDaemonChoice(a, root, localDaemons)
 	addStatusCheck(a, root)
+	addDaemonChoice(a, root) // last, so that it runs before the other wrappers
 	return root
 }
 
