@@ -116,7 +116,14 @@ func mountAt(dir, device, format string) error {
 		_, _ = command("btrfs", "device", "scan") // mount reports a device that is missing
 	}
 	kernelMessages()
-	_, err := command("mount", "-t", how.driver, "-o", "ro,nodev,noexec,nosuid,"+how.options, device, dir)
+	args := []string{"-t", how.driver, "-o", "ro,nodev,noexec,nosuid," + how.options, device, dir}
+	_, err := command("mount", args...)
+	if err != nil && format == "NTFS" {
+		// A point can lie between the writes to the master file table and to its mirror, and ntfs-3g
+		// refuses that. ntfsfix makes them equal in the overlay. The second mount reports what is left.
+		_, _ = command("ntfsfix", device)
+		_, err = command("mount", args...)
+	}
 	switch {
 	case err == nil:
 		return nil
