@@ -22,6 +22,7 @@ import (
 const Off = "off"
 
 const (
+	appName     = "redoubt"
 	localSyslog = "/dev/log"
 	sendTimeout = 10 * time.Second
 	leaderPoll  = 2 * time.Second
@@ -177,5 +178,5 @@ func syslogMessage(e *Event) (string, error) {
 		}, s), "-")
 	}
 	text, err := JSONLine(e.Proto())
-	return fmt.Sprintf("<%d>1 %s %s redoubt - %s - %s", 8*logAudit+severity, e.Time.Format("2006-01-02T15:04:05.000000Z"), word(e.Node), word(e.Kind), text), err
+	return fmt.Sprintf("<%d>1 %s %s %s - %s - %s", 8*logAudit+severity, e.Time.Format("2006-01-02T15:04:05.000000Z"), word(e.Node), appName, word(e.Kind), text), err
 }

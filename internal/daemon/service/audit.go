@@ -71,7 +71,9 @@ func (a auditor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		}
 		method, request := path.Base(req.Spec().Procedure), req.Any()
 		e := action(ctx, method, request)
-		e.Old, _ = a.s.setting(ctx, request)
+		if old, ok := a.s.setting(ctx, request); ok {
+			e.Old = old
+		}
 		err = errPanic
 		defer func() {
 			if err == nil && changesNothing(request) {
@@ -122,7 +124,9 @@ type auditedStream struct {
 }
 
 func (s *auditedStream) Receive(request any) error {
-	s.request = request
+	if s.request == nil { // A second call only checks that there is no further message.
+		s.request = request
+	}
 	return s.StreamingHandlerConn.Receive(request)
 }
 

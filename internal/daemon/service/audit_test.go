@@ -41,9 +41,27 @@ func TestEveryActionIsAudited(t *testing.T) {
 	}
 }
 
+type silentStream struct{ connect.StreamingHandlerConn }
+
+func (silentStream) Receive(any) error { return nil }
+
+// Connect receives a second time to find the end of a request.
+func TestAStreamKeepsItsRequest(t *testing.T) {
+	s := &auditedStream{StreamingHandlerConn: silentStream{}}
+	for _, group := range []string{"db", ""} {
+		if err := s.Receive(&adminv1.ReadPointRequest{Group: group}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := objectOf("ReadPoint", s.request); got != "group/db" {
+		t.Errorf("the object is %q", got)
+	}
+}
+
 func TestSecretsAreNotRecorded(t *testing.T) {
 	for _, request := range []any{
 		&adminv1.RunPlanScriptRequest{Script: "dns", Args: []string{"hunter2"}, Env: []string{"KEY=hunter2"}},
+		&adminv1.PutAlertChannelRequest{Name: "ops", Url: "https://example.org/hunter2", Key: "hunter2", Password: "hunter2"},
 		&adminv1.RotateAuthorityRequest{Authority: []byte("hunter2")},
 	} {
 		if e := action(t.Context(), "Method", request); e.New == "" || strings.Contains(e.New, "hunter2") {

@@ -128,6 +128,9 @@ func (s *Service) setting(ctx context.Context, request any) (string, bool) {
 			}
 		}
 		return pairs(values), true
+	case *adminv1.SetAlertTimingRequest:
+		all, err := s.ListAlerts(ctx, &adminv1.ListAlertsRequest{})
+		return fmt.Sprintf("hold=%s repeat=%s", all.GetHold().AsDuration(), all.GetRepeat().AsDuration()), err == nil
 	}
 	if s.router.target == nil {
 		return "", false
