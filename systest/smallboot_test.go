@@ -34,7 +34,8 @@ func TestSmallSites(t *testing.T) {
 	mailSum := t1.image("/srv/images/mail.img")
 	t1.do("systemctl is-active redoubtd@source && redoubt protect /srv/images/mail.img --group mail")
 	opens(host, "mail", mailSum)
-	t1.do(install + " && redoubt group show mail && redoubt status | grep -E 'mail +source' && redoubt status | grep -E 'shop +target'")
+	t1.do(install) // reloads both daemons, and the node has no groups until it has replayed its log
+	t1.await("redoubt group show mail && redoubt status | grep -E 'mail +source' && redoubt status | grep -E 'shop +target'")
 	t1.await("redoubt status --check | grep -c 'REDOUBT OK' | grep -x 2")
 	host.do("systemctl is-active redoubtd@target && redoubt bookmark shop both && redoubt points mail")
 
