@@ -213,7 +213,7 @@ const maxSubject = 120
 const maxLoggedText = 4096
 
 // subject is what a request is about, for the log: its single values, such as group,
-// policy and point. Lists, among them the arguments of scripts, and texts are left out.
+// policy and point. Lists, among them the arguments of scripts, texts and secrets are left out.
 func subject(request any) slog.Attr {
 	m, ok := request.(proto.Message)
 	if !ok {
@@ -223,6 +223,9 @@ func subject(request any) slog.Attr {
 	fields := m.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
+		if o, _ := f.Options().(*descriptorpb.FieldOptions); o.GetDebugRedact() {
+			continue
+		}
 		if f.Kind() == protoreflect.BytesKind && f.Name() == "path" && m.ProtoReflect().Has(f) {
 			path := m.ProtoReflect().Get(f).Bytes()
 			out = append(out, slog.String("path", string(path[:min(len(path), maxLoggedText)])))

@@ -105,8 +105,8 @@ func (t *tracker) observeEvent(e events.Event) {
 		var reasons []events.Reason
 		for i, code := range e.Codes {
 			reasons = append(reasons, events.Reason{Level: admin.HealthWarning, Code: code})
-			if i == 0 {
-				reasons[0] = events.Reason{Level: e.New, Code: code, Text: strings.ReplaceAll(e.Text, "\n", "; "), Hint: e.Hint}
+			if worst := &reasons[0]; i == 0 {
+				worst.Level, worst.Text, worst.Hint = e.New, strings.ReplaceAll(e.Text, "\n", "; "), e.Hint
 			}
 		}
 		if e.New == events.Normal {
@@ -123,8 +123,7 @@ func (t *tracker) observeEvent(e events.Event) {
 		text += ": " + e.Text
 	}
 	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
-	t.observe(s, e.Time, problemOf([]events.Reason{{Level: admin.HealthCritical, Code: e.Kind + "-failed", Text: text,
-		Hint: cmp.Or(e.Hint, "run redoubt events for details")}}))
+	t.observe(s, e.Time, *critical(e.Kind+"-failed", text, oneLine(cmp.Or(e.Hint, "run redoubt events for details"), maxHint)))
 	// It waits for the hold time like an incident, to share a message with the changes of health that it causes.
 	t.incidents[s.key].Once = true
 }
