@@ -12,6 +12,7 @@ import { Warnings } from "../../ui/point";
 import { State } from "../../ui/state";
 import { Time } from "../../ui/time";
 import { saveCSV } from "./csv";
+import { Integrity } from "./integrity";
 import { type Filter, type Found, pageSize, search } from "./search";
 
 const anyOf = (values: string[]) => ({ "": "Any", ...Object.fromEntries(values.map((v) => [v, sentence(v)])) });
@@ -42,6 +43,7 @@ export function Events() {
         <Filters filter={filter} />
       </Card>
       <Log key={query.toString()} filter={filter} />
+      <Integrity />
     </>
   );
 }
