@@ -217,30 +217,43 @@ func Check(d catalog.Document) error {
 }
 
 // A Checker finds the documents of one catalog that cannot be decoded. Its zero value is ready to
-// use, and it decodes the documents again only after one has changed.
+// use, and it decodes each version of a document only once.
 type Checker struct {
 	mu       sync.Mutex
 	revision uint64
+	results  map[documentVersion]error
 	errs     []error
+}
+
+type documentVersion struct {
+	kind, name string
+	version    uint64
 }
 
 // Errors returns an error for each such document, sorted by kind and name.
 func (k *Checker) Errors(c *catalog.Catalog) []error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	// Replacing a damaged document of a catalog.LogPrefix kind does not change the revision.
 	revision := c.DocumentRevision()
-	if revision == k.revision {
-		return k.errs
+	if revision == k.revision && len(k.errs) == 0 {
+		return nil
 	}
-	k.revision, k.errs = revision, nil
 	var kinds []string
 	for kind := range checks.Range {
 		kinds = append(kinds, kind.(string))
 	}
 	slices.Sort(kinds)
+	earlier := k.results
+	k.revision, k.results, k.errs = revision, make(map[documentVersion]error, len(earlier)), nil
 	for _, kind := range kinds {
 		for _, d := range c.Documents(kind) {
-			if err := Check(d); err != nil {
+			key := documentVersion{kind, d.Name, d.Version}
+			err, known := earlier[key]
+			if !known {
+				err = Check(d)
+			}
+			if k.results[key] = err; err != nil {
 				k.errs = append(k.errs, err)
 			}
 		}

@@ -45,3 +45,39 @@ func TestUndecodableDocumentsAreErrors(t *testing.T) {
 		}
 	}
 }
+
+// counted counts how often it is decoded.
+type counted struct{}
+
+var decodings int
+
+func (*counted) UnmarshalJSON([]byte) error {
+	decodings++
+	return nil
+}
+
+func TestTheCheckerDecodesEachVersionOnce(t *testing.T) {
+	settings, log := Versioned[counted]("counted"), Versioned[int](catalog.LogPrefix+"number")
+	site := catalog.NewLocal()
+	var checker Checker
+	decodings = 0
+	for _, step := range []struct {
+		kind, name, body string
+		decoded, errors  int
+	}{
+		{settings.Kind, "a", `{"format":1,"value":1}`, 1, 0},
+		{log.Kind, "a", `{`, 1, 0},
+		{settings.Kind, "b", `{"format":1,"value":1}`, 2, 1},
+		{settings.Kind, "a", `{"format":1,"value":2}`, 3, 1},
+		{log.Kind, "a", `{"format":1,"value":1}`, 3, 0},
+	} {
+		d := site.Catalog().Document(step.kind, step.name)
+		d.Body = []byte(step.body)
+		if _, err := site.Propose(t.Context(), catalog.PutDocuments{Documents: []catalog.Document{d}}); err != nil {
+			t.Fatal(err)
+		}
+		if found := checker.Errors(site.Catalog()); decodings != step.decoded || len(found) != step.errors {
+			t.Errorf("%+v: %d decodings, errors %v", step, decodings, found)
+		}
+	}
+}
