@@ -10,6 +10,8 @@ import (
 	"iter"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -219,6 +221,32 @@ func TestSpooledEventsArriveOnce(t *testing.T) {
 	})
 }
 
+func TestAnUnusableSpoolStopsNothing(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	o := RecorderOptions{Node: "s1", FS: vfs.OS, Path: filepath.Join(dir, "spool"), Logger: slog.New(slog.DiscardHandler)}
+	synctest.Test(t, func(t *testing.T) {
+		// The spool cannot be written until just before the daemon stops.
+		r := NewRecorder(o)
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() {
+			r.Run(ctx, func(context.Context, Batch) (uint64, error) { return 0, errors.New("no quorum") })
+		})
+		r.Record(Event{Kind: KindAction, Action: "PauseGroup", Outcome: OK})
+		r.Sync(t.Context())
+		must(t, os.Mkdir(dir, 0o700))
+		stop()
+		running.Wait()
+	})
+	if got := NewRecorder(o).next().Events; len(got) != 1 || got[0].Action != "PauseGroup" {
+		t.Errorf("after a restart the spool has %+v", got)
+	}
+	must(t, os.Truncate(o.Path, 20))
+	if got := NewRecorder(o).next().Events; len(got) != 1 || got[0].Action != actionOmit {
+		t.Errorf("a damaged spool is reported as %+v", got)
+	}
+}
+
 func TestAHostCannotFloodOrForge(t *testing.T) {
 	s := newSite()
 	var stored uint64
@@ -271,6 +299,19 @@ func TestActivitiesAcrossLeaders(t *testing.T) {
 	}
 	if got := Read(s.Catalog(), Query{}).Events; len(got) != 2 || got[1].Old != "running" || got[1].New != "done" {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestActivitiesShareCommands(t *testing.T) {
+	s, all := newSite(), map[string][]Activity{}
+	for i := range 1000 {
+		all[fmt.Sprint("group/g", i)] = []Activity{{Key: "1", Event: Event{New: "done"}, Start: &Event{New: "running"}}}
+	}
+	for range 2 { // The second call finds nothing to do.
+		must(t, NewTracker(s, "t1").Activities(t.Context(), epoch, all))
+		if n := Head(s.Catalog()).Seq; n != 2000 || s.index != 2000/MaxBatch+1 {
+			t.Errorf("%d events in %d commands", n, s.index)
+		}
 	}
 }
 

@@ -86,11 +86,22 @@ func DeliverThrough(call rpc.CallFunc) DeliverFunc {
 // limited rate and one call at a time.
 func ServeHosts(s *rpc.Server, c Cluster) {
 	var busy sync.Map
+	// Of concurrent appends all but one are proposed again, so the hosts that return after an outage
+	// would cause a quadratic number of Raft commands if they did not take turns.
+	turn := make(chan struct{}, 1)
 	rpc.HandleJSON(s, methodDeliver, func(ctx context.Context, peer pki.Identity, b Batch) (uint64, error) {
 		if _, taken := busy.LoadOrStore(peer.String(), true); taken {
 			return 0, fmt.Errorf("an earlier delivery is still in progress: %w", redoubt.ErrUnavailable)
 		}
 		defer busy.Delete(peer.String())
+		select {
+		case turn <- struct{}{}:
+			defer func() { <-turn }()
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+		ctx, cancel := context.WithTimeout(ctx, deliverTimeout)
+		defer cancel()
 		return receiveFromHost(ctx, c, peer, b)
 	})
 }

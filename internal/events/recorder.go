@@ -196,33 +196,38 @@ func (r *Recorder) Run(ctx context.Context, deliver DeliverFunc) {
 	delivering.Go(func() { r.deliverAll(ctx, deliver) })
 	hour := time.NewTicker(time.Hour)
 	defer hour.Stop()
+	written := true // false while the file is out of date, for example because the disk was full
 	for ctx.Err() == nil {
 		select {
 		case <-r.save:
-			r.write()
+			written = r.write()
 		case <-hour.C:
-			r.reportFailures()
+			if r.reportFailures(); !written {
+				r.save.Ring()
+			}
 		case <-ctx.Done():
 		}
 	}
 	delivering.Wait()
-	if r.reportFailures(); len(r.save) > 0 {
+	if r.reportFailures(); len(r.save) > 0 || !written {
 		r.write()
 	}
 }
 
 // write replaces the spool file. Each attempt writes a new file, so no failed sync is repeated.
-func (r *Recorder) write() {
+func (r *Recorder) write() (ok bool) {
 	r.mu.Lock()
 	content, serial := spool{slices.Clone(r.spool.Entries), r.spool.Omitted}, r.serial
 	r.mu.Unlock()
-	if err := writeFile(r.o.FS, r.o.Path, content); err != nil {
+	err := writeFile(r.o.FS, r.o.Path, content)
+	if err != nil {
 		r.warnings.Warn(r.o.Logger, time.Now(), "write", "cannot save events; a restart would lose those that are not yet delivered", "file", r.o.Path, "err", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.saved = serial
 	r.advance()
+	return err == nil
 }
 
 // reportFailures records how many unsuccessful calls exceeded their limit, and resets the limits.

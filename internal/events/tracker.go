@@ -171,20 +171,36 @@ func (t *Tracker) Activities(ctx context.Context, now time.Time, all map[string]
 		objects = append(objects, d.Name)
 	}
 	slices.Sort(objects)
+	// A plan can change the jobs of all groups at once, so objects share a Raft command.
+	var batches [][]string
+	room := 0
 	for _, object := range slices.Compact(objects) {
-		if list, docs := t.compare(t.cluster.Catalog(), now, object, all[object], false); len(list)+len(docs) == 0 {
+		list, docs := t.compare(t.cluster.Catalog(), now, object, all[object], false)
+		size := max(len(list), len(docs))
+		if size == 0 {
 			continue
 		}
-		err := t.cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-			list, docs := t.compare(c, now, object, all[object], true)
-			pages, err := Append(c, list)
-			return append(docs, pages...), err
-		})
-		if err != nil {
+		if size > room {
+			batches, room = append(batches, nil), MaxBatch
+		}
+		batches[len(batches)-1], room = append(batches[len(batches)-1], object), room-size
+	}
+	for _, batch := range batches {
+		if err := t.cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return t.changeActivities(c, now, batch, all) }); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (t *Tracker) changeActivities(c *catalog.Catalog, now time.Time, objects []string, all map[string][]Activity) (docs []catalog.Document, _ error) {
+	var list []Event
+	for _, object := range objects {
+		added, changed := t.compare(c, now, object, all[object], true)
+		list, docs = append(list, added...), append(docs, changed...)
+	}
+	pages, err := Append(c, list)
+	return append(docs, pages...), err
 }
 
 // compare returns an object's new events and its changed record. It spends allowance only if asked
