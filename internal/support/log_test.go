@@ -1,0 +1,24 @@
+package support
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+)
+
+func TestTheLogNamesNoFileInsideADisk(t *testing.T) {
+	for _, procedure := range []string{adminv1connect.AdminServiceListFilesProcedure, adminv1connect.AdminServiceReadFileProcedure,
+		adminv1connect.AdminServiceReadTreeProcedure, adminv1connect.AdminServiceListFileVersionsProcedure} {
+		var log bytes.Buffer
+		for _, h := range []slog.Handler{slog.NewTextHandler(&log, nil), slog.NewJSONHandler(&log, nil)} {
+			slog.New(h).Info("admin call", "procedure", procedure, slog.Group("request", "group", "shop", "path", "/data/salaries"),
+				"error", `read "/data/salaries" at recovery point 1:7 of shop: not found`)
+		}
+		if got := string(redactLog(log.Bytes())); strings.Contains(got, "salaries") || strings.Count(got, "request.group=shop") != 2 {
+			t.Errorf("the archive has:\n%s", got)
+		}
+	}
+}
