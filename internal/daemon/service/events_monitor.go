@@ -14,7 +14,6 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/check"
 )
 
@@ -95,18 +94,10 @@ func (s *Service) localHealth(chosen func(*catalog.Group) bool) nodeHealth {
 		return r.Code == "certificate" || r.Code == "document-unreadable" || r.Code == "no-majority"
 	})
 	out := nodeHealth{Own: eventReasons(own), Groups: map[string]events.Observation{}}
-	var groups []*adminv1.Group
-	for _, g := range h.target.Node.Catalog().Groups() {
-		if chosen(&g) {
-			groups = append(groups, h.group(g))
-		}
-	}
+	groups := h.chosenGroups(chosen)
 	s.relays.traceWays(groups)
 	relays := s.relays.listRelays(groups, "")
 	for _, g := range groups {
-		if g.Machine == nil {
-			g.Machine = home.Reported(h.target.Node.Catalog(), g)
-		}
 		b := h.beside(g, nil)
 		b.Site = slices.Concat(admin.WayHealth(g, relays).Reasons, b.Site)
 		// A node that has not heard from the host since its start does not know the lag.

@@ -27,13 +27,17 @@ type secondary struct {
 }
 
 func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
+	return s.chosenGroups(func(g *catalog.Group) bool { return want == "" || g.ID == want })
+}
+
+func (s *secondary) chosenGroups(chosen func(*catalog.Group) bool) []*adminv1.Group {
 	if s.target == nil {
 		return nil
 	}
 	var out []*adminv1.Group
 	rpoTarget := s.target.Policies.RPOTargets()
 	for _, g := range s.target.Node.Catalog().Groups() {
-		if want == "" || g.ID == want {
+		if chosen(&g) {
 			group := s.group(g)
 			group.RpoTargetSeconds = secondsIfSet(rpoTarget(&g))
 			if group.Machine == nil {
