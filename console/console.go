@@ -34,6 +34,7 @@ type Options struct {
 	File   string           // keeps sessions over a restart; empty: none does
 	Trust  func() pki.Trust // says who is revoked; nil: no one
 	Now    func() time.Time // nil: time.Now
+	Audit  func(Access)     // is told of sign-ins and sign-outs, and must not block; may be nil
 	Logger *slog.Logger
 }
 
@@ -59,6 +60,9 @@ func New(o Options) (*Server, error) {
 	}
 	if o.Trust == nil {
 		o.Trust = func() pki.Trust { return pki.Trust{} }
+	}
+	if o.Audit == nil {
+		o.Audit = func(Access) {}
 	}
 	s := &Server{o: o, origin: origin, passes: openPasses(o)}
 

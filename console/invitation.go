@@ -63,6 +63,7 @@ func (s *Server) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<10)).Decode(&q) // no token is a wrong one
 	invitation, ok := s.passes.take(q.Token)
 	if !ok || invitation.Browser != "" {
+		s.o.Audit(Access{From: r.RemoteAddr, Err: denied("sign in", "the link has already been used or has expired", "")})
 		s.unauthenticated(w, refusal{Message: "This link has already been used or has expired.",
 			Hint: "Ask for a new link (redoubt console invite), or press Enter in the terminal where redoubt console is running."})
 		return

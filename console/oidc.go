@@ -64,6 +64,8 @@ func (s *Server) finishOIDC(w http.ResponseWriter, r *http.Request) {
 	who, err := s.identify(r)
 	if err == nil {
 		_, err = s.signIn(w, r, who, s.o.OIDC.Issuer)
+	} else {
+		s.o.Audit(Access{From: r.RemoteAddr, Err: err})
 	}
 	s.backToPage(w, r, err)
 }

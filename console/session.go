@@ -12,10 +12,20 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
+// Access is a sign-in, an attempt to sign in, or a sign-out.
+type Access struct {
+	SignOut bool
+	Person  Person // empty if the visitor is not known
+	By      string // who vouches for the person: an operator, or the identity provider
+	From    string // the browser's network address
+	Err     error  // why the sign-in failed
+}
+
 // signIn begins a session in the browser of r, in place of the one that it has.
 func (s *Server) signIn(w http.ResponseWriter, r *http.Request, who Person, by string) (pass, error) {
 	session := pass{Person: who, By: by, Browser: s.browser(r)}
 	secret, err := s.passes.issue(&session, time.Duration(s.o.Session))
+	s.o.Audit(Access{Person: who, By: by, From: r.RemoteAddr, Err: err})
 	if err != nil {
 		return pass{}, err
 	}
@@ -28,6 +38,7 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request, who Person, by s
 func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	if session, ok := s.passes.take(s.cookie(r, sessionCookie)); ok {
 		s.o.Logger.Info("signed out of the console", "person", session.Person.String())
+		s.o.Audit(Access{SignOut: true, Person: session.Person, From: r.RemoteAddr})
 	}
 	s.setCookie(w, sessionCookie, "")
 	w.WriteHeader(http.StatusNoContent)

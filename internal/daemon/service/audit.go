@@ -61,6 +61,17 @@ func changesNothing(request any) bool {
 	return false
 }
 
+// isProgress reports whether a response only says what the node is busy with.
+func isProgress(response any) bool {
+	switch r := response.(type) {
+	case interface{ GetProgress() string }:
+		return r.GetProgress() != ""
+	case *adminv1.ListFilesResponse:
+		return r.GetWaiting() != ""
+	}
+	return false
+}
+
 var errPanic = errors.New("internal error in the request handler")
 
 // WrapUnary records a call when it ends.
@@ -76,7 +87,7 @@ func (a auditor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		}
 		err = errPanic
 		defer func() {
-			if err == nil && changesNothing(request) {
+			if err == nil && (changesNothing(request) || isProgress(resp.Any())) {
 				return
 			}
 			if err == nil {
@@ -91,7 +102,7 @@ func (a auditor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	}
 }
 
-// WrapStreamingHandler records a download when it begins, so that a crash cannot hide it.
+// WrapStreamingHandler records a download before its first content, so that a crash cannot hide it.
 func (a auditor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		if !audited(ctx, conn.Spec()) {
@@ -131,7 +142,9 @@ func (s *auditedStream) Receive(request any) error {
 }
 
 func (s *auditedStream) Send(response any) error {
-	s.record(response, nil)
+	if !isProgress(response) {
+		s.record(response, nil)
+	}
 	return s.StreamingHandlerConn.Send(response)
 }
 
@@ -194,6 +207,12 @@ func resultOf(response any) string {
 	switch r := response.(type) {
 	case *adminv1.ReadPointResponse:
 		at = r.GetHeader().GetPosition()
+	case *adminv1.ReadTreeResponse:
+		return resultOf(r.GetHeader())
+	case *adminv1.ListFileVersionsResponse:
+		if all := r.GetVersions(); len(all) > 0 {
+			return "recovery points " + all[0].GetFirstPoint() + " to " + all[len(all)-1].GetPoint()
+		}
 	case interface{ GetExport() *adminv1.Export }:
 		at = r.GetExport().GetPosition()
 	case interface{ GetPin() *adminv1.Pin }:

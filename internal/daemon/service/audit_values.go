@@ -23,10 +23,11 @@ import (
 )
 
 // isSecret reports whether a field's value must stay out of the log. Mark such fields with
-// debug_redact in the schema. The arguments and environment of scripts may hold passwords too.
+// debug_redact in the schema. The arguments and environment of scripts may hold passwords too, and
+// so may a URL that was mistaken for a syslog address. A valid one is recorded as the new setting.
 func isSecret(f protoreflect.FieldDescriptor) bool {
 	o, _ := f.Options().(*descriptorpb.FieldOptions)
-	return o.GetDebugRedact() || f.Name() == "args" || f.Name() == "env"
+	return o.GetDebugRedact() || f.Name() == "args" || f.Name() == "env" || f.FullName() == "redoubt.admin.v1.ForwardEventsRequest.to"
 }
 
 // describe returns the fields that are set as NAME=VALUE, and reports whether it hid a secret.
