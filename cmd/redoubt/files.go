@@ -104,7 +104,7 @@ owner or mode. It can miss a file that was created and deleted between two sampl
 			return a.listVersions(c.Context(), r)
 		}),
 	}
-	timeFlag(c.Flags(), &r.Since, groupPoint, "since", "oldest recovery point to examine, written as for --at (default: the oldest)")
+	timeFlag(c.Flags(), &r.Since, firstPoint, "since", "oldest recovery point to examine, written as for --at (default: the oldest)")
 	timeFlag(c.Flags(), &r.Until, groupPoint, "until", "newest recovery point to examine (default: the newest)")
 	c.Flags().Uint32Var(&r.Samples, "samples", 32, "how many recovery points to examine before narrowing down the changes")
 	return c

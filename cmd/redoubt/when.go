@@ -30,11 +30,12 @@ import (
 const (
 	timeKind = "redoubt_time"
 
-	groupPoint = "point"      // a recovery point of one group
-	planPoint  = "plan point" // a recovery point of several groups, which cannot be a position
-	rangeStart = "start"      // the first instant of a day or second
-	rangeEnd   = "end"        // the last instant of a day or second
-	expiry     = "expiry"     // like rangeEnd, but in the future
+	groupPoint = "point"       // a recovery point of one group
+	firstPoint = "first point" // like groupPoint, but a day or second stands for its first instant
+	planPoint  = "plan point"  // a recovery point of several groups, which cannot be a position
+	rangeStart = "start"       // the first instant of a day or second
+	rangeEnd   = "end"         // the last instant of a day or second
+	expiry     = "expiry"      // like rangeEnd, but in the future
 )
 
 // timeFlag declares a flag of one of the kinds above. The command finds an RFC 3339 time in *value,
@@ -113,7 +114,7 @@ type timeResolver struct {
 
 // resolve returns text in a form that nodes accept. name is the flag or argument.
 func (r timeResolver) resolve(ctx context.Context, kind, name, text string) (string, error) {
-	if kind == groupPoint || kind == planPoint {
+	if kind == groupPoint || kind == firstPoint || kind == planPoint {
 		return r.resolvePoint(ctx, kind, name, text)
 	}
 	parse := when.Parse
@@ -159,6 +160,9 @@ func (r timeResolver) resolvePoint(ctx context.Context, kind, name, text string)
 	}
 	if err != nil {
 		return "", err
+	}
+	if kind == firstPoint {
+		return r.choose(name, text, period.First), nil
 	}
 	r.warnOfOtherMeanings(ctx, text, period)
 	if length := period.Last.Sub(period.First); period.Contains(r.now) && (length == 0 || length > time.Second) {

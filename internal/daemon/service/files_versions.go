@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/guestfs"
 	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/target/history"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const (
@@ -110,7 +111,9 @@ func (v *versionSearch) span(r *adminv1.ListFileVersionsRequest) (first, last in
 	}
 	var since redoubt.Position
 	if r.GetSince() != "" {
-		if since, _, err = v.target.resolve(v.ctx, v.group, r.GetSince()); err != nil {
+		since, _, err = v.target.resolve(v.ctx, v.group, r.GetSince())
+		spec, _ := timeline.ParsePoint(r.GetSince()) // resolve reports the error.
+		if beforeOldest := !spec.Time.IsZero() && errors.Is(err, redoubt.ErrNotFound); err != nil && !beforeOldest {
 			return 0, 0, err
 		}
 	}
