@@ -36,7 +36,6 @@ var destructive = map[string]lossFunc{
 
 // addConfirmations gives each destructive command its question, and the flag --yes.
 func addConfirmations(a *app, root *cobra.Command) {
-	setUpTerminal(a, root)
 	for name, loss := range destructive {
 		c, rest, err := root.Find(strings.Fields(name))
 		if err != nil || len(rest) > 0 {

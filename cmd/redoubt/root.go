@@ -61,6 +61,7 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 	root.SetHelpCommandGroupID(setUp)
 	root.SetCompletionCommandGroupID(setUp)
 	showExamples(root)
+	setUpTerminal(a, root)
 	addConfirmations(a, root)
 	addStatusCheck(a, root)
 	addDaemonChoice(a, root) // last, so that it runs before the other wrappers
