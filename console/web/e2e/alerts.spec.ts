@@ -13,6 +13,7 @@ test("a channel is added, tested and removed, and an incident is listed", async 
   await once(receiver.listen(0, "127.0.0.1").unref(), "listening");
   await site.run("t1", "group", "pause", "wiki");
   await page.getByRole("link", { name: "Alerts" }).click();
+  await expect(card(page, "Open incidents")).toContainText("not tracked until you add a channel");
   await button(page, "Add channel").click();
   await page.getByLabel("Name", { exact: true }).fill("on-call");
   await presentable(page);

@@ -2,9 +2,9 @@ import { accessible, expect, test } from "./bed";
 import { button, card, confirm, presentable } from "./operator";
 
 test("a policy is written, shortened after a warning, and deleted; a host is labelled", async ({ page, site }) => {
-  await site.protect("ledger");
-  const retention = async () => (await site.json("t1", "retention", "show", "ledger")).policy;
-  await site.run("s1", "group", "set", "ledger", "--label", "tier=tin");
+  await site.protect("archive");
+  const retention = async () => (await site.json("t1", "retention", "show", "archive")).policy;
+  await site.run("s1", "group", "set", "archive", "--label", "tier=tin");
   const policy = (days: number) =>
     `name: tin\nmatch: {hosts: {env: lab}, groups: {tier: tin}}\nretention: every=15m,1s=${days}d\n`;
   await page.goto("/#/site");
@@ -21,7 +21,7 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await button(page.getByRole("row", { name: /^s1.*Source/ }), "Edit labels").click();
   await page.getByRole("textbox", { name: "Labels" }).fill("env=lab");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("dialog")).toContainText(/ledgerretention.*1s=90d/);
+  await expect(page.getByRole("dialog")).toContainText(/archiveretention.*1s=90d/);
   await presentable(page);
   await confirm(page, "Save labels");
   await expect.poll(retention).toContain("1s=90d");
@@ -29,7 +29,7 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await page.getByRole("link", { name: "tin", exact: true }).click();
   await button(page, "Edit").click();
   await text.fill(policy(2));
-  await expect(card(page, "Definition")).toContainText("shortens the retention of 1 group: ledger");
+  await expect(card(page, "Definition")).toContainText("shortens the retention of 1 group: archive");
   await presentable(page);
   await button(page, "Save and shorten retention").click();
   await confirm(page, "Save and shorten retention", "tin");
@@ -44,23 +44,23 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
 });
 
 test("a group is bookmarked, checked and verified, and its retention is changed", async ({ page, site }) => {
-  await site.protect("crm");
-  await site.write("crm", 10);
-  await page.goto("/#/groups/crm/checks");
+  await site.protect("sales");
+  await site.write("sales", 10);
+  await page.goto("/#/groups/sales/checks");
   await button(page, "Add bookmark").click();
   await page.getByLabel("Name", { exact: true }).fill("from-the-console");
   await accessible(page);
   await confirm(page, "Add bookmark");
-  await expect.poll(() => site.run("t1", "points", "crm")).toContain("from-the-console");
+  await expect.poll(() => site.run("t1", "points", "sales")).toContain("from-the-console");
 
   await button(page, "Run check").click();
   await page.getByLabel("Script").fill("e2fsck");
   await accessible(page);
   await confirm(page, "Run check");
   await expect(card(page, "Recovery checks").getByRole("row").last()).toContainText("Passed");
-  expect((await site.json("t1", "check", "list", "crm")).checks[0].passed).toBe(true);
+  expect((await site.json("t1", "check", "list", "sales")).checks[0].passed).toBe(true);
 
-  const verified = async () => (await site.json("s1", "status", "crm")).groups[0].verify?.last?.started;
+  const verified = async () => (await site.json("s1", "status", "sales")).groups[0].verify?.last?.started;
   const before = await verified();
   await button(page, "Start verification").click();
   await confirm(page, "Start verification");
@@ -68,7 +68,7 @@ test("a group is bookmarked, checked and verified, and its retention is changed"
   await expect(card(page, "Verifications")).toContainText("Equal");
   await presentable(page);
 
-  await site.write("crm", 1);
+  await site.write("sales", 1);
   await page.getByRole("link", { name: "Retention" }).click();
   await button(page, "Change retention").click();
   await page.getByLabel("Retention policy").fill("every=1s");
@@ -78,8 +78,8 @@ test("a group is bookmarked, checked and verified, and its retention is changed"
   await page.getByLabel("Retention policy").fill("every=2h, 1h=30d"); // this discards the preview
   await button(page, "Preview").click();
   await expect(page.getByRole("dialog")).toContainText("No recovery point is deleted now");
-  await confirm(page, "Change retention", "crm");
-  expect((await site.json("t1", "retention", "show", "crm")).policy).toContain("every=2h,1h=30d");
+  await confirm(page, "Change retention", "sales");
+  expect((await site.json("t1", "retention", "show", "sales")).policy).toContain("every=2h,1h=30d");
 });
 
 test("several groups are acted on, with a result for each", async ({ page, site }) => {

@@ -1,6 +1,12 @@
+import type { Page } from "@playwright/test";
 import { readFileSync } from "node:fs";
 import { expect, test } from "./bed";
 import { button, card, confirm, presentable } from "./operator";
+
+async function download(page: Page): Promise<string> {
+  const [file] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
+  return readFileSync(await file.path(), "utf8");
+}
 
 test("events are filtered, followed, paged, verified and saved as text", async ({ page, site }) => {
   const markup = '=1+1,"<img src=x>';
@@ -34,8 +40,16 @@ test("events are filtered, followed, paged, verified and saved as text", async (
   await confirm(page, "Add bookmark");
   await page.getByRole("link", { name: "Event log" }).click();
   await expect(card(page, "Log")).toContainText(markup);
-  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download CSV").click()]);
-  const csv = readFileSync(await download.path(), "utf8");
-  expect(csv.match(/"UnpinPoint"[^\r]*"ok"/g)).toHaveLength(26);
-  expect(csv).toContain('"operator/=1+1,""<img src=x>"');
+  expect((await download(page)).match(/,UnpinPoint,.*,ok,/g)).toHaveLength(26);
+});
+
+test("the CSV file is the one that the command writes, and no cell is a formula", async ({ page, site }) => {
+  const policy = '---\nname: sheet\ndescription: "=1+1, Zoë"\nmatch: {groups: {service: none}}\nrpo: 5m\n';
+  await site.run("t1", "policy", "put", site.file("sheet.yaml", policy));
+  await site.run("t1", "policy", "delete", "sheet");
+  await page.goto("/#/events?kind=action&object=policy/sheet");
+  await expect(card(page, "Log").locator("tbody tr")).toContainText(["DeletePolicy", "PutPolicy"]);
+  const csv = await download(page);
+  expect(csv).toContain(`,"'---\nname: sheet\ndescription: ""=1+1, Zoë""\n`);
+  expect(csv).toBe(await site.run("t1", "events", "export", "--format=csv", "--kind=action", "--object=policy/sheet"));
 });

@@ -8,12 +8,13 @@ import { BookmarkKind } from "../gen/admin/v1/bookmark_pb";
 import { may } from "../session";
 import { Action } from "../ui/action";
 import { Field, NameField, Option, text } from "../ui/field";
-import { Notice } from "../ui/notice";
+import { Hint, Notice } from "../ui/notice";
 
 /** How a task has ended, if the site accepted it. */
 export interface Outcome {
   text: string;
   failed?: boolean;
+  hint?: string;
   /** The last lines of a script. */
   output?: string;
 }
@@ -160,6 +161,7 @@ export function OutcomeNotice({ of }: { of?: Outcome }) {
       {of && (
         <Notice tone={of.failed ? "bad" : "good"}>
           <strong>{of.text}</strong>
+          <Hint text={of.hint ?? ""} />
           {of.output && <pre>{of.output}</pre>}
         </Notice>
       )}

@@ -4,7 +4,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Action, keepOpen, type Props as ActionProps } from "./action";
 
 interface Props<Effects> extends Omit<ActionProps, "run" | "name" | "onClose"> {
-  /** A dry run. It is made on request and not during typing, because the site records it as an action. */
+  /** A dry run. It is made on request and not during typing, because the site records each one that fails. */
   preview: (fields: FormData) => Promise<Effects>;
   show: (effects: Effects) => ComponentChildren;
   /** What the operator has to type, if these effects need that. */

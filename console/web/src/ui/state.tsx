@@ -14,7 +14,7 @@ const states: [Tone, string[]][] = [
 export const toneOf = (state = "") => states.find(([, names]) => names.includes(state))?.[0] ?? "plain";
 
 export function State({ of = "unknown" }: { of?: string }) {
-  return <Badge tone={toneOf(of)}>{sentence(of)}</Badge>;
+  return <Badge tone={toneOf(of)}>{of === "ok" ? "OK" : sentence(of)}</Badge>;
 }
 
 /** The site's hints name commands. These replace them where the console has a button for the command. */

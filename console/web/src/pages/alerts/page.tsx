@@ -36,7 +36,11 @@ function Incidents({ alerts }: { alerts: ListAlertsResponse }) {
         rows={alerts.incidents}
         limit={20}
         id={({ id, object }) => `${id} ${object}`}
-        empty="There is no open incident."
+        empty={
+          alerts.channels.length
+            ? "There is no open incident."
+            : "Incidents are not tracked until you add a channel. The overview shows what is wrong now."
+        }
         columns={{
           Object: ({ object }) => object,
           Level: ({ level, state }) => (
@@ -69,7 +73,7 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
     const failure = results.find(({ error }) => error);
     setTested(
       failure
-        ? { text: `The test of ${name} failed: ${failure.error}`, output: failure.hint, failed: true }
+        ? { text: `The test of ${name} failed: ${failure.error}`, hint: failure.hint, failed: true }
         : { text: `${sender} delivered a test message to ${name}.` },
     );
   }
