@@ -284,18 +284,23 @@ func (x *Extractor) finishFile() error {
 func (x *Extractor) finishUpTo(dir string) error {
 	err := x.finishFile()
 	for err == nil && len(x.dirs) > 1 && x.current().path != dir {
-		d := x.current()
-		x.dirs = x.dirs[:len(x.dirs)-1]
-		if d.entry != nil {
-			x.Restored++
-			err = x.failed(d.entry, x.setAttributes(x.name(d.entry), d.entry))
+		if d := x.current(); d.path == "." { // the destination may be a mount point
+			err = x.failed(nil, unix.Syncfs(int(d.self.Fd())))
 		}
-		if err == nil && d.path == "." { // the destination may be a mount point
-			err = unix.Syncfs(int(d.self.Fd()))
-		}
-		err = errors.Join(err, d.close())
+		err = errors.Join(err, x.leave())
 	}
 	return err
+}
+
+// leave closes the current directory, and sets its attributes if it is new.
+func (x *Extractor) leave() (err error) {
+	d := x.current()
+	x.dirs = x.dirs[:len(x.dirs)-1]
+	if d.entry != nil {
+		x.Restored++
+		err = x.failed(d.entry, x.setAttributes(x.name(d.entry), d.entry))
+	}
+	return errors.Join(err, d.close())
 }
 
 // End completes the tree and makes it durable.
@@ -313,7 +318,8 @@ func (d directory) close() error {
 	return errors.Join(d.self.Close(), d.root.Close())
 }
 
-// Close removes the file that was being written, if the tree is incomplete.
+// Close removes the file that was being written, if the tree is incomplete. The unfinished directories
+// get their owners and modes, because a second attempt would keep those that it finds.
 func (x *Extractor) Close() (err error) {
 	if x.file != nil {
 		err = x.file.Close()
@@ -321,8 +327,8 @@ func (x *Extractor) Close() (err error) {
 	if root := x.current().root; root != nil {
 		_ = root.Remove(x.temp) // it usually does not exist
 	}
-	for _, d := range x.dirs {
-		err = errors.Join(err, d.close())
+	for len(x.dirs) > 0 {
+		err = errors.Join(err, x.leave())
 	}
 	return err
 }

@@ -1,0 +1,76 @@
+package filetree
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func entry(path string, mode uint32) *adminv1.TreeEntry {
+	return &adminv1.TreeEntry{Path: []byte(path), Mode: mode, Size: 3}
+}
+
+// extract sends entries to an extractor, and finishes the tree unless it is interrupted.
+func extract(t *testing.T, to string, replace, interrupted bool, entries ...*adminv1.TreeEntry) Counts {
+	t.Helper()
+	x, err := NewExtractor(to, Options{Replace: replace, Note: func(string, string) {}})
+	must(t, err)
+	for _, e := range entries {
+		must(t, x.Entry(e), x.Data(0, []byte("new")))
+	}
+	if !interrupted {
+		must(t, x.End())
+	}
+	must(t, x.Close())
+	return x.Counts
+}
+
+func TestRepeatingAnInterruptedCopyRestoresModes(t *testing.T) {
+	to := filepath.Join(t.TempDir(), "to")
+	tree := []*adminv1.TreeEntry{entry(".", unix.S_IFDIR|0o755), entry("dir", unix.S_IFDIR|0o750), entry("dir/file", unix.S_IFREG|0o640)}
+	extract(t, to, false, true, tree...)
+	if left, err := os.ReadDir(filepath.Join(to, "dir")); err != nil || len(left) > 0 {
+		t.Fatalf("the interrupted copy has left %v, %v", left, err)
+	}
+	extract(t, to, true, false, tree...)
+	for _, e := range tree {
+		info, err := os.Stat(filepath.Join(to, string(e.Path)))
+		must(t, err)
+		if got, want := info.Mode().Perm(), fs.FileMode(e.Mode).Perm(); got != want {
+			t.Errorf("%s has the mode %v, want %v", e.Path, got, want)
+		}
+	}
+}
+
+// Links that an earlier copy has left in the destination are kept or replaced, but never followed.
+func TestLinksInTheDestinationAreNotFollowed(t *testing.T) {
+	for _, replace := range []bool{false, true} {
+		to, outside := t.TempDir(), t.TempDir()
+		mine := filepath.Join(outside, "file")
+		must(t, os.WriteFile(mine, []byte("old"), 0o600),
+			os.Symlink(outside, filepath.Join(to, "dir")), os.Symlink(mine, filepath.Join(to, "file")), os.Link(mine, filepath.Join(to, "hard")))
+		link := entry("link", unix.S_IFREG|0o666)
+		link.HardLink = []byte("../" + filepath.Base(outside) + "/file")
+		counts := extract(t, to, replace, false, entry(".", unix.S_IFDIR|0o777), entry("dir", unix.S_IFDIR|0o777), entry("dir/file", unix.S_IFREG|0o666),
+			entry("file", unix.S_IFREG|0o666), entry("hard", unix.S_IFREG|0o666), link)
+		text, err := os.ReadFile(mine)
+		info, statErr := os.Stat(mine)
+		must(t, err, statErr)
+		if want := map[bool]uint64{false: 4, true: 1}[replace]; string(text) != "old" || info.Mode() != 0o600 || counts.Existing != want {
+			t.Errorf("replace %v: the file outside has %q and the mode %v; %+v", replace, text, info.Mode(), counts)
+		}
+	}
+}
