@@ -218,14 +218,17 @@ screenshots: deps console ## regenerate docs/images from a running demo
 package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3
 	bash scripts/package.sh $(ARCH)
 
+UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket
+
 # It does not build: sudo has neither Go in its PATH nor a right to the checkout.
 .PHONY: install
 install: ## install the built programs, systemd units, manual and examples under PREFIX (default /usr/local)
 	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: first run make build, as an ordinary user" >&2; exit 1; }
 	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd
 	install -d $(DESTDIR)/etc/systemd/system $(DESTDIR)$(PREFIX)/share/doc/redoubt
-	sed 's|/usr/bin/|$(PREFIX)/bin/|' packaging/redoubtd.service > $(DESTDIR)/etc/systemd/system/redoubtd.service
-	install -m 0644 -t $(DESTDIR)/etc/systemd/system packaging/redoubtd.socket
+	for unit in $(UNITS); do sed 's|/usr/bin/|$(PREFIX)/bin/|' packaging/$$unit > $(DESTDIR)/etc/systemd/system/$$unit || exit; done
+	install -D -m 0644 packaging/redoubt.sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
+	[ -n "$(DESTDIR)" ] || ! command -v systemd-sysusers >/dev/null || systemd-sysusers $(abspath $(PREFIX))/lib/sysusers.d/redoubt.conf
 	cp -R *.md docs packaging $(DESTDIR)$(PREFIX)/share/doc/redoubt/
 	install -D -m 0644 -t $(DESTDIR)$(PREFIX)/share/doc/redoubt/admin/v1 admin/v1/*.proto
 	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/share/redoubt/checks packaging/checks/e2fsck
@@ -233,8 +236,8 @@ install: ## install the built programs, systemd units, manual and examples under
 
 .PHONY: uninstall
 uninstall: ## remove the installed files, keeping configuration and data; first run systemctl disable --now redoubtd
-	rm -f $(DESTDIR)$(PREFIX)/bin/redoubt $(DESTDIR)$(PREFIX)/bin/redoubtd $(DESTDIR)/etc/systemd/system/redoubtd.service $(DESTDIR)/etc/systemd/system/redoubtd.socket
-	rm -rf $(DESTDIR)$(PREFIX)/share/doc/redoubt $(DESTDIR)$(PREFIX)/share/redoubt/checks
+	rm -f $(DESTDIR)$(PREFIX)/bin/redoubt $(DESTDIR)$(PREFIX)/bin/redoubtd $(addprefix $(DESTDIR)/etc/systemd/system/,$(UNITS)) $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
+	rm -rf $(DESTDIR)$(PREFIX)/share/doc/redoubt $(DESTDIR)$(PREFIX)/share/redoubt/checks $(DESTDIR)/var/cache/redoubt-files
 
 .PHONY: clean
 clean: ## remove bin and dist

@@ -39,6 +39,13 @@ func TestUninstall(t *testing.T) {
 		if left := files(); len(left) < c.least || c.least == 1 && len(left) != 1 {
 			t.Errorf("after make %s there are %q", c.target, left)
 		}
+		units, _ := filepath.Glob("../../packaging/*.s[eo]*") // services and sockets
+		for _, unit := range units {
+			text, err := os.ReadFile(filepath.Join(root, "etc/systemd/system", filepath.Base(unit)))
+			if c.target == "install" && (err != nil || strings.Contains(string(text), "/usr/bin/redoubt")) {
+				t.Errorf("%s is not installed for /usr/local: %v", unit, err)
+			}
+		}
 	}
 }
 
