@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
@@ -24,7 +25,15 @@ lvcreate $o -an -Zn -n xfs -l 80 filestest $A:0-79; lvcreate $o -an -Zn -n ext -
 mkdir -p want/fat/Sub; seq 800000 >want/fat/large; echo x >'want/fat/Sub/A long name.txt'; truncate -s 8M fat; mkfs.vfat fat; mcopy -si fat want/fat ::tree
 dd if=fat of=$A bs=1M count=4 seek=321 conv=fsync; dd if=fat of=$B bs=1M skip=4 seek=33 conv=fsync
 X=$(losetup -f --show -o 1M --sizelimit 320M a); mkfs.xfs -q $X; losetup -d $X
-mkfs.ext4 -qF -E offset=1048576 b 32M; mkfs.btrfs -q c; mkfs.ntfs -qFQ d; mkfs.ext4 -qF f`
+mkfs.ext4 -qF -O ^metadata_csum -E offset=1048576 b 32M; mkfs.btrfs -q c; mkfs.ntfs -qFQ d; mkfs.ext4 -qF f
+printf '%s\n' 'mkdir damaged' 'mkdir damaged/lost' 'zap_block -f damaged -o 28 -l 2 -p 1 0' | debugfs -wf - 'b?offset=1048576'`
+
+// Reparse points of NTFS: that of a deduplicated file, and a junction to C:\tree.
+const (
+	deduplicated = "\x13\x00\x00\x80\x04\x00\x00\x00data"
+	junction     = "\x03\x00\x00\xa0\x22\x00\x00\x00\x00\x00\x16\x00\x18\x00\x00\x00" +
+		"\\\x00?\x00?\x00\\\x00C\x00:\x00\\\x00t\x00r\x00e\x00e\x00\x00\x00\x00\x00"
+)
 
 // makeTree fills the directory $1 with every kind of entry.
 const makeTree = `cd $1; mkdir -p tree load; cd tree; mkdir -p empty a/b many; seq 300000 >large; : >a/nothing; echo x >$'new\nline "$(q)" \\ -*'; echo x >$(printf 'é%.0s' {1..100})
@@ -47,6 +56,11 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 	b := &bed{T: t, ctx: t.Context()}
 	env, err := guest.SuperminEnv(b.ctx)
 	b.must(err)
+	for _, dir := range []string{"/lib/modules", "/var/cache/redoubt-files"} {
+		if os.Mkdir(dir, 0o755) == nil {
+			t.Cleanup(func() { os.RemoveAll(dir) })
+		}
+	}
 	env["LIBGUESTFS_BACKEND_SETTINGS"] = "force_tcg" // the KVM of some test machines cannot boot Linux
 	for key, value := range env {
 		t.Setenv(key, value)
@@ -90,6 +104,11 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 		sh(makeTree+"\nsync -f .; blockdev --flushbufs $2", v.name, dev.Path)
 		want[v.name] = sh("cd $2/tree;"+describeTree, v.attributes, v.name)
 	}
+	sh("mkdir -p ntfs/windows/junction; : >ntfs/windows/deduplicated")
+	for name, data := range map[string]string{"junction": junction, "deduplicated": deduplicated} {
+		b.must(syscall.Setxattr(filepath.Join(b.dir, "ntfs/windows", name), "system.ntfs_reparse_data", []byte(data), 0))
+	}
+	sh("sync ntfs/windows; blockdev --flushbufs $(findmnt -no SOURCE ntfs)")
 	b.linked(groupName)
 	stop := make(chan struct{})
 	var load, loading sync.WaitGroup
@@ -169,4 +188,21 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 	if out, err := files("ls", "/a", "--at=bookmark:load"); !strings.Contains(out, `"FAT"`) {
 		t.Errorf("the logical volumes: %s, %v", out, err)
 	}
+	b.refusal(n, "EXT4-fs error", "files", "ls", groupName, "/a/ext/damaged", "--at=bookmark:load")
+	b.refusal(n, "only Windows can read it", "files", "get", groupName, "/d/windows", "--at=bookmark:load", "--to", filepath.Join(b.dir, "windows"))
+	sh(`[ "$(readlink windows/junction)" = ../tree ]; [ "$(ls windows)" = junction ]`)
+
+	// The open appliance has no privileges and no network, and leaves nothing behind when the daemon is killed.
+	search.Wait()
+	await := func(script string, args ...string) {
+		t.Helper()
+		sh("f() { "+script+"; }; until f \"$@\"; do [ $SECONDS -lt 120 ] || { set -x; f \"$@\"; exit; }; sleep .1; done", args...)
+	}
+	daemon := fmt.Sprint(n.Pid())
+	await(`[ $(cat /proc/$1/task/*/children | wc -w) = 1 ]`, daemon) // the search's helper has gone
+	helpers := strings.Fields(sh(`below() { for p in $(cat /proc/$1/task/*/children); do echo $p; below $p; done; }; below $1 2>/dev/null`, daemon))
+	dir := sh(`for p; do grep -qP '^Uid:(\t65534){4}' /proc/$p/status; grep -qP '^CapEff:\t0+$' /proc/$p/status; [ ! /proc/$p/ns/net -ef /proc/self/ns/net ]; done
+grep -q qemu /proc/$3/comm; readlink -n /proc/$2/cwd`, helpers...) // the helper, guestfish and QEMU
+	n.Kill()
+	await(`[ ! -e "$1" ] && ! grep -sP '^State:\t[^Z]' /proc/{$2,$3,$4}/status | grep .`, append([]string{dir}, helpers...)...)
 }

@@ -3,7 +3,6 @@ package guest
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -11,7 +10,7 @@ import (
 )
 
 // SuperminEnv returns the environment variables with which libguestfs builds its appliance from the
-// guests' kernel, so that none has to be installed on this host.
+// guests' kernel, so that none has to be installed on this host. supermin still needs /lib/modules to exist.
 func SuperminEnv(ctx context.Context) (map[string]string, error) {
 	root, err := fetch(ctx)
 	if err != nil {
@@ -30,6 +29,5 @@ func SuperminEnv(ctx context.Context) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// supermin needs this directory even if the modules are elsewhere.
-	return map[string]string{"SUPERMIN_KERNEL": kernels[0], "SUPERMIN_MODULES": filepath.Join(indexed, "lib", "modules", version)}, os.MkdirAll("/lib/modules", 0o755)
+	return map[string]string{"SUPERMIN_KERNEL": kernels[0], "SUPERMIN_MODULES": filepath.Join(indexed, "lib", "modules", version)}, nil
 }

@@ -9,7 +9,9 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -107,11 +109,30 @@ func stat(name string) (guestfs.Info, error) {
 	i := guestfs.Info{Name: path.Base(name), Mode: s.Mode, UID: s.Uid, GID: s.Gid, Size: s.Size,
 		Modified: time.Unix(s.Mtim.Unix()), Changed: time.Unix(s.Ctim.Unix()), ID: guestfs.FileID{Device: s.Dev, Inode: s.Ino},
 		Links: uint32(s.Nlink), Major: unix.Major(s.Rdev), Minor: unix.Minor(s.Rdev), Sparse: s.Blocks*512 < s.Size}
+	if i.Type() != guestfs.Symlink {
+		return i, nil
+	}
 	var err error
-	if i.Type() == guestfs.Symlink {
-		i.Target, err = os.Readlink(name)
+	if i.Target, err = os.Readlink(name); err != nil {
+		return i, err
+	}
+	var in unix.Statfs_t
+	if err = unix.Statfs(path.Dir(name), &in); err == nil && in.Type == unix.FUSE_SUPER_MAGIC {
+		err = translateReparsePoint(name, &i)
 	}
 	return i, err
+}
+
+// translateReparsePoint corrects the symbolic links that ntfs-3g invents. It shows a file whose content
+// it cannot read as a link to an error message, and gives junctions the path of its own mount point.
+func translateReparsePoint(name string, i *guestfs.Info) (err error) {
+	switch {
+	case strings.HasPrefix(i.Target, "unsupported reparse "):
+		i.Target, i.Problem = "", "Windows has deduplicated, compacted or offloaded this file, so only Windows can read it ("+i.Target+")"
+	case strings.HasPrefix(i.Target, mountDir):
+		i.Target, err = filepath.Rel(path.Dir(name), i.Target)
+	}
+	return err
 }
 
 func (a *agent) list(dir, after string) (out reply, err error) {
@@ -149,9 +170,14 @@ func (a *agent) sortedNames(dir string) ([]string, error) {
 		return nil, err
 	}
 	defer f.Close()
+	kernelMessages()
 	names, err := f.Readdirnames(0)
 	if err != nil {
 		return nil, err
+	}
+	// The drivers of ext4 and FAT skip damaged blocks of a directory, and report that only in the log.
+	if log := kernelMessages(); strings.Contains(log, "EXT4-fs error") || strings.Contains(log, "FAT-fs") {
+		return nil, errors.New(log)
 	}
 	slices.Sort(names)
 	if len(names) > maxEntries {

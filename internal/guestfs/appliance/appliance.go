@@ -32,7 +32,6 @@ var (
 // Appliance is a libguestfs appliance that reads one recovery point at a time.
 type Appliance struct {
 	pool   *Pool
-	key    string
 	ctx    context.Context // ends when the appliance stops, with the reason as its cause
 	stop   context.CancelCauseFunc
 	ready  chan struct{} // closed when the agent has started
@@ -42,6 +41,7 @@ type Appliance struct {
 	failed atomic.Bool // a caller of Wait has seen the appliance fail
 
 	// Guarded by pool.mu.
+	key      string
 	users    int
 	lastUsed time.Time
 	idle     *time.Timer
@@ -91,7 +91,7 @@ func (a *Appliance) run(open func(context.Context) (Point, error)) error {
 	if err != nil {
 		return err
 	}
-	if err = a.boot(a.pool.emulate.Load()); errors.Is(err, errKVMHangs) {
+	if err = a.boot(a.pool.emulate.Load()); errors.Is(err, errKVMHangs) && !a.isReady() {
 		a.pool.logger.Warn("libguestfs did not start with KVM in time, trying emulation", "timeout", kvmTimeout)
 		err = a.boot(true)
 	}
@@ -196,7 +196,9 @@ func (a *Appliance) ask(ctx context.Context, r request) (*reply, error) {
 func (a *Appliance) Root(ctx context.Context, volume string) (guestfs.Node, error) {
 	drive := slices.Index(a.drives.names, volume)
 	if drive < 0 {
-		return nil, fmt.Errorf("volume %q: %w", volume, redoubt.ErrNotFound)
+		// The caller has seen the volume, so it must not be reported as missing.
+		a.retire()
+		return nil, failed("volume %q could not be read when libguestfs started, so try again", volume)
 	}
 	return (&node{ctx: ctx, appliance: a, drive: drive}).Child("")
 }

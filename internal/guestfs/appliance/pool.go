@@ -104,6 +104,7 @@ func (a *Appliance) Release() {
 	a.users--
 	a.lastUsed = time.Now()
 	switch {
+	case a.users > 0:
 	case a.key == "":
 		p.remove(a)
 	case a.idle != nil:
@@ -117,6 +118,13 @@ func (a *Appliance) Release() {
 			}
 		})
 	}
+}
+
+// retire keeps the appliance from getting new users, and makes it stop with the last one.
+func (a *Appliance) retire() {
+	a.pool.mu.Lock()
+	defer a.pool.mu.Unlock()
+	a.key = ""
 }
 
 // Close stops all appliances, and waits until they have closed their points.

@@ -18,7 +18,10 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/guestfs"
 )
 
-const driveDir = "/dev/disk/guestfs/"
+const (
+	driveDir = "/dev/disk/guestfs/"
+	mountDir = "/run/redoubt/"
+)
 
 // fileSystems says how to mount each format. Linux replays the journal also for a read-only mount.
 // NTFS and FAT have no Unix permissions, so their files appear as private to root.
@@ -73,7 +76,7 @@ func (v *volumes) resolve(drive int, name string) (string, *volumeGroup, error) 
 	}
 	m, ok := v.mounts[device]
 	if !ok {
-		m.dir = fmt.Sprint("/run/redoubt/", len(v.mounts))
+		m.dir = fmt.Sprint(mountDir, len(v.mounts))
 		m.err = mountAt(m.dir, device, format)
 		v.mounts[device] = m
 	}
@@ -126,7 +129,7 @@ func mountAt(dir, device, format string) error {
 	}
 	switch {
 	case err == nil:
-		return nil
+		return logAllErrors()
 	case strings.Contains(err.Error(), "unknown filesystem type"):
 		return fmt.Errorf("the libguestfs appliance of this node has no driver for %s: %w", format, redoubt.ErrInvalid)
 	}
@@ -135,6 +138,15 @@ func mountAt(dir, device, format string) error {
 		details = oneLine(err.Error())
 	}
 	return fmt.Errorf("the %s file system is damaged, or too new for this node's kernel (%.400s): %w", format, details, redoubt.ErrCorrupt)
+}
+
+// logAllErrors stops ext4 from leaving errors out of the kernel's log when there are many.
+func logAllErrors() error {
+	limits, err := filepath.Glob("/sys/fs/ext4/*/err_ratelimit_interval_ms")
+	for _, limit := range limits {
+		err = errors.Join(err, os.WriteFile(limit, []byte("0"), 0))
+	}
+	return err
 }
 
 // kernelMessages returns the first warnings and errors that the kernel has logged since the last call.
