@@ -111,6 +111,9 @@ func (s *alertSetup) readFiles(c *cobra.Command) error {
 	if strings.Contains(s.urlFile, "://") {
 		return usage(c, "save the URL in a file and pass the file's name, or pass - and paste the URL", "--webhook takes a file, because the URL is a secret")
 	}
+	if strings.Contains(s.channel.Smtp, "@") { // The event log would record it with the refused request.
+		return usage(c, "log in with --user NAME and --password-file FILE", "--smtp takes only HOST or HOST:PORT")
+	}
 	names := []string{s.urlFile, s.passwordFile, s.keyFile, s.caFile}
 	if i := slices.Index(names, "-"); i >= 0 && slices.Contains(names[i+1:], "-") {
 		return usage(c, "use a file for the others", "only one flag can read standard input")

@@ -1,9 +1,9 @@
 // Package alert tells people about problems, by e-mail, webhook or command.
 //
 // The Raft leader reads the event log and keeps an incident for each object that is not healthy
-// (tracker.go). When incidents are due, it queues a message for each channel (outbox.go). The log
-// cursor, the incidents and the queued messages are documents of the catalog and change in one
-// command, so the next leader neither misses an event nor announces one twice.
+// (tracker.go). When incidents are due (announce.go), it queues a message for each channel
+// (outbox.go). The log cursor, the incidents and the queued messages are documents of the catalog
+// and change in one command, so the next leader neither misses an event nor announces one twice.
 //
 // The leader also delivers the messages (sender.go), in order for each channel, and removes each
 // after the receiver has accepted it. If the leader dies in between, the next one sends it again

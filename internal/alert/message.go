@@ -55,8 +55,6 @@ type item struct {
 	Since  time.Time `json:"since"`
 	Ended  time.Time `json:"ended,omitzero"`
 	Once   bool      `json:"once,omitempty"` // A failed job or check: no reminder or end follows.
-
-	Skip []string `json:"skip,omitempty"` // These channels do not receive it.
 }
 
 func newID(prefix string, length int) string { return prefix + strings.ToLower(rand.Text()[:length]) }
@@ -105,8 +103,8 @@ func (m *message) render(ch *channel) *message {
 	}
 	out.Items = nil
 	for _, it := range m.Items {
-		if !slices.Contains(it.Skip, ch.Name) && (ch.Level != admin.HealthCritical || it.Level == admin.HealthCritical) {
-			it.Skip = nil
+		// A channel is not told of its own failure: those messages could fail too, and cause more.
+		if it.Object != channelObject(ch.Name) && (ch.Level != admin.HealthCritical || it.Level == admin.HealthCritical) {
 			out.Items = append(out.Items, it)
 		}
 	}

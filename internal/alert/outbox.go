@@ -41,6 +41,7 @@ type queue struct {
 
 type delivery struct {
 	ID       string    `json:"id"`
+	Type     string    `json:"type,omitempty"`
 	Subject  string    `json:"subject"`
 	Size     int       `json:"size,omitempty"`
 	Queued   time.Time `json:"queued"`
@@ -59,6 +60,9 @@ func editOutbox(c *catalog.Catalog, change func(*outbox)) ([]catalog.Document, e
 	}
 	before := o.queued()
 	o.added = map[string][]byte{}
+	if o.Queues == nil {
+		o.Queues = map[string]queue{}
+	}
 	change(&o)
 	docs, err := outboxTable.Put(c, single, &o)
 	after := o.queued()
@@ -92,13 +96,13 @@ func (o *outbox) add(channels []channel, m *message) {
 	body, _ := messageTable.Encode(m) // It has only strings and times.
 	o.added[m.ID] = body
 	for _, ch := range channels {
-		q, ok := o.Queues[ch.Name]
+		q := o.Queues[ch.Name]
 		rendered := m.render(&ch)
-		unwanted := m.Type == typeReport && !ch.Reports || m.Type == typeReminder && len(q.Waiting) > 0
-		if !ok || rendered == nil || unwanted || q.has(m.ID) {
+		unwanted := m.Type == typeReport && !ch.Reports || m.Type == typeReminder && q.hasAlerts()
+		if rendered == nil || unwanted || q.has(m.ID) {
 			continue
 		}
-		q.Waiting = append(q.Waiting, delivery{ID: m.ID, Subject: rendered.Subject, Size: len(body), Queued: m.Time})
+		q.Waiting = append(q.Waiting, delivery{ID: m.ID, Type: m.Type, Subject: rendered.Subject, Size: len(body), Queued: m.Time})
 		for q.overflows() {
 			q.Dropped, q.LastDropped = q.Dropped+1, q.Waiting[0].ID
 			q.Waiting[0].Dropped = true
@@ -110,6 +114,10 @@ func (o *outbox) add(channels []channel, m *message) {
 
 func (q *queue) has(id string) bool {
 	return slices.ContainsFunc(slices.Concat(q.Waiting, q.Recent), func(d delivery) bool { return d.ID == id })
+}
+
+func (q *queue) hasAlerts() bool {
+	return slices.ContainsFunc(q.Waiting, func(d delivery) bool { return d.Type != typeReport })
 }
 
 func (q *queue) overflows() bool {

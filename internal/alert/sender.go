@@ -125,7 +125,7 @@ func (s *sender) drain(ctx context.Context, name string, l *lane) {
 // report writes changes of the channel's state to the logs. These events cause no alerts.
 func (s *sender) report(a *attempt, l *lane) {
 	record := func(action, outcome, text, hint string) {
-		s.o.Record(events.Event{Kind: events.KindAlert, Action: action, Object: "channel/" + a.channel.Name, ID: a.id, Outcome: outcome, Text: text, Hint: hint})
+		s.o.Record(events.Event{Kind: events.KindAlert, Action: action, Object: channelObject(a.channel.Name), ID: a.id, Outcome: outcome, Text: text, Hint: hint})
 	}
 	if a.before.Dropped > l.dropped {
 		record("drop", events.Failed, fmt.Sprintf("the queue is full, and its %d oldest messages were dropped", a.before.Dropped), "")
@@ -166,10 +166,11 @@ func (s *sender) next(ctx context.Context, name string) (a *attempt, _ error) {
 		next := attempt{channel: set.Channels[i], id: q.Waiting[0].ID, before: q}
 		if q.Dropped > 0 {
 			next.message = droppedNotice(name, q)
-		} else if m, err := messageTable.Get(c, next.id); m == nil {
-			return nil, err
-		} else {
+		} else if m, _ := messageTable.Get(c, next.id); m != nil {
 			next.message = m.render(&next.channel)
+		} else { // A damaged message must not block the ones behind it.
+			d := q.Waiting[0]
+			next.message = &message{ID: d.ID, Type: d.Type, Time: d.Queued, Subject: d.Subject, Text: "The text of this message cannot be read. Run redoubt events for details."}
 		}
 		a = &next
 		return nil, nil
@@ -205,6 +206,9 @@ func (a *attempt) applyTo(q *queue) {
 	case a.failed():
 		q.Waiting[0].Attempts++
 		q.Failures++
+		if d := q.Waiting[0]; d.Type == typeReport { // A server may refuse it for its size, and still accept alerts.
+			q.Waiting = append(q.Waiting[1:], d)
+		}
 	case a.before.Dropped > 0:
 		q.Failures, q.Dropped = 0, 0
 	case a.message == nil:

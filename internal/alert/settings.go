@@ -65,11 +65,16 @@ func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
 	if err != nil || len(docs) == 0 {
 		return nil, err
 	}
+	old, _ := loadSettings(c) // Put has decoded them.
 	queues, err := editOutbox(c, func(o *outbox) {
 		before := o.Queues
 		o.Queues = map[string]queue{}
 		for _, ch := range s.Channels {
-			o.Queues[ch.Name] = before[ch.Name]
+			q := before[ch.Name]
+			if i := old.find(ch.Name); i >= 0 && len(q.Waiting) == 0 && !slices.Equal(old.Channels[i].Recipients, ch.Recipients) {
+				q.Error = "" // It is about a refused recipient, and no attempt is due that would clear it.
+			}
+			o.Queues[ch.Name] = q
 		}
 	})
 	if len(s.Channels) == 0 { // Incidents are not tracked without a channel, so they would become stale.
@@ -95,7 +100,7 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 		ch := requested
 		out = &adminv1.PutAlertChannelResponse{Channel: ch.describe()}
 		if i := s.find(ch.Name); i >= 0 {
-			if ch.Kind == kindWebhook && ch.Key == nil {
+			if ch.Key == nil && ch.Format == s.Channels[i].Format { // The key of another format was never shown.
 				ch.Key = s.Channels[i].Key
 			}
 			s.Channels, out.Replaced = slices.Delete(s.Channels, i, i+1), true

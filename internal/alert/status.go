@@ -34,21 +34,33 @@ func (v View) settings() (*settings, error) {
 	return &settings{Hold: defaultHold, Repeat: defaultRepeat}, nil
 }
 
+// channelObject names a channel in events and incidents.
+func channelObject(name string) string { return "channel/" + name }
+
+// FailingChannels returns the health reasons of the channels that fail, by their object in the event log.
+func FailingChannels(c *catalog.Catalog) map[string][]*adminv1.HealthReason {
+	reasons := map[string][]*adminv1.HealthReason{}
+	o, _ := outboxTable.Value(c, single) // A document that cannot be decoded has its own reason.
+	for name, q := range o.Queues {
+		if !q.failing() {
+			continue
+		}
+		text := fmt.Sprintf("the alert channel %s fails: %s", name, q.Error)
+		if q.Dropped > 0 {
+			text += fmt.Sprintf("; its queue is full, and %d messages were dropped", q.Dropped)
+		}
+		reasons[channelObject(name)] = []*adminv1.HealthReason{{Level: admin.HealthWarning, Code: codeFailing, Text: text,
+			Hint: "run `redoubt alert test " + name + "` for details, then fix the receiver or run redoubt alert setup again"}}
+	}
+	return reasons
+}
+
 // Health returns a reason for each channel that fails.
 func (v View) Health() (reasons []*adminv1.HealthReason) {
 	for _, c := range v {
-		o, _ := outboxTable.Value(c, single) // A document that cannot be decoded has its own reason.
-		for _, name := range slices.Sorted(maps.Keys(o.Queues)) {
-			q := o.Queues[name]
-			if !q.failing() {
-				continue
-			}
-			text := fmt.Sprintf("the alert channel %s fails: %s", name, q.Error)
-			if q.Dropped > 0 {
-				text += fmt.Sprintf("; its queue is full, and %d messages were dropped", q.Dropped)
-			}
-			reasons = append(reasons, &adminv1.HealthReason{Level: admin.HealthWarning, Code: codeFailing, Text: text,
-				Hint: "run `redoubt alert test " + name + "` for details, then fix the receiver or run redoubt alert setup again"})
+		failing := FailingChannels(c)
+		for _, object := range slices.Sorted(maps.Keys(failing)) {
+			reasons = append(reasons, failing[object]...)
 		}
 	}
 	return reasons
@@ -122,7 +134,7 @@ func (v View) Test(ctx context.Context, t *Transport, name string) (*adminv1.Tes
 		return nil, err
 	case len(s.Channels) == 0:
 		return nil, &redoubt.Error{Op: "test alerts", Err: fmt.Errorf("%s has no alert channel: %w", t.Sender, redoubt.ErrState),
-			Hint: "run redoubt alert setup on a node; a protected host gets only the channels whose --hosts includes it"}
+			Hint: "run redoubt alert setup on a node; within 15 seconds, a protected host gets the channels whose --hosts includes it"}
 	case name != "" && s.find(name) < 0:
 		return nil, noChannel(name)
 	}

@@ -1,7 +1,6 @@
 package alert
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,16 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/events"
 )
 
-// A change is due when it has lasted for the hold time. It then waits for the changes that are
-// about to become due, so that one cause gives one message.
 const (
-	// maxGrouping is the longest that a due change waits for others.
-	maxGrouping = 2 * time.Minute
-	// From stormSize changes on, they also wait until none has been added for stormPause, even if
-	// the hold time is shorter.
-	stormSize  = 10
-	stormPause = 20 * time.Second
-
 	// eventsPerCommit keeps the changed incidents within the size of a Raft command.
 	eventsPerCommit = 500
 
@@ -81,7 +71,6 @@ type incident struct {
 	Announced      string    `json:"announced,omitempty"` // the highest level that was announced
 	AnnouncedAt    time.Time `json:"announced_at,omitzero"`
 	AnnouncedCodes []string  `json:"announced_codes,omitempty"` // the Critical codes that were announced
-	Skip           []string  `json:"skip,omitempty"`            // channels that are not told about it
 }
 
 // news times a problem that has not been announced. The periods of a flapping problem add up.
@@ -113,13 +102,15 @@ func containsAll(set, values []string) bool {
 
 func (in *incident) item() item {
 	p := in.Problem
-	return item{ID: in.ID, Object: in.Object, Level: p.Level, Codes: p.Codes, Text: p.Text, Hint: p.Hint, Since: in.Since, Ended: in.Ended, Once: in.Once, Skip: in.Skip}
+	return item{ID: in.ID, Object: in.Object, Level: p.Level, Codes: p.Codes, Text: p.Text, Hint: p.Hint, Since: in.Since, Ended: in.Ended, Once: in.Once}
 }
 
 // progress is what a tracker remembers besides its incidents.
 type progress struct {
 	Cursor   uint64    `json:"cursor"` // the number of the last event that was read
 	Reminded time.Time `json:"reminded,omitzero"`
+	// Storms has the symptoms that one message has reported for many incidents, and when.
+	Storms map[string]time.Time `json:"storms,omitempty"`
 }
 
 // A tracker turns changes of health into messages. It lives for one change of the catalog: load
@@ -130,6 +121,7 @@ type tracker struct {
 	settings  *settings
 	progress  progress
 	incidents map[string]*incident // by the name of the document
+	next      time.Time            // when announce has more to do; zero if only an observation can cause that
 
 	// The documents as they were read. Their versions make the commit fail if another node was faster.
 	progressDoc  catalog.Document
@@ -213,152 +205,10 @@ func (t *tracker) isDue(n *news) bool {
 	return n != nil && (n.Present || n.Lasted > 0) && n.lasted(t.now) >= t.settings.Hold
 }
 
-// A batch collects the changes that share a message.
-type batch struct {
-	due            []string // keys of incidents
-	oldest, newest time.Time
-	growing        bool // Another change will soon be due.
-}
-
-func (b *batch) add(key string, since time.Time) {
-	if len(b.due) == 0 || since.Before(b.oldest) {
-		b.oldest = since
-	}
-	if since.After(b.newest) {
-		b.newest = since
-	}
-	b.due = append(b.due, key)
-}
-
-// ready returns the keys to announce now.
-func (b *batch) ready(now time.Time, hold time.Duration) []string {
-	storming := len(b.due) >= stormSize && now.Sub(b.newest) < stormPause
-	if (b.growing || storming) && now.Sub(b.oldest) < hold+maxGrouping {
-		return nil
-	}
-	return b.due[:min(len(b.due), maxItems)]
-}
-
-// announce returns the messages that are due, and updates the incidents as if they were sent.
-// failing names the channels that cannot deliver.
-func (t *tracker) announce(failing []string) (out []*message) {
-	hold := t.settings.Hold
-	var started, ended batch
-	for _, key := range slices.Sorted(maps.Keys(t.incidents)) {
-		in := t.incidents[key]
-		if n := in.News; n != nil && !n.Present && !t.isDue(n) && t.now.Sub(n.Changed) >= hold {
-			in.News = nil // It was too short.
-		}
-		switch {
-		case t.isDue(in.News):
-			started.add(key, in.News.First)
-		case in.News != nil && in.News.Present:
-			started.growing = true
-		case in.News == nil && in.Announced == "":
-			delete(t.incidents, key)
-		case in.Announced == "" || in.Ended.IsZero():
-		case t.now.Sub(in.Ended) >= hold:
-			ended.add(key, in.Ended)
-		default:
-			ended.growing = true
-		}
-	}
-	if keys := started.ready(t.now, hold); len(keys) > 0 {
-		out = append(out, t.announceStarts(keys, failing))
-	}
-	if keys := ended.ready(t.now, hold); len(keys) > 0 {
-		out = append(out, t.announceEnds(keys))
-	}
-	if at := t.nextReminder(); !at.IsZero() && !at.After(t.now) {
-		out = append(out, t.remind())
-	}
-	return out
-}
-
-func (t *tracker) announceStarts(keys, failing []string) *message {
-	var items []item
-	for _, key := range keys {
-		in := t.incidents[key]
-		if in.Announced == "" && slices.Equal(in.Problem.Codes, []string{codeFailing}) {
-			in.Skip = failing // Otherwise the messages about a flaky channel could fail and cause more of them.
-		}
-		in.News, in.Announced, in.AnnouncedAt = nil, in.Problem.Level, t.now
-		in.AnnouncedCodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(in.AnnouncedCodes, in.Problem.Critical))))
-		items = append(items, in.item())
-		if in.Once {
-			delete(t.incidents, key)
-		}
-	}
-	return messageAbout(typeFiring, t.now, items)
-}
-
-func (t *tracker) announceEnds(keys []string) *message {
-	var items []item
-	for _, key := range keys {
-		it := t.incidents[key].item()
-		it.Level = t.incidents[key].Announced // The end goes to every channel that was told of the start.
-		items = append(items, it)
-		delete(t.incidents, key)
-	}
-	return messageAbout(typeResolved, t.now, items)
-}
-
-func (in *incident) firing() bool { return in.Announced != "" && in.Ended.IsZero() }
-
-// nextReminder returns the zero time if no reminder is planned. All incidents share one.
-func (t *tracker) nextReminder() (oldest time.Time) {
-	for _, in := range t.incidents {
-		if in.firing() && (oldest.IsZero() || in.AnnouncedAt.Before(oldest)) {
-			oldest = in.AnnouncedAt
-		}
-	}
-	if oldest.IsZero() || t.settings.Repeat == 0 {
-		return time.Time{}
-	}
-	if t.progress.Reminded.After(oldest) {
-		oldest = t.progress.Reminded
-	}
-	return oldest.Add(t.settings.Repeat)
-}
-
-func (t *tracker) remind() *message {
-	var items []item
-	for _, in := range t.incidents {
-		if it := in.item(); in.firing() {
-			if in.Announced != admin.HealthCritical { // An escalation that is still on hold must not page.
-				it.Level = in.Announced
-			}
-			items = append(items, it)
-		}
-	}
-	slices.SortFunc(items, compareItems)
-	t.progress.Reminded = t.now
-	return messageAbout(typeReminder, t.now, items[:min(len(items), maxItems)])
-}
-
-// wait returns how long the tracker has nothing to do, unless something happens.
-func (t *tracker) wait() time.Duration {
-	for _, in := range t.incidents {
-		if in.News != nil || !in.Ended.IsZero() {
-			return 0
-		}
-	}
-	if at := t.nextReminder(); !at.IsZero() {
-		return min(at.Sub(t.now), time.Hour)
-	}
-	return time.Hour
-}
-
 // finish queues the messages that are due, and returns all changed documents.
 func (t *tracker) finish() ([]catalog.Document, error) {
 	docs, err := editOutbox(t.catalog, func(o *outbox) {
-		var failing []string
-		for name, q := range o.Queues {
-			if q.failing() && q.Failures > 0 {
-				failing = append(failing, name)
-			}
-		}
-		for _, m := range t.announce(failing) {
+		for _, m := range t.announce() {
 			o.add(t.settings.Channels, m)
 		}
 	})

@@ -26,6 +26,9 @@ import (
 const (
 	methodSettings = "alert.settings"
 	probeInterval  = 2 * time.Second
+	// While the site responds, a host asks three times in the hold time, but at least this often.
+	// A node may serve a thousand hosts, and must stay idle.
+	maxProbePause = 10 * time.Second
 	// refusedInterval applies while the site rejects the call, as an older version does.
 	refusedInterval = time.Minute
 	// settingsTimeout is how long a node waits for an up-to-date catalog before it answers without.
@@ -105,7 +108,11 @@ func WatchSite(o Options, call rpc.CallFunc) *Watchdog {
 		err := call(ctx, methodSettings, q, &r.answer)
 		switch {
 		case err == nil:
-			r.problem = &problem{}
+			s := r.answer.Settings
+			if s == nil {
+				s, _ = loadSettings(w.Catalog()) // The store has only documents that can be decoded.
+			}
+			r.problem, r.pause = &problem{}, min(s.Hold/3, maxProbePause)
 		case errors.Is(err, redoubt.ErrNotFound): // The node runs a version without alerts.
 			r.problem, r.pause = &problem{}, refusedInterval
 		default:
