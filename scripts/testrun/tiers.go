@@ -187,6 +187,15 @@ var tiers = []*group{
 		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem`},
 		code:  []string{"internal/guestfs/", "internal/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
 	},
+	// Alerts of real daemons, which mostly wait for hold times and elections.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers`},
+		code: []string{
+			"internal/alert/", "internal/events/", "internal/daemon/alerts.go", "internal/daemon/service/alerts.go",
+			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
+		},
+	},
 	// Packages and units, in a booted Debian.
 	{
 		tier: platform,

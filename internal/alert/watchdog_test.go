@@ -1,0 +1,97 @@
+package alert
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+func TestAHostAlertsByItselfAcrossARestart(t *testing.T) {
+	web := inbox.Web(t, inbox.Options{})
+	synctest.Test(t, func(t *testing.T) {
+		set, err := loadSettings(newTestSite(t, &request{Url: web.Addr}).Catalog())
+		must(t, err)
+		var down atomic.Bool
+		var calls atomic.Int32
+		o := Options{Transport: newTransport(), Logger: slog.New(slog.DiscardHandler), Record: func(events.Event) {}, FS: vfs.NewMem(), Dir: "/"}
+		run := func(d time.Duration) {
+			ctx, cancel := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			running.Go(func() {
+				WatchSite(o, func(_ context.Context, _ string, _, answer any) error {
+					if calls.Add(1); down.Load() {
+						return redoubt.ErrUnavailable
+					}
+					if a, ok := answer.(*settingsAnswer); ok {
+						*a = settingsAnswer{Edition: "1", Settings: set}
+					}
+					return nil
+				}).Run(ctx)
+			})
+			time.Sleep(d)
+			synctest.Wait()
+			cancel()
+			running.Wait()
+		}
+		if run(time.Minute); calls.Load() > 7 {
+			t.Errorf("an idle host made %d calls in a minute", calls.Load())
+		}
+		down.Store(true)
+		web.Set(inbox.Fail)
+		run(time.Minute)
+		web.Set(inbox.Accept)
+		run(time.Minute)
+		down.Store(false)
+		run(time.Minute)
+	})
+	wantSubjects(t, web, "Critical: host/t1: this host cannot reach", "Resolved: host/t1")
+	if first, accepted := web.Attempts()[0], web.Accepted()[0]; first.Accepted || first.ID != accepted.ID {
+		t.Errorf("%s was repeated as %s", first.ID, accepted.ID)
+	}
+}
+
+// FuzzFile checks that a daemon can work with every file that it accepts. It delivers nothing.
+func FuzzFile(f *testing.F) {
+	f.Add([]byte(`[{"kind":"alert-secret","name":"site","body":{"format":1,"value":{"channels":[{"name":"a","kind":"email","recipients":["<a@b>"]}],"repeat":1}}},` +
+		`{"kind":"alert-progress","name":"site","body":{"format":1,"value":{"cursor":3,"storms":{"Critical lag":"2000-01-01T00:00:00Z"}}}},` +
+		`{"kind":"alert-incident","name":"self","body":{"format":1,"value":{"id":"1","problem":{"level":"Critical"},"announced":"Warning","news":{"present":true}}}},` +
+		`{"kind":"alert-outbox","name":"site","body":{"format":1,"value":{"queues":{"a":{"waiting":[{"id":"m","size":9000000}],"failures":3,"error":"x"}}}}},` +
+		`{"kind":"alert-message","name":"m","body":{"format":1,"value":{"id":"m","items":[{"id":"1"}]}}}]`))
+	f.Add([]byte(`[{"kind":"alert-outbox","name":"site"},{"kind":"other"}]`))
+	f.Add(sealFile([]byte("null")))
+	f.Fuzz(func(t *testing.T, line []byte) {
+		_, _ = decodeFile(line) // It must not panic.
+		fsys, log, data := vfs.NewMem(), slog.New(slog.DiscardHandler), sealFile(line)
+		must(t, vfs.WriteAtomic(fsys, "/alerts", data))
+		s, err := openFileStore(fsys, "/alerts", log)
+		if err != nil {
+			return
+		}
+		data[len(fileMagic)+len(line)/2] ^= 1
+		if _, err := decodeFile(data); !errors.Is(err, redoubt.ErrCorrupt) {
+			t.Fatalf("a changed bit gives %v", err)
+		}
+		_, err = View{s.Catalog()}.List()
+		must(t, err)
+		_, _ = (&sender{store: s}).next(t.Context(), "a")
+		// The change may be refused, for example for a time that JSON cannot hold. The file must stay readable.
+		_ = s.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) {
+			tr, err := loadTracker(c, time.Unix(1e9, 0))
+			must(t, err)
+			return tr.finish()
+		})
+		_, err = openFileStore(fsys, "/alerts", log)
+		must(t, err)
+	})
+}
