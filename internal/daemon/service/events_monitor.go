@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/alert"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -126,7 +127,8 @@ func (s *Service) observeHealth(ctx context.Context) map[string]events.Observati
 		o.Incomplete = o.Incomplete || !ok
 		view["group/"+string(g.ID)] = o
 	}
-	reasons := map[string][]*adminv1.HealthReason{events.Site: admin.SiteHealth(admin.Site{Documents: h.documents.Errors(h.target.Node.Catalog())}).Reasons}
+	reasons := alert.FailingChannels(h.target.Node.Catalog())
+	reasons[events.Site] = admin.SiteHealth(admin.Site{Documents: h.documents.Errors(h.target.Node.Catalog())}).Reasons
 	for _, r := range s.relays.listRelays(nil, "") {
 		reasons["relay/"+r.Name] = r.GetHealth().GetReasons()
 	}
