@@ -2,6 +2,7 @@ package systest
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -75,6 +76,42 @@ func TestOneNodeGrowsToThree(t *testing.T) {
 	for i, p := range points {
 		b.judgePoint([]*site.Node{t2, t3}[i%2], p)
 	}
+}
+
+// The first node has the only copy of the history until the new nodes have copied it.
+func TestLosingTheFirstNodeWhileGrowingIsCritical(t *testing.T) {
+	b := oneNodeBed(t)
+	t1 := b.site.Targets[0]
+	b.until(func() bool {
+		b.change(500)
+		_, g, err := b.site.Status(b.ctx, t1)
+		return err == nil && g.GetRedundancy().GetStoredBytes() > 48<<20
+	})
+	var added *site.Node
+	for range 2 {
+		var err error
+		added, err = b.site.NewTarget(b.ctx, t1)
+		b.must(err)
+		text, err := os.ReadFile(added.Config())
+		b.must(err)
+		slow := strings.Replace(string(text), "target:\n", "target:\n  repair: {rate: 1MiB}\n", 1)
+		b.must(os.WriteFile(added.Config(), []byte(slow), 0o600))
+		b.must(added.Start())
+		b.must(b.site.Call(b.ctx, t1, nil, "node", "add", added.Name))
+	}
+	b.until(func() bool {
+		st, _, err := b.site.Status(b.ctx, added)
+		return err == nil && voters(st) == 3
+	})
+	t1.Kill()
+	b.wait(added, "a critical reason that names the first node", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
+		for _, r := range st.GetNode().GetHealth().GetReasons() {
+			if r.Code == "node-away" && r.Level == "Critical" {
+				return nil
+			}
+		}
+		return fmt.Errorf("%v", st.GetNode().GetHealth())
+	})
 }
 
 // Everything that a site does works with one node.

@@ -99,7 +99,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"systest": `TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds TestASilentRelayIsWaitedFor
 				TestAStuckRelayIsPassedOver TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
-				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree
+				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree TestLosingTheFirstNodeWhileGrowingIsCritical
 				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBytesOfTheCatchUp
 				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
 				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases

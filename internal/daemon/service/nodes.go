@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -101,7 +102,7 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 			Domain: n.Domain, State: n.State.String(), Voter: n.Voter, Shards: n.Held.Shards, ShardBytes: n.Held.Bytes,
 			ShardsComing: n.Coming, ShardsGoing: n.Going, Successor: string(n.Successor), Holds: n.Holds,
 		}
-		if n.State == catalog.NodeDraining && !n.Alive {
+		if !n.Alive && (n.State == catalog.NodeDraining || n.State == catalog.NodeActive && s.growing()) {
 			c.NeededSegments = s.target.Node.Catalog().LostWithout(n.ID, func(redoubt.NodeID) bool { return true })
 		}
 		if r, ok := s.target.Store.Room(n.ID); ok {
@@ -110,6 +111,12 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 		out = append(out, c)
 	}
 	return out
+}
+
+// growing reports whether some segments from a smaller site still lack their copies.
+func (s *secondary) growing() bool {
+	c := s.target.Node.Catalog()
+	return slices.ContainsFunc(c.Groups(), func(g catalog.Group) bool { return c.Redundancy(g.ID).Uncopied > 0 })
 }
 
 // Scrub tells how far a node's scrub and repair are, and may begin a pass.
