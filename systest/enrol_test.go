@@ -99,6 +99,18 @@ func TestEnrolment(t *testing.T) {
 	b.failsWith("more rights")(alice(t1, "token", "create", "--role", "keeper"))
 	b.failsWith("more rights")(alice(t1, "token", "create", "--role", "target"))
 
+	// Each use of a token is in the event log.
+	b.until(func() bool {
+		r, joined := &adminv1.ListEventsResponse{}, map[string]int{}
+		b.must(b.site.Call(b.ctx, t1, r, "events", "--kind", "action"))
+		for _, e := range r.Events {
+			if e.Action == "Join" && e.Outcome == "ok" {
+				joined[e.Person]++
+			}
+		}
+		return len(joined) == 4 && joined["source/"+host.Name] == 1 && joined["operator/alice"] == 1
+	})
+
 	// An operator invites new people, but not one whom a plan names.
 	plan := filepath.Join(b.dir, "plan.yaml")
 	b.must(os.WriteFile(plan, []byte("version: 1\nname: p\nstages: [{name: s, groups: [{name: g}], pre: [{name: ask, confirm: sure, operators: [carol]}]}]\n"), 0o600))

@@ -49,8 +49,8 @@ or is a command.`,
 	}
 	f, q := c.Flags(), s.channel
 	f.StringArrayVar(&q.Recipients, "email", nil, "send mail to this `ADDRESS`; repeatable")
-	f.StringVar(&q.Smtp, "smtp", "", "the mail server, as `HOST[:PORT]` (default port: 25, or 587 with --user)")
-	f.StringVar(&q.Sender, "from", "", "the sender's `ADDRESS` (default: the user, or redoubt at the recipient's domain)")
+	f.StringVar(&q.Smtp, "smtp", "", "the mail server, as `HOST[:PORT]`; the default port is 25, or 587 with --user")
+	f.StringVar(&q.Sender, "from", "", "the sender's `ADDRESS` (default: the user, or redoubt@DOMAIN of the recipient)")
 	f.StringVar(&q.Tls, "tls", "", "`MODE` of mail encryption: starttls, tls or none (default: tls on port 465, none for localhost without a login, otherwise starttls)")
 	f.StringVar(&s.urlFile, "webhook", "", "post to the URL in this `FILE`")
 	f.StringVar(&q.Format, "format", "", "the webhook's `FORMAT`: json, slack or ntfy (default: json, except for hooks.slack.com and ntfy.sh)")

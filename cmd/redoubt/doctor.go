@@ -131,7 +131,7 @@ func (a *app) writeBundle(ctx context.Context, archive *vfs.Output, file string,
 
 // printFindings prints one line for each check that passed, and every other finding with its fix.
 func printFindings(w io.Writer, all doctor.Findings) {
-	const format = "%-8s %-14s %s\n"
+	const format = "%-8s %-14s %s"
 	for rest := all; len(rest) > 0; {
 		n := slices.IndexFunc(rest, func(f *adminv1.Finding) bool { return f.Check != rest[0].Check })
 		if n < 0 {
@@ -149,8 +149,8 @@ func printFindings(w io.Writer, all doctor.Findings) {
 			if len(f.Groups) > 0 {
 				where += ", group " + someOf(f.Groups)
 			}
-			fmt.Fprintf(w, format, oneLine(f.Level), oneLine(f.Check), oneLine(where+": "+f.Text))
-			fmt.Fprintf(w, format, "", "", "fix: "+oneLine(f.Fix))
+			printNote(w, format, oneLine(f.Level), oneLine(f.Check), oneLine(where+": "+f.Text))
+			printNote(w, format, "", "", "fix: "+oneLine(f.Fix))
 		}
 		if len(texts) == 0 || check.Count(doctor.Problem)+check.Count(doctor.Warning) > 0 {
 			continue
@@ -159,7 +159,7 @@ func printFindings(w io.Writer, all doctor.Findings) {
 		if hosts = slices.Compact(slices.Sorted(slices.Values(hosts))); len(hosts) > 1 {
 			text = someOf(hosts)
 		}
-		fmt.Fprintf(w, format, doctor.OK, oneLine(check[0].Check), oneLine(text))
+		printNote(w, format, doctor.OK, oneLine(check[0].Check), oneLine(text))
 	}
 	fmt.Fprintf(w, "\nproblems: %d, warnings: %d\n", all.Count(doctor.Problem), all.Count(doctor.Warning))
 }

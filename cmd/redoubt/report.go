@@ -54,7 +54,10 @@ begins on Monday. The secondary site keeps the measurements of six weeks.`,
 }
 
 func printReport(w io.Writer, r *adminv1.GetReportResponse) {
-	fmt.Fprintf(w, "%s\n\n%s\n", report.Title(r), strings.Join(r.Summary, "\n"))
+	fmt.Fprintf(w, "%s\n\n", report.Title(r))
+	for _, line := range r.Summary {
+		printNote(w, "%s", line)
+	}
 	for _, s := range report.Sections(r, math.MaxInt) {
 		fmt.Fprintf(w, "\n%s\n", s.Title)
 		for i := range s.Head {

@@ -31,7 +31,7 @@ func (m *memberSetup) flags(c *cobra.Command) {
 	f.StringVar(&m.Listen, "listen", "", "the `ADDRESS` for redoubtd to listen on (configuration key listen)")
 	f.StringVar(&m.DataDir, "data-dir", "", "`DIR` for redoubtd's data (configuration key data_dir)")
 	f.StringVar(&m.RunDir, "run-dir", "", "`DIR` for redoubtd's sockets (configuration key run_dir)")
-	f.StringVar(&m.ConfigPath, "config", config.DefaultPath, "the configuration `FILE`, created if missing; a non-default path implies --no-start")
+	f.StringVar(&m.ConfigPath, "config", config.DefaultPath, "the configuration `FILE`, created if missing; a non-default path implies --no-start, and keys still go to --identity")
 	f.BoolVar(&m.noStart, "no-start", false, "do not enable or start the systemd unit")
 }
 

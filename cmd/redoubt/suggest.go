@@ -14,6 +14,6 @@ var otherNames = map[string]string{
 }
 
 const (
-	logsHint    = "run redoubt events for the site's history, or journalctl -u redoubtd for this daemon's log"
+	logsHint    = "for the site's history, run redoubt events; for this daemon's log, run journalctl -u redoubtd"
 	restoreHint = "to restore files, run redoubt files get; for a disk image, redoubt export --to; to run a group at the secondary site, redoubt failover"
 )

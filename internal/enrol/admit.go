@@ -15,10 +15,28 @@ import (
 
 const joinAgain = "run `redoubt token create --role ROLE --name NAME` on a secondary node, then `redoubt join --replace TOKEN` here"
 
+// A Join is the first use of a token by a key. Host may be incomplete if Err is not nil.
+type Join struct {
+	Host Host
+	From string
+	Err  error
+}
+
+// OnJoin has report called after each Join.
+func (r *Registrar) OnJoin(report func(Join)) { r.joins.Store(&report) }
+
 // apply judges an application. It is all that the site issues without an operator.
 func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err error) {
 	var h Host
+	var isNew bool
+	defer func() {
+		if report := r.joins.Load(); report != nil && isNew {
+			(*report)(Join{Host: h, From: a.from, Err: err})
+		}
+	}()
 	err = r.amend(ctx, func(b *book) (err error) {
+		key := pki.KeyOf(a.shown)
+		isNew = a.Secret != "" && !slices.ContainsFunc(r.view().hosts, func(h Host) bool { return h.Key == key })
 		if h, err = r.recognise(b, a); err != nil {
 			return err
 		}

@@ -32,6 +32,7 @@ type Registrar struct {
 	turn chan struct{} // one book at a time: the others would be in vain
 
 	inUse atomic.Pointer[func(pki.Identity) string] // see ReserveNames
+	joins atomic.Pointer[func(Join)]                // see OnJoin
 
 	mu     sync.Mutex
 	cached *view

@@ -39,7 +39,7 @@ const (
 	KindCheck = "check"
 	// KindVerification is a finished comparison of the sites, or the computed hash of a point.
 	KindVerification = "verification"
-	// KindQuorum says that Node has lost or regained contact with a leader.
+	// KindQuorum says that Node has started, or has lost or regained contact with a leader.
 	KindQuorum = "quorum"
 	// KindAlert is about the delivery of alerts.
 	KindAlert = "alert"

@@ -93,7 +93,9 @@ func VerifyExport(r io.Reader, anchors []Anchor) (Report, error) {
 	switch {
 	case err != nil:
 		v.problem("the file is cut off or malformed after event %d: %v", v.Last.Seq, err)
-	case anchor != v.Last.String() && (anchor != "" || v.Last.Seq != 0):
+	case v.Last.Seq == 0:
+		v.problem("the file contains no events")
+	case anchor != v.Last.String():
 		v.problem("the file's events end at number %d, but its anchor is %q", v.Last.Seq, redoubt.Clip(anchor, 100))
 	}
 	return v.finish(true), nil

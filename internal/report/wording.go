@@ -36,7 +36,7 @@ func summarise(r *adminv1.GetReportResponse) []string {
 	period, all := uint32(r.Until.AsTime().Sub(r.From.AsTime()).Seconds()), count(len(r.Groups), "group")
 	lines := []string{"Nothing was measured in this period."}
 	if r.MeasuredSeconds > 0 {
-		lines = []string{fmt.Sprintf("Measured: %s of the period (%s). The figures for protection and RPO cover only that time.", share(r.MeasuredSeconds, period), span(r.MeasuredSeconds))}
+		lines = []string{fmt.Sprintf("Measured: %s of the period (%s). The figures for protection and RPO leave out the rest, such as times when all nodes were down.", share(r.MeasuredSeconds, period), span(r.MeasuredSeconds))}
 	}
 	if len(r.Groups) > 0 {
 		lines = append(lines,

@@ -69,7 +69,7 @@ func (s *diagnosis) healthFindings(ctx context.Context) doctor.Findings {
 
 func guestfsFindings(context.Context) doctor.Findings {
 	if appliance.Check("") != nil {
-		return doctor.Found(doctor.Tools, doctor.Note, "libguestfs is not installed, so redoubt files cannot read XFS, Btrfs, NTFS, FAT or LVM", "install "+appliance.Packages)
+		return doctor.Found(doctor.Tools, doctor.Note, "libguestfs is not installed, so files cannot be restored from XFS, Btrfs, NTFS, FAT or LVM", "install "+appliance.Packages)
 	}
 	return doctor.Passed(doctor.Tools, "libguestfs is installed")
 }
@@ -79,7 +79,7 @@ func (s *diagnosis) alertFindings(context.Context) doctor.Findings {
 	r, err := s.status.alerts.view.List()
 	switch {
 	case err != nil:
-		return doctor.Failed(doctor.Alerts, doctor.Warning, err, "run redoubt alert for details")
+		return doctor.Failed(doctor.Alerts, doctor.Warning, err, "for details, run redoubt alert list")
 	case len(r.Channels) == 0:
 		return doctor.Found(doctor.Alerts, doctor.Warning, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup, then redoubt alert test")
 	}

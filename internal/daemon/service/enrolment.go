@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -182,4 +184,22 @@ func namesOperator(p *plan.Plan, operator string) bool {
 		}
 	}
 	return false
+}
+
+// joinEvent describes the use of a token, which is no call of the admin API.
+func joinEvent(j enrol.Join) events.Event {
+	e := events.Event{Kind: events.KindAction, Action: "Join", Object: events.Site}
+	if j.Err != nil {
+		e.Outcome, e.Text = events.Failed, fmt.Sprintf("from %s: %v", j.From, j.Err)
+		if errors.Is(j.Err, redoubt.ErrDenied) {
+			e.Outcome = events.Denied
+		}
+		return e
+	}
+	e.Person, e.Object, e.Outcome = j.Host.ID().String(), "host/"+j.Host.Name, events.OK
+	if j.Host.Role == pki.RoleTarget {
+		e.Object = "node/" + j.Host.Name
+	}
+	e.New, e.Text = string(j.Host.State), fmt.Sprintf("from %s, with token %s of %s", j.From, j.Host.Token, j.Host.InvitedBy)
+	return e
 }

@@ -38,6 +38,8 @@ func (s *Service) monitor(ctx context.Context) {
 	var since time.Time
 	var index uint64
 	lost := false
+	// If all nodes were down at once, this is the only trace of the outage.
+	self.Events.Record(events.Event{Kind: events.KindQuorum, Action: "start", Object: "node/" + self.Name, Outcome: events.OK, Text: "redoubtd started"})
 	for interval := monitorMin; uptime.Sleep(ctx, uptime.UntilTick(interval)) == nil; {
 		if q := t.Node.Quorum(); q.Lost != lost && (q.Lost || q.Leaderless == 0) {
 			e := events.Event{Kind: events.KindQuorum, Action: "regain", Object: "node/" + self.Name, Outcome: events.OK}

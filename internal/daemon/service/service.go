@@ -168,6 +168,7 @@ func New(n Node, src Source, t *Target) *Service {
 	s.eventLog = &eventLog{roles: both, life: s.watch.life}
 	if t != nil && t.Registrar != nil {
 		t.Registrar.ReserveNames(s.nameInUse)
+		t.Registrar.OnJoin(func(j enrol.Join) { n.Events.Record(joinEvent(j)) })
 	}
 	return s
 }
