@@ -170,7 +170,7 @@ func (s *sender) next(ctx context.Context, name string) (a *attempt, _ error) {
 			next.message = m.render(&next.channel)
 		} else { // A damaged message must not block the ones behind it.
 			d := q.Waiting[0]
-			next.message = &message{ID: d.ID, Type: d.Type, Time: d.Queued, Subject: d.Subject, Text: "The text of this message cannot be read. Run redoubt events for details."}
+			next.message = &message{ID: d.ID, Type: d.Type, Time: d.Queued, Subject: d.Subject, Text: "The text of this message cannot be read. For details, run: redoubt events"}
 		}
 		a = &next
 		return nil, nil
@@ -182,7 +182,7 @@ func droppedNotice(name string, q queue) *message {
 	return &message{ID: q.LastDropped + "_dropped", Type: typeDropped, Time: q.Waiting[0].Queued,
 		Subject: fmt.Sprintf("[Redoubt] %d messages were dropped", q.Dropped),
 		Text: fmt.Sprintf("The channel %s failed for so long that its %d oldest messages were dropped. The newer ones follow. "+
-			"Run redoubt events to see what happened, and redoubt alert incidents to see what is still wrong.", name, q.Dropped)}
+			"To see what happened, run: redoubt events\nTo see what is still wrong, run: redoubt alert incidents", name, q.Dropped)}
 }
 
 // record stores the outcome of an attempt.

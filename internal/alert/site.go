@@ -123,7 +123,7 @@ func (t *tracker) observeEvent(e events.Event) {
 		text += ": " + e.Text
 	}
 	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
-	t.observe(s, e.Time, *critical(e.Kind+"-failed", text, oneLine(cmp.Or(e.Hint, "run redoubt events for details"), maxHint)))
+	t.observe(s, e.Time, *critical(e.Kind+"-failed", text, oneLine(cmp.Or(e.Hint, "for details, run redoubt events"), maxHint)))
 	// It waits for the hold time like an incident, to share a message with the changes of health that it causes.
 	t.incidents[s.key].Once = true
 }
