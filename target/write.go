@@ -188,7 +188,8 @@ func (w *shardWriter) storePruned(ctx context.Context, sr index.Series, old *cat
 		return catalog.Segment{}, err
 	}
 	it.own = own
-	if it.seg.Nodes, err = w.shards.Homes(old, m); err != nil {
+	it.seg.Nodes = old.Nodes
+	if it.seg.Nodes, err = w.shards.Homes(&it.seg); err != nil {
 		return catalog.Segment{}, err
 	}
 	it.seg.Stored = w.putShards(ctx, sr, it, all)

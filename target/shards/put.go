@@ -31,13 +31,14 @@ func (s *Site) ParityFor(sr index.Series, sg *catalog.Segment) int {
 	return max(m, int(sg.M))
 }
 
-// Homes chooses where the shards of a segment go that is rewritten with m parity shards: where
+// Homes chooses where the shards of a segment go that is rewritten with the code sg.K+sg.M: where
 // they are now, or as for a new segment if it gets more shards, or if one of these nodes leaves, is
 // down, or has a log that failed.
-func (s *Site) Homes(sg *catalog.Segment, m int) ([]redoubt.NodeID, error) {
+func (s *Site) Homes(sg *catalog.Segment) ([]redoubt.NodeID, error) {
+	grows := len(sg.Nodes) < int(sg.K)+int(sg.M)
 	for _, id := range sg.Nodes {
-		if n, _ := s.o.Catalog.Node(id); m != int(sg.M) || n.State != catalog.NodeActive || !s.o.Peers.Up(id) {
-			return s.Place(sg.Ordinal, int(sg.K), m)
+		if n, _ := s.o.Catalog.Node(id); grows || n.State != catalog.NodeActive || !s.o.Peers.Up(id) {
+			return s.Place(sg.Ordinal, int(sg.K), int(sg.M))
 		}
 	}
 	return sg.Nodes, nil
