@@ -78,6 +78,50 @@ func TestOneNodeGrowsToThree(t *testing.T) {
 	}
 }
 
+// Pruning rewrites segments, first on one node and then while new nodes copy them. The pinned
+// points survive that, and the loss of the first node.
+func TestPruningWhileGrowing(t *testing.T) {
+	b := oneNodeBed(t)
+	t1 := b.site.Targets[0]
+	var points []redoubt.Position
+	var freed uint64
+	writeAndPin := func() {
+		b.change(200)
+		points = append(points, b.safe())
+		b.must(b.site.Call(b.ctx, t1, nil, "retention", "pin", groupName, fmt.Sprint("pin", len(points)), points[len(points)-1].String()))
+	}
+	awaitPruning := func() {
+		b.until(func() bool {
+			b.change(20)
+			r := &adminv1.GetRetentionResponse{}
+			if b.site.Call(b.ctx, t1, r, "retention", "show", groupName) != nil || r.FreedBytes <= freed || r.Phase != "" {
+				return false
+			}
+			freed = r.FreedBytes
+			return true
+		})
+	}
+	writeAndPin()
+	b.must(b.site.Call(b.ctx, t1, nil, "retention", "set", groupName, "every=5s,bookmarks=0s"))
+	awaitPruning()
+	writeAndPin()
+	t2 := b.add(t1)
+	writeAndPin()
+	t3 := b.add(t1)
+	awaitPruning()
+	b.noticesAre(t3, "")
+	b.wait(t3, "three voters", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
+		if voters(st) != 3 {
+			return fmt.Errorf("%d voters", voters(st))
+		}
+		return nil
+	})
+	t1.Kill()
+	for _, p := range points {
+		b.judgePoint(t2, p)
+	}
+}
+
 // The first node has the only copy of the history until the new nodes have copied it.
 func TestLosingTheFirstNodeWhileGrowingIsCritical(t *testing.T) {
 	b := oneNodeBed(t)

@@ -181,6 +181,12 @@ var tiers = []*group{
 			"systest/guest_test.go",
 		},
 	},
+	// Pruning of a site that grows.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestPruningWhileGrowing`},
+		code:  []string{"cluster/catalog/small.go", "target/repair/", "target/shards/put.go", "target/thin/", "target/write.go"},
+	},
 	// File systems that libguestfs reads.
 	{
 		tier:  platform,
