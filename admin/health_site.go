@@ -80,7 +80,7 @@ func (h *health) majority(s Site) {
 const awayAfter = 15 * time.Second
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
-const NeededNodeHint = "start redoubtd on that node. If the node is lost, the recovery points that need these segments cannot be recovered: " +
+const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +
 	"for each group with degraded segments, run redoubt group unprotect GROUP --delete-points and protect it again"
 
 // away: while a node is silent, what it holds has one shard less.

@@ -91,8 +91,8 @@ func TestPruningWhileGrowing(t *testing.T) {
 		b.must(b.site.Call(b.ctx, t1, nil, "retention", "pin", groupName, fmt.Sprint("pin", len(points)), points[len(points)-1].String()))
 	}
 	awaitPruning := func() {
+		b.change(100)
 		b.until(func() bool {
-			b.change(20)
 			r := &adminv1.GetRetentionResponse{}
 			if b.site.Call(b.ctx, t1, r, "retention", "show", groupName) != nil || r.FreedBytes <= freed || r.Phase != "" {
 				return false

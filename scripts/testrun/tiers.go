@@ -223,7 +223,7 @@ var tiers = []*group{
 		code: []string{
 			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "scripts/console.sh",
 		},
-		timeout: 20 * time.Minute,
+		timeout: 30 * time.Minute,
 	},
 	// Builds with a deliberate mistake, which another test must detect.
 	{

@@ -60,7 +60,8 @@ test("a host is added, approved and revoked, and another is denied", async ({ pa
   await accessible(page);
   await confirm(page, "Revoke", "s2");
   expect((await stored("s2")).state).toBe("revoked");
-  await act(page, "Remove");
+  await button(row("s2"), "Remove").click();
+  await confirm(page, "Remove");
   expect(await stored("s2")).toBeUndefined();
 
   const second = await create();
