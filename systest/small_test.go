@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -78,9 +79,9 @@ func TestOneNodeGrowsToThree(t *testing.T) {
 	}
 }
 
-// Pruning rewrites segments, first on one node and then while new nodes copy them. The pinned
+// Pruning rewrites segments, first on one node and then after the site has grown. The pinned
 // points survive that, and the loss of the first node.
-func TestPruningWhileGrowing(t *testing.T) {
+func TestPruningBeforeAndAfterGrowth(t *testing.T) {
 	b := oneNodeBed(t)
 	t1 := b.site.Targets[0]
 	var points []redoubt.Position
@@ -91,15 +92,18 @@ func TestPruningWhileGrowing(t *testing.T) {
 		b.must(b.site.Call(b.ctx, t1, nil, "retention", "pin", groupName, fmt.Sprint("pin", len(points)), points[len(points)-1].String()))
 	}
 	awaitPruning := func() {
-		b.change(100)
-		b.until(func() bool {
+		const passes = 4 * time.Minute // there is one a minute
+		_, err := b.site.Wait(b.ctx, t1, passes, "pruning", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
 			r := &adminv1.GetRetentionResponse{}
-			if b.site.Call(b.ctx, t1, r, "retention", "show", groupName) != nil || r.FreedBytes <= freed || r.Phase != "" {
-				return false
+			if err := b.site.Call(b.ctx, t1, r, "retention", "show", groupName); err != nil || r.FreedBytes <= freed || r.Phase != "" {
+				time.Sleep(6 * time.Second)
+				b.change(20) // Points age by the time of the newest write.
+				return errors.Join(err, fmt.Errorf("%v", r))
 			}
 			freed = r.FreedBytes
-			return true
+			return nil
 		})
+		b.must(err)
 	}
 	writeAndPin()
 	b.must(b.site.Call(b.ctx, t1, nil, "retention", "set", groupName, "every=5s,bookmarks=0s"))

@@ -184,7 +184,7 @@ var tiers = []*group{
 	// Pruning of a site that grows.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestPruningWhileGrowing`},
+		tests: map[string]string{"systest": `TestPruningBeforeAndAfterGrowth`},
 		code:  []string{"cluster/catalog/small.go", "target/repair/", "target/shards/put.go", "target/thin/", "target/write.go"},
 	},
 	// File systems that libguestfs reads.
