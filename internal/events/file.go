@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"os"
 
@@ -22,13 +21,13 @@ const (
 func encodeFile(v any) ([]byte, error) {
 	text, err := json.Marshal(v)
 	b := append([]byte{fileFormat}, text...)
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), err
+	return binary.BigEndian.AppendUint32(b, redoubt.Checksum(b)), err
 }
 
 func decodeFile(b []byte, v any) error {
 	end := len(b) - 4
 	switch {
-	case end < 1 || crc32.Checksum(b[:end], castagnoli) != binary.BigEndian.Uint32(b[end:]):
+	case end < 1 || redoubt.Checksum(b[:end]) != binary.BigEndian.Uint32(b[end:]):
 		return fmt.Errorf("the file's checksum is wrong: %w", redoubt.ErrCorrupt)
 	case b[0] != fileFormat:
 		return fmt.Errorf("the file has format version %d: %w", b[0], redoubt.ErrVersion)

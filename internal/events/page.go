@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"slices"
 	"sort"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
 // docs/internals/formats/events.md describes the layout of a page.
@@ -25,8 +26,6 @@ const (
 )
 
 var (
-	castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 	errBadPage = errors.New("the page is damaged")
 )
 
@@ -50,7 +49,7 @@ func pageName(first uint64) string { return fmt.Sprintf("%020d", first) }
 
 // searchKey hashes a value that a query can ask for, so that Read can skip the pages without it.
 func searchKey(field string, values ...string) uint32 {
-	return crc32.Checksum([]byte(field+"\x00"+strings.Join(values, "\x00")), castagnoli)
+	return redoubt.Checksum([]byte(field + "\x00" + strings.Join(values, "\x00")))
 }
 
 // objectName returns the NAME of TYPE/NAME.
@@ -114,7 +113,7 @@ func (c *codec) encode(list []Event) (body []byte, rest []Event, err error) {
 	b = append(append(b, list[0].Prev[:]...), list[n-1].Hash[:]...)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(keys)))
 	b = append(append(b, keys...), records...)
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), list[n:], nil
+	return binary.BigEndian.AppendUint32(b, redoubt.Checksum(b)), list[n:], nil
 }
 
 // parsePage reads the header of a page. It leaves the checksum to decode.
@@ -138,7 +137,7 @@ func parsePage(b []byte) (p page, err error) {
 // decode appends the events of p to list, without their hashes.
 func (c *codec) decode(list []Event, p *page) (_ []Event, err error) {
 	end := len(p.body) - 4
-	if crc32.Checksum(p.body[:end], castagnoli) != binary.BigEndian.Uint32(p.body[end:]) {
+	if redoubt.Checksum(p.body[:end]) != binary.BigEndian.Uint32(p.body[end:]) {
 		return nil, errors.New("the page's checksum is wrong")
 	}
 	raw := p.records
