@@ -121,6 +121,7 @@ var importers = map[string][]string{
 	"github.com/coreos/go-oidc":         {"console"},
 	"github.com/zitadel/oidc":           nil, // tests only
 	"github.com/wneessen/go-mail":       {"internal/alert"},
+	"filippo.io/age":                    {"internal/base/secret"},
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/goccy/go-yaml":          {"internal/config", "cmd", "internal/daemon"},
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/guestfs/appliance", "internal/oracle"},
