@@ -32,7 +32,7 @@ func (h *health) lag() {
 	switch warning, critical := LagLimits(g); {
 	case !applies || lag < warning:
 	case hasTarget:
-		h.add(lag >= critical, "lag", h.limitHint(), "the RPO target of %s is missed: the oldest unreplicated write is %s old", timeline.FormatSpan(warning), lag.Round(time.Second))
+		h.add(lag >= critical, "lag", h.limitHint(), "the RPO target of %s is exceeded: the oldest unreplicated write is %s old", timeline.FormatSpan(warning), lag.Round(time.Second))
 	default:
 		h.add(lag >= critical, "lag", h.limitHint(), "replication lag: the oldest unreplicated write is %s old", lag.Round(time.Second))
 	}

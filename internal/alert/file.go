@@ -1,30 +1,23 @@
 package alert
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/document"
 )
 
-const (
-	filePrefix = "redoubt-alerts "
-	fileMagic  = filePrefix + "1\n"
-	maxFile    = 16 << 20
-)
+var fileFormat = jsonfile.Format{Name: "redoubt-alerts", Version: 1}
 
 var fileKinds = []string{settingsTable.Kind, progressTable.Kind, incidentTable.Kind, outboxTable.Kind, messageTable.Kind}
 
@@ -49,36 +42,20 @@ type fileEntry struct {
 // openFileStore reads the file. If that fails, it returns an empty store together with the error.
 func openFileStore(fsys vfs.FS, path string, log *slog.Logger) (*fileStore, error) {
 	s := &fileStore{fs: fsys, path: path, log: log, local: catalog.NewLocal()}
-	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
+	docs, err := readDocuments(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
-	} else if err != nil {
-		return s, err
 	}
-	defer f.Close()
-	data, err := io.ReadAll(io.NewSectionReader(f, 0, maxFile))
-	if err != nil {
-		return s, err
-	}
-	docs, err := decodeFile(data)
 	if err == nil {
 		_, err = s.local.Propose(context.Background(), catalog.PutDocuments{Documents: docs})
 	}
 	return s, err
 }
 
-func sealFile(line []byte) []byte {
-	return fmt.Appendf(nil, "%s%s\n%08x\n", fileMagic, line, redoubt.Checksum(line))
-}
-
-func decodeFile(data []byte) (docs []catalog.Document, _ error) {
-	rest, ok := bytes.CutPrefix(data, []byte(fileMagic))
-	if !ok && bytes.HasPrefix(data, []byte(filePrefix)) {
-		return nil, redoubt.ErrVersion
-	}
+func readDocuments(fsys vfs.FS, path string) (docs []catalog.Document, _ error) {
 	var entries []fileEntry
-	if line, _, _ := bytes.Cut(rest, []byte("\n")); !bytes.Equal(data, sealFile(line)) || json.Unmarshal(line, &entries) != nil {
-		return nil, redoubt.ErrCorrupt
+	if err := fileFormat.Read(fsys, path, &entries); err != nil {
+		return nil, err
 	}
 	for _, e := range entries {
 		d := catalog.Document{Kind: e.Kind, Name: e.Name, Body: e.Body}
@@ -121,9 +98,5 @@ func (s *fileStore) save() error {
 			entries = append(entries, fileEntry{d.Kind, d.Name, d.Body})
 		}
 	}
-	line, err := json.Marshal(entries)
-	if err != nil {
-		return err
-	}
-	return vfs.WriteAtomic(s.fs, s.path, sealFile(line))
+	return fileFormat.Write(s.fs, s.path, entries)
 }

@@ -2,7 +2,7 @@ package alert
 
 import (
 	"context"
-	"errors"
+	"encoding/json"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -69,18 +69,15 @@ func FuzzFile(f *testing.F) {
 		`{"kind":"alert-outbox","name":"site","body":{"format":1,"value":{"queues":{"a":{"waiting":[{"id":"m","size":9000000}],"failures":3,"error":"x"}}}}},` +
 		`{"kind":"alert-message","name":"m","body":{"format":1,"value":{"id":"m","items":[{"id":"1"}]}}}]`))
 	f.Add([]byte(`[{"kind":"alert-outbox","name":"site"},{"kind":"other"}]`))
-	f.Add(sealFile([]byte("null")))
+	f.Add([]byte("null"))
 	f.Fuzz(func(t *testing.T, line []byte) {
-		_, _ = decodeFile(line) // It must not panic.
-		fsys, log, data := vfs.NewMem(), slog.New(slog.DiscardHandler), sealFile(line)
-		must(t, vfs.WriteAtomic(fsys, "/alerts", data))
+		fsys, log := vfs.NewMem(), slog.New(slog.DiscardHandler)
+		if fileFormat.Write(fsys, "/alerts", json.RawMessage(line)) != nil {
+			return
+		}
 		s, err := openFileStore(fsys, "/alerts", log)
 		if err != nil {
 			return
-		}
-		data[len(fileMagic)+len(line)/2] ^= 1
-		if _, err := decodeFile(data); !errors.Is(err, redoubt.ErrCorrupt) {
-			t.Fatalf("a changed bit gives %v", err)
 		}
 		_, err = View{s.Catalog()}.List()
 		must(t, err)

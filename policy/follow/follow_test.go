@@ -2,6 +2,7 @@ package follow
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"sync/atomic"
@@ -92,29 +93,21 @@ func TestBacksOffUntilAGroupHasContact(t *testing.T) {
 	})
 }
 
-func TestEveryChangedBitIsNoticed(t *testing.T) {
-	for bit := range 8 * len(encode(*edition(1))) {
-		b := encode(*edition(1))
-		b[bit/8] ^= 1 << (bit % 8)
-		if _, err := decode(b); !errors.Is(err, redoubt.ErrCorrupt) {
-			t.Fatalf("bit %d: %v", bit, err)
-		}
-	}
-}
-
 func FuzzPolicyFile(f *testing.F) {
 	f.Add([]byte(`{"host":{"a":"b"},"policies":[{"name":"p","values":{"journal.max":"1GiB"}}]}`))
-	f.Add(encode(*edition(1)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, b := range [][]byte{b, seal(b)} {
-			e, err := decode(b)
-			if err != nil {
-				continue
-			}
-			e.Explain("h", "g", policy.Group{})
-			if again, err := decode(encode(e)); err != nil || policy.Digest(again) != policy.Digest(e) {
-				t.Fatalf("%+v is read back as %+v: %v", e, again, err)
-			}
+		fsys := vfs.NewMem()
+		if fileFormat.Write(fsys, "/"+fileName, json.RawMessage(b)) != nil {
+			return
+		}
+		e, err := Load(fsys, "/")
+		if err != nil {
+			return
+		}
+		e.Explain("h", "g", policy.Group{})
+		saved := save(fsys, "/", e)
+		if again, err := Load(fsys, "/"); saved != nil || err != nil || policy.Digest(again) != policy.Digest(e) {
+			t.Fatalf("%+v is read back as %+v: %v", e, again, errors.Join(saved, err))
 		}
 	})
 }
