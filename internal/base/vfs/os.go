@@ -49,6 +49,11 @@ func (osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	if err != nil {
 		return nil, err
 	}
+	return FromOS(f)
+}
+
+// FromOS returns a File that uses f. Closing either closes both. It closes f if it fails.
+func FromOS(f *os.File) (File, error) {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		f.Close()
