@@ -38,6 +38,7 @@ var importTable = []importRule{
 	{"internal/enrol", with(libraries, "cluster")},
 	{"internal/setup", with(libraries, "admin/v1", "cluster", "internal/config", "internal/enrol")},
 	{"internal/oracle", []string{"."}},
+	{"internal/s3test", []string{"internal/base/loopback"}},
 	{"internal/vm", libraries},
 	{"internal/vm/move", with(libraries, "internal/vm", "internal/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/config", "admin/v1", "blockdev", "source", "cluster")},

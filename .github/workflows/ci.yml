@@ -28,6 +28,9 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade test and the API check build released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v2 # the archive's tests install SeaweedFS with it
+        with:
+          init-shell: none
       - uses: actions/cache@v4
         with:
           path: |

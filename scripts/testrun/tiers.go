@@ -79,8 +79,9 @@ var tiers = []*group{
 				TestTheJournalIsReplayedAsByE2fsck`,
 			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
-			"internal/push": `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
-			"journal":       `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
+			"internal/s3test": `TestFaultsReachTheClient`,
+			"internal/push":   `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
+			"journal":         `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
