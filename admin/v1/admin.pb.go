@@ -7560,7 +7560,8 @@ func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
 type RemoveNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"` // a dead node, with what it holds
+	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`                             // a dead node, with what it holds
+	AcceptLoss    bool                   `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"` // with force: even if the node may have the only copy of writes to failed-over disks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7605,6 +7606,13 @@ func (x *RemoveNodeRequest) GetName() string {
 func (x *RemoveNodeRequest) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *RemoveNodeRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
 	}
 	return false
 }
@@ -8860,10 +8868,12 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x03old\x18\x01 \x01(\tR\x03old\x12\x12\n" +
 	"\x04with\x18\x02 \x01(\tR\x04with\"H\n" +
 	"\x13ReplaceNodeResponse\x121\n" +
-	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"=\n" +
+	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"^\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"G\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1f\n" +
+	"\vaccept_loss\x18\x03 \x01(\bR\n" +
+	"acceptLoss\"G\n" +
 	"\x12RemoveNodeResponse\x121\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"L\n" +
 	"\x15GetLossReceiptRequest\x12\x14\n" +
