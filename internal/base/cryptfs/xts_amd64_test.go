@@ -1,0 +1,12 @@
+//go:build !purego
+
+package cryptfs
+
+func accelerators(best *accelerator) map[string]*accelerator {
+	if best == nil || !best.wide {
+		return map[string]*accelerator{"best": best}
+	}
+	narrow := *best
+	narrow.wide = false
+	return map[string]*accelerator{"aesni": &narrow, "vaes": best}
+}

@@ -1,0 +1,5 @@
+//go:build !amd64 || purego
+
+package cryptfs
+
+func accelerators(*accelerator) map[string]*accelerator { return nil }
