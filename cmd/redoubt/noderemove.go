@@ -11,13 +11,17 @@ import (
 )
 
 func nodeRemoveCommand(a *app) *cobra.Command {
-	var noWait, force bool
+	var noWait, force, acceptLoss bool
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "permanently remove a drained or dead node from the cluster", Args: args("NAME"),
 		Long: `Removes a drained node, or one that was added but never joined. With --force it also removes a dead node,
-whose shards are rebuilt on the other nodes. The name of a removed node can never be used again.`,
+whose shards are rebuilt on the other nodes. The name of a removed node can never be used again.
+A dead node that served failed-over disks may have the only copy of their last writes, so its removal also needs --accept-loss.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r, err := ask(c.Context(), a, (*admin.Client).RemoveNode, &adminv1.RemoveNodeRequest{Name: args[0], Force: force})
+			if acceptLoss && !force {
+				return usage(c, "add --force to remove a dead node", "--accept-loss needs --force")
+			}
+			r, err := ask(c.Context(), a, (*admin.Client).RemoveNode, &adminv1.RemoveNodeRequest{Name: args[0], Force: force, AcceptLoss: acceptLoss})
 			if err != nil {
 				return err
 			}
@@ -30,6 +34,7 @@ whose shards are rebuilt on the other nodes. The name of a removed node can neve
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "remove a dead node that still holds shards, if the other nodes can rebuild them")
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "with --force, give up writes to failed-over disks that only this node may have")
 	noWaitFlag(c, &noWait)
 	return c
 }

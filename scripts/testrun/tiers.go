@@ -119,7 +119,8 @@ var tiers = []*group{
 				TestLostJournalOfAFencedSource TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence
 				TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestManyGroups TestMendWhatVerifyFinds
 				TestMisspeltConfiguration TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices
-				TestNodesComeAndGo TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback
+				TestNodesComeAndGo TestRemovingTheProductionNodeNeedsConsent
+				TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback
 				TestOlderProductionIsLostToo TestOverflowBesideDisksThatComeAndGo TestOverflowDuringTheFirstCopy
 				TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
 				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut TestPowerCutIsSeen

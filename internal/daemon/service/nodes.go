@@ -51,6 +51,14 @@ func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*
 	if err := s.holdsOnlyCopy("remove node", r.GetName()); err != nil && !r.GetForce() {
 		return nil, err
 	}
+	if r.GetForce() && !r.GetAcceptLoss() {
+		if err := s.target.Node.Barrier(ctx); err != nil {
+			return nil, err
+		}
+		if err := s.losesWrites(redoubt.NodeID(r.GetName())); err != nil {
+			return nil, err
+		}
+	}
 	before := s.clusterNode(r.GetName())
 	if err := s.target.Node.Remove(ctx, redoubt.NodeID(r.GetName()), r.GetForce()); err != nil {
 		return nil, err

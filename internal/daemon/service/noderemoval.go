@@ -1,0 +1,62 @@
+package service
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+)
+
+// losesWrites returns an error if a dead node may have the only copy of acknowledged writes to
+// failed-over disks. Such writes become a branch when the node returns, and a removed node cannot return.
+func (s *nodes) losesWrites(id redoubt.NodeID) error {
+	var lastContact time.Time
+	dead := false
+	for _, n := range s.target.Node.Status().Nodes {
+		if n.ID == id {
+			dead, lastContact = n.State.Member() && !n.Alive, n.LastContact
+		}
+	}
+	if !dead {
+		return nil
+	}
+	refuse := func(first, format string, args ...any) error {
+		return &redoubt.Error{Op: "remove node", Object: string(id), Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrState),
+			Hint: fmt.Sprintf("%s. If the node is lost for good, give up these writes with: redoubt node remove %s --force --accept-loss", first, id)}
+	}
+	for _, u := range s.target.Exports.Unstored() {
+		if u.Node == id {
+			return refuse("start the node again and export the branch", "the node has the only copy of writes to %s, in branch %s", u.Group, u.ID)
+		}
+	}
+	c := s.target.Node.Catalog()
+	for _, g := range c.Groups() {
+		switch {
+		case g.Writer == catalog.TargetWriter(id):
+			return refuse("start the node again if you can", "the node serves the failed-over disks of group %s, and may have the only copy of their last writes", g.ID)
+		case replacedWhileDown(c.Jobs(g.ID), id, lastContact):
+			return refuse("start the node again if you can, so that it saves them as a branch",
+				"the node served the failed-over disks of group %s when it went down, and may have the only copy of their last writes", g.ID)
+		}
+	}
+	return nil
+}
+
+// replacedWhileDown reports whether one of a group's jobs took the production disks away from the
+// node after the last contact with it. A failback does not count, because it sends all writes first.
+func replacedWhileDown(jobs []catalog.Job, id redoubt.NodeID, lastContact time.Time) bool {
+	serves := false
+	for _, j := range jobs {
+		cancelled := slices.ContainsFunc(j.Steps, func(d catalog.JobDone) bool { return d.Step == catalog.StepCancel })
+		if !j.Promoted() && !cancelled {
+			continue
+		}
+		if serves && j.Node != id && j.Kind != catalog.JobFailback && lastContact.Before(time.Unix(0, j.Began)) {
+			return true
+		}
+		serves = j.Node == id && j.Kind != catalog.JobFailback && !cancelled
+	}
+	return false
+}
