@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -21,6 +22,8 @@ type Options struct {
 	FS   vfs.FS
 	RPC  *rpc.Server // Open registers the methods target.*
 	Pool *rpc.Pool
+	// Keys encrypt the stored data. If nil, nothing is encrypted.
+	Keys secret.GroupKeys
 	// Logger may be nil: no logging.
 	Logger *slog.Logger
 	Now    func() time.Time // default time.Now

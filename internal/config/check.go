@@ -132,6 +132,12 @@ func (k *checker) duration(key string, d, lo, hi Duration) {
 
 func (k *checker) target(c *Config) {
 	t := c.Target
+	if t.KeyFile != "" {
+		k.path("target.key_file", t.KeyFile)
+		if rel, err := filepath.Rel(c.DataDir, t.KeyFile); err == nil && filepath.IsLocal(rel) {
+			k.Add("target.key_file", "is inside data_dir, so a stolen disk would hold its own key", "use a path on another device")
+		}
+	}
 	k.duration("target.owner_timeout", t.OwnerTimeout, Duration(500*time.Millisecond), Duration(5*time.Minute))
 	k.size("target.cache", t.Cache, 16*MiB, TiB)
 	if !slices.Contains([]string{"none", "auto", "failover", "all"}, t.Hydrate) {

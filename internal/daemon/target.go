@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -30,6 +31,7 @@ import (
 // targetRole is a master target: its part of the cluster, its store and what it exports.
 type targetRole struct {
 	node      *cluster.Node
+	keys      *keyring.Ring
 	store     *target.Store
 	exports   *export.Manager
 	checker   *check.Checker
@@ -91,6 +93,9 @@ func openTarget(n *node) (t *targetRole, err error) {
 	}
 	t.undo.add(t.node.Close)
 	t.takeLines(n)
+	if err := t.openKeys(n, dir); err != nil {
+		return t, err
+	}
 	var policy *catalog.Policy
 	if c.Retention != "" {
 		p, err := catalog.ParsePolicy(c.Retention)
@@ -104,7 +109,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		scrubRate = -1 // never
 	}
 	t.store, err = target.Open(target.Options{
-		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool,
+		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool, Keys: t.keys,
 		Logger: n.log, Now: n.machine.Now, Uptime: n.machine.Uptime, Policy: policy, Allotted: store.Allotted, Quota: int64(c.Quota), SharesLink: t.sharesLink,
 		CacheBytes: int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
 		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),

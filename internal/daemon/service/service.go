@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
@@ -61,6 +62,7 @@ type Target struct {
 	Ways       func(host pki.Identity) netmux.Ways // through relays; may be nil
 
 	Node    *cluster.Node
+	Keys    *keyring.Ring
 	Store   *target.Store
 	Exports *export.Manager
 	Checker *check.Checker
