@@ -98,6 +98,7 @@ func Open(o Options) (_ *Node, err error) {
 	n.run(n.memberDuty)
 	n.run(n.moveDuty)
 	n.run(n.nameDuty)
+	n.run(n.lockClockDuty)
 	n.run(n.seek)
 	return n, nil
 }

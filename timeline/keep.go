@@ -14,7 +14,7 @@ type Claim struct {
 	Reason   string // such as "hold audit-2026"
 }
 
-// Claims lists the points that pins, holds and bookmarks keep at the time now.
+// Claims lists the points that pins, holds, bookmarks and the lock keep at the time now.
 func (t *Timeline) Claims(p Policy, now int64) (out []Claim) {
 	for _, pin := range t.Pins {
 		if !pin.Over(now) {
@@ -24,6 +24,11 @@ func (t *Timeline) Claims(p Policy, now int64) (out []Claim) {
 	for _, m := range t.Marks {
 		if now-m.Time < int64(p.Bookmarks) {
 			out = append(out, Claim{m.Position, "bookmark " + m.Name})
+		}
+	}
+	for _, tier := range t.Lock {
+		for _, k := range tier.Points {
+			out = append(out, Claim{k.Position, LockReason})
 		}
 	}
 	return out

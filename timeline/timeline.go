@@ -16,7 +16,8 @@ type Timeline struct {
 	Tracks    Tracks           // what retention has left
 	Bookmarks Bookmarks
 	Pins      []Pin
-	Marks     []Mark // bookmarks below the horizons
+	Marks     []Mark     // bookmarks below the horizons
+	Lock      []LockTier // of the group's retention lock
 	// Production is the point over which production at the secondary lies; zero: it
 	// is at the primary.
 	Production redoubt.Position

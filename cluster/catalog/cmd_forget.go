@@ -43,6 +43,7 @@ func (c ForgetGroup) apply(s *state) (any, error) {
 	}
 	delete(s.byUUID, g.UUID)
 	delete(s.retain, g.ID)
+	s.locks.remove(g.ID)
 	delete(s.stands, g.ID)
 	delete(s.resized, g.ID)
 	delete(s.sectors, g.ID)

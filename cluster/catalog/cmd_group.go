@@ -100,6 +100,7 @@ func (c CreateGroup) create(s *state, nodes int) (any, error) {
 	if old, ok := s.groups[c.ID]; ok {
 		delete(s.byUUID, old.UUID)
 		delete(s.retain, c.ID)
+		s.locks.remove(c.ID)
 		delete(s.stands, c.ID)
 		delete(s.resized, c.ID)
 		delete(s.sectors, c.ID)

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -77,8 +78,8 @@ func known(g *Group, e redoubt.Epoch) bool {
 // points retention has taken.
 const marksSweep = 256
 
-// withoutGone takes away, now and then, the bookmarks whose points are gone, and the oldest if
-// there are too many.
+// withoutGone takes away, now and then, the bookmarks whose points are gone, and the oldest
+// that are not locked if there are too many.
 func (s *state) withoutGone(g *Group, bs []Bookmark) []Bookmark {
 	if len(bs)%marksSweep != 0 && len(bs) <= MaxBookmarks {
 		return bs
@@ -90,5 +91,12 @@ func (s *state) withoutGone(g *Group, bs []Bookmark) []Bookmark {
 			left = append(left, bs[i])
 		}
 	}
-	return left[max(0, len(left)-MaxBookmarks):]
+	excess, lock := len(left)-MaxBookmarks, cmp.Or(s.locks.of[g.ID], &Lock{})
+	return slices.DeleteFunc(left, func(b Bookmark) bool {
+		if excess <= 0 || lock.Has(b.Position) {
+			return false
+		}
+		excess--
+		return true
+	})
 }

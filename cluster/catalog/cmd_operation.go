@@ -16,7 +16,7 @@ import (
 // epoch too, with a history of its own: so nothing of before is ever taken for
 // something of after, and every node deletes its shards when it hears of it.
 //
-// ErrState if the table does not allow it, and for DeletePoints under a hold
+// ErrState if the table does not allow it, and for DeletePoints under a hold, a lock
 // or an open test failover; ErrFenced if the epoch is over.
 type Operate struct {
 	Group  redoubt.GroupID
@@ -144,6 +144,9 @@ func (c *Catalog) Erasable(id redoubt.GroupID) error {
 // erasable refuses what somebody keeps.
 func (s *state) erasable(g *Group) error {
 	const op = "delete the points of group"
+	if err := s.refuseIfLocked(op, g); err != nil {
+		return err
+	}
 	r := s.retention(g.ID)
 	for i := range r.Pins {
 		switch p := &r.Pins[i]; {

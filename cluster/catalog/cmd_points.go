@@ -9,7 +9,7 @@ import (
 
 // NewestCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-const NewestCommandSet = 2
+const NewestCommandSet = 3
 
 // CommandSet returns the command set that every node must have before c is proposed.
 func CommandSet(c Command) int {
@@ -18,6 +18,8 @@ func CommandSet(c Command) int {
 		return 1
 	case CreateSmallGroup, AddCopies:
 		return 2
+	case SetLock, WithdrawLock, SetLockSettings, TickLockClock:
+		return 3
 	}
 	return 0
 }
@@ -122,6 +124,9 @@ func (c HidePoints) apply(s *state) (any, error) {
 	}
 	if c.OwnerTerm != g.OwnerTerm {
 		return nil, fail(opHidePoints, string(g.ID), fmt.Errorf("owner term %d, the present one is %d: %w", c.OwnerTerm, g.OwnerTerm, redoubt.ErrFenced), "")
+	}
+	if err := s.refuseOverLocked(opHidePoints, g, redoubt.Position{Epoch: c.Epoch, LSN: c.After + 1}, c.Whole); err != nil {
+		return nil, err
 	}
 	gap := Gap{Epoch: c.Epoch, After: c.After, Whole: c.Whole, Since: c.Since, Until: c.Now, Opened: c.Now, Cause: GapReread}
 	var others []Gap

@@ -84,7 +84,11 @@ func (v *verdict) verify(tracks []Track) error {
 		return err
 	}
 	for _, c := range after.Claims(v.r.Policy, v.c.Now) {
-		if err := stay(c.Position, c.Reason); err != nil {
+		err := stay(c.Position, c.Reason)
+		if err != nil && c.Reason == timeline.LockReason { // it may have been locked since the pass was planned
+			return fail("begin retention plan of group", string(v.g.ID), fmt.Errorf("the recovery point %s is locked: %w", c.Position, redoubt.ErrFenced), "it is planned again")
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -103,6 +103,11 @@ const (
 
 	kindCreateSmallGroup kind = 130
 	kindAddCopies        kind = 131
+
+	kindSetLock         kind = 140
+	kindWithdrawLock    kind = 141
+	kindSetLockSettings kind = 142
+	kindTickLockClock   kind = 143
 )
 
 func (k kind) String() string {
@@ -121,6 +126,7 @@ func (k kind) String() string {
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
 		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
 		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies",
+		kindSetLock: "SetLock", kindWithdrawLock: "WithdrawLock", kindSetLockSettings: "SetLockSettings", kindTickLockClock: "TickLockClock",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
@@ -250,6 +256,14 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return SetReservedPin{Group: d.groupID(), Pin: d.pin()}, true
 	case kindRemovePin:
 		return RemovePin{Group: d.groupID(), Name: d.str(maxName, "pin")}, true
+	case kindSetLock:
+		return SetLock{Group: d.groupID(), Period: d.span(), By: d.str(maxAddr, "name")}, true
+	case kindWithdrawLock:
+		return WithdrawLock{Group: d.groupID()}, true
+	case kindSetLockSettings:
+		return SetLockSettings{Settings: d.lockSettings()}, true
+	case kindTickLockClock:
+		return TickLockClock{Node: d.nodeID(), From: d.lockTime(), Waited: d.lockTime()}, true
 	case kindBeginPlan:
 		return decodeBeginPlan(d), true
 	case kindAdvancePlan:

@@ -41,6 +41,9 @@ func (p *Snapshot) Dump(out *json.Encoder, path string) error {
 		if r, ok := s.retain[g.ID]; ok {
 			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "retention": r}))
 		}
+		if l, ok := s.locks.of[g.ID]; ok {
+			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "lock": l, "lock_clock": s.locks.clock}))
+		}
 		for _, k := range s.checks[g.ID] {
 			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "check": k}))
 		}

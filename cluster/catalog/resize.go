@@ -167,6 +167,9 @@ func (s *state) note(id redoubt.GroupID, term uint64, events []DiskEvent) (any, 
 		if told {
 			continue
 		}
+		if err := s.refuseOverLocked(opNoteDisks, g, redoubt.Position{Epoch: v.Epoch, LSN: v.LSN}, NoPoint); err != nil {
+			return nil, err
+		}
 		// Events may come out of order: what counts is the disks as they were before.
 		if v, err = v.after(disksAt(g, list, redoubt.Position{Epoch: v.Epoch, LSN: v.LSN})); err != nil {
 			return nil, invalid(opNoteDisks, string(g.ID), err.Error())

@@ -92,6 +92,9 @@ func (c NoteSectors) apply(s *state) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.refuseNewSectors("note sectors of group", g, c.Sectors); err != nil {
+		return nil, err
+	}
 	all := maps.Clone(s.sectors[g.ID])
 	if all == nil {
 		all = Sectors{}

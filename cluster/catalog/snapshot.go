@@ -55,6 +55,9 @@ const (
 
 	recRevision = 98 // of the documents
 	recDocument = 99
+
+	recLockClock = 140 // with the site's settings for retention locks
+	recLock      = 141
 )
 
 // freeze captures the state for a snapshot. What it shares with the live
@@ -67,6 +70,8 @@ func (s *state) freeze() *state {
 		marks: maps.Clone(s.marks), sets: maps.Clone(s.sets), checks: maps.Clone(s.checks),
 		verified: maps.Clone(s.verified), bindings: maps.Clone(s.bindings), lives: maps.Clone(s.lives), sectors: maps.Clone(s.sectors), forgotten: maps.Clone(s.forgotten), plans: maps.Clone(s.plans), runs: maps.Clone(s.runs)}
 	f.documents = s.documents.clone()
+	f.locks = s.locks
+	f.locks.of = maps.Clone(s.locks.of)
 	for k, h := range s.epochs {
 		frozen := h.freeze()
 		f.epochs[k] = &frozen
@@ -190,6 +195,7 @@ func writeSnapshot(out io.Writer, s *state) error {
 	w.forgotten(s)
 	w.recovery(s)
 	w.documents(s)
+	w.locks(s)
 	ids := slices.SortedFunc(maps.Keys(s.clients), func(a, b ClientID) int { return slices.Compare(a[:], b[:]) })
 	for _, id := range ids {
 		w.client(id, s.clients[id])

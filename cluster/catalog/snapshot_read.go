@@ -180,6 +180,10 @@ func (s *state) load(typ uint8, d *decoder) {
 		s.loadRevision(d)
 	case recDocument:
 		s.loadDocument(d)
+	case recLockClock:
+		s.loadLockClock(d)
+	case recLock:
+		s.loadLock(d)
 	case recNamed:
 		s.loadNamed(d)
 	case recCluster:

@@ -41,6 +41,7 @@ type state struct {
 
 	forgotten map[string]redoubt.Epoch // by UUID, of groups that are not there: the last one that they had
 	documents documents
+	locks     lockState
 }
 
 type epochKey struct {
@@ -75,6 +76,7 @@ func newState() *state {
 		sectors:  map[redoubt.GroupID]Sectors{},
 
 		forgotten: map[string]redoubt.Epoch{},
+		locks:     lockState{settings: DefaultLockSettings(), of: map[redoubt.GroupID]*Lock{}},
 		documents: documents{by: map[documentKey]Document{}, logs: map[documentKey]Document{}},
 	}
 }

@@ -62,6 +62,9 @@ func (s *state) timeline(g *Group) timeline.Timeline {
 	t := timeline.Timeline{Group: g.ID, Lineage: g.Lineage, Committed: g.Committed, Baseline: g.Baseline,
 		Gaps: s.gaps[g.ID], Tracks: r.Tracks, Bookmarks: s.marks[g.ID], Pins: r.Pins, Marks: r.Marks,
 		Exists: func(b *Bookmark) bool { return s.shown(g.ID, b) }}
+	if l, ok := s.locks.of[g.ID]; ok {
+		t.Lock = l.Tiers
+	}
 	if g.State == StateFailedOver || g.State == StateReverseReplicating {
 		t.Production = g.Written(g.Promoted)
 	}
