@@ -118,7 +118,7 @@ func crashLife(t *testing.T, seed uint64) {
 	if err := w.j.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := VerifyFS(mem, testDir); err != nil {
+	if r, err := VerifyFS(encryptedFor(t, mem), testDir); err != nil {
 		t.Fatalf("seed %d: %v %+v", seed, err, r)
 	}
 }

@@ -50,7 +50,7 @@ func newWorld(t testing.TB, seed uint64, fs vfs.FS) *world {
 }
 
 func (w *world) open() error {
-	w.o.FS = w.fs
+	w.o.FS = encryptedFor(w.t, w.fs)
 	w.o.index = func() (index, error) { return w.idx, nil }
 	j, err := Open(testDir, w.o)
 	w.j = j

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/view"
@@ -18,8 +19,9 @@ import (
 type comparer struct {
 	*localNode
 	points    *pointOpener
-	pace      *pace.Pacer // limits the reads
-	digestDir string      // has a directory of cached checksums for each group that this node has hashed
+	pace      *pace.Pacer      // limits the reads
+	keys      secret.GroupKeys // encrypt the cached checksums; may be nil
+	digestDir string           // has a directory of cached checksums for each group that this node has hashed
 }
 
 // Comparisons returns what a compare.Server serves: the disks of a group at a position.

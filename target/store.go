@@ -112,7 +112,7 @@ func (s *Store) connectParts(o *Options) {
 	s.resyncer = &resyncer{localNode: n, hosts: s.hostGuard}
 	s.seeder = &seeder{localNode: n, ingest: s.ingest, resyncer: s.resyncer}
 	s.pointOpener = &pointOpener{localNode: n, views: s.views, leases: s.leases, peers: s.peers, tick: o.Tick}
-	s.comparer = &comparer{localNode: n, points: s.pointOpener, pace: pace.New(o.CompareBytes), digestDir: filepath.Join(o.Dir, "digests")}
+	s.comparer = &comparer{localNode: n, points: s.pointOpener, pace: pace.New(o.CompareBytes), keys: o.Keys, digestDir: filepath.Join(o.Dir, "digests")}
 }
 
 // start registers the methods that other nodes call, and starts the background tasks.

@@ -3,10 +3,13 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 )
@@ -20,6 +23,9 @@ func journalDump(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "dump DIR", Short: "print one line for each journal record (with --json, one JSON document per line)", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
+			if err := refuseEncrypted(args[0]); err != nil {
+				return err
+			}
 			err := journal.Dump(args[0], a.out, journal.DumpOptions{FS: vfs.OS, JSON: a.json, From: redoubt.LSN(from), To: redoubt.LSN(to)})
 			return whereJournals(err)
 		}),
@@ -33,6 +39,9 @@ func journalVerify(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "verify DIR", Short: "check the checksums of all journal records", Args: args("DIR"),
 		RunE: a.runE(func(_ *cobra.Command, args []string) error {
+			if err := refuseEncrypted(args[0]); err != nil {
+				return err
+			}
 			r, err := journal.Verify(args[0])
 			if err != nil && len(r.Problems) == 0 {
 				return whereJournals(err)
@@ -51,6 +60,15 @@ func journalVerify(a *app) *cobra.Command {
 			return bad
 		}),
 	}
+}
+
+// refuseEncrypted keeps the journal of an encrypted export from being reported as damaged.
+func refuseEncrypted(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, cryptfs.ParamsFile)); err != nil {
+		return nil
+	}
+	return &redoubt.Error{Op: "read journal", Object: dir, Err: fmt.Errorf("the journal is encrypted: %w", redoubt.ErrDenied),
+		Hint: "inspect a decrypted copy of the export that contains it. To make one with the recovery key, run: redoubt export decrypt DIR NEWDIR --key FILE"}
 }
 
 // whereJournals says where a journal is if there is none.

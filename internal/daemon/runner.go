@@ -57,7 +57,7 @@ func runMachines(n *node, t *targetRole) (stop func() error) {
 func (t *targetRole) newDispatcher(n *node) *dispatch.Dispatcher {
 	runners := rpc.NewPool(n.dial(netmux.ProtoRunner, pki.RoleRunner, pki.RoleTarget))
 	t.undo.add(runners.Close)
-	return dispatch.New(dispatch.Options{Node: t.node, Store: t.store, Credentials: n.cred, Runners: runners, Advertise: n.cfg.Advertise,
+	return dispatch.New(dispatch.Options{Node: t.node, Store: t.store, Keys: t.keys, Credentials: n.cred, Runners: runners, Advertise: n.cfg.Advertise,
 		Boot: bootID(), Shutdown: n.cfg.Libvirt.ShutdownTimeout(), Logger: n.log, Now: time.Now})
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -92,7 +94,7 @@ func TestSumsSurviveOnlyACleanClose(t *testing.T) {
 			return err
 		}},
 		"damaged bits":  {stamp: "a", between: func(dir string) error { return flip(filepath.Join(dir, savedFile), 50) }},
-		"damaged entry": {stamp: "a", between: func(dir string) error { return flip(string(tableOf(dir, disk.ID)), 3) }, want: []uint64{1}},
+		"damaged entry": {stamp: "a", between: func(dir string) error { return flip(tableOf(dir, disk.ID, nil).path, 3) }, want: []uint64{1}},
 	} {
 		dir := filepath.Join(t.TempDir(), "d")
 		tr := open(t, dir, "")
@@ -202,4 +204,26 @@ func FuzzDigestFiles(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestEncryptedSumsNeedTheirKey(t *testing.T) {
+	dir, sum := t.TempDir(), compare.Sum([]byte("a checksum of thirty-two letters"))
+	memo := func(c *cryptfs.Cipher) Memo {
+		return Memo{Dir: dir, Cipher: c, Fingerprint: func(redoubt.DiskID, redoubt.Extent) (Tag, error) { return Tag{1}, nil }}
+	}
+	m := memo(cryptfs.NewCipher(secret.NewKey()))
+	if err := m.Record(t.Context(), disk, 1, 1, func() ([]compare.Sum, error) { return []compare.Sum{sum}, nil }); err != nil {
+		t.Fatal(err)
+	}
+	if got, ok := m.Sum(disk, 1); !ok || got != sum {
+		t.Errorf("got %q, %t", got, ok)
+	}
+	if stored, err := os.ReadFile(tableOf(dir, disk.ID, nil).path); err != nil || bytes.Contains(stored, sum[:8]) {
+		t.Errorf("stored %q, %v", stored, err)
+	}
+	for _, other := range []Memo{memo(nil), memo(cryptfs.NewCipher(secret.NewKey()))} {
+		if _, ok := other.Sum(disk, 1); ok {
+			t.Error("the sum is used with another key")
+		}
+	}
 }

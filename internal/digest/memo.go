@@ -5,19 +5,22 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 )
 
 // Memo is the compare.Digests of one recovery point. All points of a group share its Dir, and
 // any number of Memos may use it at once: an entry that two of them tear fails its checksum.
 type Memo struct {
 	Dir string
+	// Cipher encrypts the stored sums, unless it is nil.
+	Cipher *cryptfs.Cipher
 	// Fingerprint identifies the writes that make up a range of the point.
 	Fingerprint func(d redoubt.DiskID, e redoubt.Extent) (Tag, error)
 }
 
 // Sum returns the stored sum if it is of the same writes.
 func (m Memo) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
-	e, err := tableOf(m.Dir, d.ID).get(chunk)
+	e, err := tableOf(m.Dir, d.ID, m.Cipher).get(chunk)
 	if err != nil {
 		return compare.Sum{}, false
 	}
@@ -34,7 +37,7 @@ func (m Memo) Record(_ context.Context, d redoubt.Disk, from, _ uint64, hash fun
 	for i, sum := range sums {
 		chunk := from + uint64(i)
 		if tag, err := m.Fingerprint(d.ID, extentOf(d, chunk)); err == nil {
-			_ = tableOf(m.Dir, d.ID).put(chunk, entry{sum, tag}) // without it, the chunk is read again
+			_ = tableOf(m.Dir, d.ID, m.Cipher).put(chunk, entry{sum, tag}) // without it, the chunk is read again
 		}
 	}
 	return nil

@@ -63,7 +63,7 @@ func (t *Tracker) Save(stamp string) error {
 			continue
 		}
 		tables++
-		if err := tableOf(t.dir, id).sync(); err != nil {
+		if err := tableOf(t.dir, id, t.cipher).sync(); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 )
 
 // An entry is a sum, a tag and a CRC-32C. A table is a sparse file with one entry for each chunk.
@@ -31,13 +32,23 @@ type entry struct {
 // errAbsent means that no entry was ever stored for the chunk.
 var errAbsent = errors.New("no checksum is stored for the chunk")
 
-// table is the path of the file with the entries of one disk. It is opened for each access, so
+// table is the file with the entries of one disk. It is opened for each access, so
 // that a thousand idle groups hold no descriptors.
-type table string
-
-func tableOf(dir string, d redoubt.DiskID) table {
-	return table(filepath.Join(dir, d.String()+tableSuffix))
+//
+// A sum would confirm a guess of the chunk's content, so entries can be encrypted. Each is a short
+// sector of its own. With another key, or none, it fails its checksum and the chunk is read again.
+type table struct {
+	path   string
+	disk   redoubt.DiskID
+	cipher *cryptfs.Cipher // nil if the entries are not encrypted
 }
+
+func tableOf(dir string, d redoubt.DiskID, c *cryptfs.Cipher) table {
+	return table{filepath.Join(dir, d.String()+tableSuffix), d, c}
+}
+
+// sector is unique among the entries of all disks.
+func (t table) sector(chunk uint64) uint64 { return uint64(t.disk)<<48 | chunk }
 
 // checksum covers the chunk's number too, so that a misplaced entry is invalid.
 func checksum(chunk uint64, sumAndTag []byte) uint32 {
@@ -61,7 +72,7 @@ func decodeEntry(chunk uint64, b [entryLen]byte) (e entry, err error) {
 }
 
 func (t table) get(chunk uint64) (entry, error) {
-	f, err := os.Open(string(t))
+	f, err := os.Open(t.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return entry{}, errAbsent
 	}
@@ -73,24 +84,31 @@ func (t table) get(chunk uint64) (entry, error) {
 	if _, err := f.ReadAt(b[:], int64(chunk)*int64(entryLen)); err != nil && !errors.Is(err, io.EOF) {
 		return entry{}, err
 	}
+	if t.cipher != nil && b != [entryLen]byte{} {
+		t.cipher.Decrypt(b[:], b[:], t.sector(chunk))
+	}
 	return decodeEntry(chunk, b)
 }
 
 // put stores an entry without syncing it.
 func (t table) put(chunk uint64, e entry) error {
-	f, err := os.OpenFile(string(t), os.O_WRONLY|os.O_CREATE, 0o600)
-	if errors.Is(err, fs.ErrNotExist) && os.MkdirAll(filepath.Dir(string(t)), 0o700) == nil {
-		f, err = os.OpenFile(string(t), os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := os.OpenFile(t.path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if errors.Is(err, fs.ErrNotExist) && os.MkdirAll(filepath.Dir(t.path), 0o700) == nil {
+		f, err = os.OpenFile(t.path, os.O_WRONLY|os.O_CREATE, 0o600)
 	}
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(e.encode(chunk), int64(chunk)*int64(entryLen))
+	b := e.encode(chunk)
+	if t.cipher != nil {
+		t.cipher.Encrypt(b, b, t.sector(chunk))
+	}
+	_, err = f.WriteAt(b, int64(chunk)*int64(entryLen))
 	return errors.Join(err, f.Close())
 }
 
 func (t table) sync() error {
-	f, err := os.Open(string(t))
+	f, err := os.Open(t.path)
 	if err != nil {
 		return err
 	}

@@ -9,12 +9,15 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
 
 // Tracker keeps the sums of a group's live disks. It is a compare.Witness, and Since returns its
 // compare.Digests. Its methods may be called concurrently.
 type Tracker struct {
 	dir        string
+	cipher     *cryptfs.Cipher // nil unless Encrypt was called
 	settle     func()
 	generation atomic.Uint32
 
@@ -65,6 +68,9 @@ func (o observation) entry() entry {
 func NewTracker(dir string, settle func()) *Tracker {
 	return &Tracker{dir: dir, settle: settle, turn: make(chan struct{}, 1), disks: map[redoubt.DiskID]*trackedDisk{}}
 }
+
+// Encrypt has the stored sums encrypted. It must be called before any other method.
+func (t *Tracker) Encrypt(key secret.Key) { t.cipher = cryptfs.NewCipher(key) }
 
 // Note must be called for each record of the journal before a read can see it.
 func (t *Tracker) Note(w *redoubt.Write) {
@@ -125,7 +131,7 @@ func (t *Tracker) Complete(disks []redoubt.Disk) {
 
 // get returns the entry of a chunk, whether or not it was written since. The caller has the turn.
 func (t *Tracker) get(d redoubt.Disk, chunk uint64) (observation, error) {
-	e, err := tableOf(t.dir, d.ID).get(chunk)
+	e, err := tableOf(t.dir, d.ID, t.cipher).get(chunk)
 	o := observation{e.sum, binary.LittleEndian.Uint32(e.tag[0:]), binary.LittleEndian.Uint32(e.tag[4:]), agreement(e.tag[8])}
 	if err == nil && uint64(o.length) != extentOf(d, chunk).Len {
 		err = redoubt.ErrOutOfRange
@@ -135,7 +141,7 @@ func (t *Tracker) get(d redoubt.Disk, chunk uint64) (observation, error) {
 
 // put stores an entry. If that fails, the old one must not be used. The caller has the turn.
 func (t *Tracker) put(d redoubt.Disk, chunk uint64, o observation) {
-	if err := tableOf(t.dir, d.ID).put(chunk, o.entry()); err != nil {
+	if err := tableOf(t.dir, d.ID, t.cipher).put(chunk, o.entry()); err != nil {
 		t.Invalidate(d.ID, extentOf(d, chunk))
 		return
 	}

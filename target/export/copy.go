@@ -11,9 +11,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Hydration puts blocks of the base into the overlay's data file, but they never become the
@@ -42,7 +41,7 @@ const (
 
 // localCopy is the files that describe the hydrated blocks of an overlay.
 type localCopy struct {
-	sums          *os.File
+	sums          vfs.File
 	copied, zeros *allocLog
 	err           error // latched by syncCopy, which alone uses it
 
@@ -106,7 +105,11 @@ func (o *Overlay) openCopy(create bool) (err error) {
 		return err
 	}
 	c := &localCopy{}
-	if c.sums, err = os.OpenFile(o.path+sumsEnding, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	sums, err := os.OpenFile(o.path+sumsEnding, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	if c.sums, err = o.key.content(sums); err != nil { // a checksum would confirm a guess of the content
 		return err
 	}
 	var runs [places][]blockRun
@@ -257,7 +260,7 @@ func (o *Overlay) syncCopy(least uint64) error {
 	if err := o.data.Sync(); err != nil { // the system reports it once, and it may concern written blocks
 		return o.latch(err)
 	}
-	err = unix.Fdatasync(int(c.sums.Fd()))
+	err = c.sums.Sync()
 	if err == nil && evicted {
 		err = c.copied.clear()
 	}
@@ -324,11 +327,12 @@ func discardCopies(overlays []*Overlay, log *slog.Logger) {
 	}
 }
 
-// discardClosedCopies is discardCopies for the closed instance in dir.
+// discardClosedCopies is discardCopies for the closed instance in dir. It needs no key, because it
+// only frees whole blocks.
 func discardClosedCopies(dir string, disks []redoubt.Disk, log *slog.Logger) {
 	for _, d := range disks {
 		if path := overlayPath(dir, d.ID); hasCopyFiles(path) {
-			if o, err := openOverlay(path, nil, d.Size, false, nil); err == nil { // damaged files stay as they are
+			if o, err := openOverlay(path, nil, d.Size, false, nil, fileKey{}); err == nil { // damaged files stay as they are
 				discardCopies([]*Overlay{o}, log)
 				_ = o.Close() // nothing was written
 			}

@@ -49,6 +49,9 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 	if errors.Is(err, errOlder) {
 		return fault(err, "the production disks are not served. Check that data_dir is the right directory, restore the newest copy of that directory, and restart redoubtd. If the newest copy is lost, "+wayOn(g), true)
 	}
+	if errors.Is(err, errNoKey) {
+		return fault(fmt.Errorf("the production disks are not served: %w", err), redoubt.Hint(err), false)
+	}
 	if errors.Is(err, errDamaged) {
 		return fault(fmt.Errorf("the production disks are not served: %w", err), "if you have a copy of the damaged file as it was when redoubtd stopped, restore it and restart redoubtd. Otherwise "+wayOn(g), true)
 	}

@@ -76,11 +76,12 @@ func overlayPath(dir string, d redoubt.DiskID) string { return filepath.Join(dir
 func journalPath(dir string) string                   { return filepath.Join(dir, "journal") }
 
 // openFiles opens the instance's journal and overlays, and creates them if the instance is new.
-func (in *Instance) openFiles(base func(redoubt.DiskID) Base, journalMax int64, log *slog.Logger) (err error) {
+func (in *Instance) openFiles(base func(redoubt.DiskID) Base, key fileKey, journalMax int64, log *slog.Logger) (err error) {
 	create := !in.Opened && !hasAllocatedBlocks(in.dir) // the specs of older versions never say Opened
 	in.journal, err = journal.Open(journalPath(in.dir), journal.Options{
 		Create: create, Start: redoubt.Position{Epoch: in.Epoch, LSN: in.Point.LSN}, Logger: log,
 		SegmentSize: 16 << 20, MaxBytes: journalMax,
+		FS: key.journalFS(), IndexDir: filepath.Join(journalPath(in.dir), "index"), // the index has positions only
 	})
 	if err != nil {
 		return asDamage(journalPath(in.dir), err)
@@ -88,7 +89,7 @@ func (in *Instance) openFiles(base func(redoubt.DiskID) Base, journalMax int64, 
 	create = create && in.journal.Applied() <= in.Point.LSN
 	for _, d := range in.Disks {
 		path := overlayPath(in.dir, d.ID)
-		o, err := openOverlay(path, base(d.ID), d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()})
+		o, err := openOverlay(path, base(d.ID), d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()}, key)
 		if err != nil {
 			return asDamage(path, err)
 		}

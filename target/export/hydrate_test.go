@@ -94,7 +94,7 @@ func newRig(t *testing.T, rng *rand.Rand, size int) *rig {
 func (r *rig) open() {
 	r.t.Helper()
 	var err error
-	if r.o, err = OpenOverlay(r.path, r.base, uint64(len(r.base.b))); err != nil {
+	if r.o, err = openOverlayFor(r.t, r.path, r.base, uint64(len(r.base.b))); err != nil {
 		r.t.Fatal(err)
 	}
 	r.h = newHydrator([]*Overlay{r.o}, []hydrationBase{r.base}, hydrateOptions{

@@ -14,6 +14,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/digest"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -59,9 +61,15 @@ type Spec struct {
 	Over bool `json:"over,omitempty"`
 	// Label of a test failover: see LabelledTest.
 	Label string `json:"label,omitempty"`
+	// Encryption says which key encrypts the journal and the overlays; nil if none does.
+	Encryption *cryptfs.Params `json:"encryption,omitempty"`
 }
 
-const specVersion = 1
+const (
+	specVersion = 1
+	// encryptedSpecVersion keeps older nodes from opening files that they would misread.
+	encryptedSpecVersion = 2
+)
 
 // Instance is an open point: writable disks on an NBD socket.
 type Instance struct {
@@ -82,14 +90,14 @@ type Instance struct {
 // openInstance opens spec in dir over v, which it owns from then on, and
 // serves its disks on socket. hydrate is nil if they are not to be hydrated. vet may refuse it when
 // its journal is open.
-func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listener, error), v *view.View, journalMax int64, hydrate *hydrateOptions, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
+func openInstance(spec Spec, key fileKey, dir, socket string, listen func(string) (net.Listener, error), v *view.View, journalMax int64, hydrate *hydrateOptions, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
 	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, in.close())
 		}
 	}()
-	if err := in.openFiles(func(d redoubt.DiskID) Base { return diskOf(v, d) }, journalMax, log); err != nil {
+	if err := in.openFiles(func(d redoubt.DiskID) Base { return diskOf(v, d) }, key, journalMax, log); err != nil {
 		return nil, err
 	}
 	var members []blockdev.Member
@@ -114,7 +122,10 @@ func openInstance(spec Spec, dir, socket string, listen func(string) (net.Listen
 		return nil, err
 	}
 	in.digests = digest.NewTracker(sums, func() { _ = in.disks.Err() }) // Err takes the lock under which a record becomes visible
-	in.loose = nil                                                      // OpenGroup owns them, also when it fails
+	if spec.Encryption != nil {
+		in.digests.Encrypt(secret.NewKey()) // they are discarded at the next opening
+	}
+	in.loose = nil // OpenGroup owns them, also when it fails
 	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
 		return nil, asDamage(journalPath(dir), err)
 	} else if err != nil {
@@ -275,7 +286,7 @@ func readSpec(dir string) (Spec, error) {
 	if err := json.Unmarshal(b, &s); err != nil {
 		return s, &redoubt.Error{Op: "open export", Object: dir, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
-	if s.Version > specVersion {
+	if s.Version > encryptedSpecVersion {
 		return s, &redoubt.Error{Op: "open export", Object: dir, Err: redoubt.ErrVersion, Hint: "a newer version of redoubtd created this export; install that version again"}
 	}
 	return s, nil

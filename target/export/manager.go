@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/operation"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target"
@@ -27,7 +28,7 @@ import (
 // exportRoom is what the journal of an instance and its index take at first, in bytes.
 const exportRoom = 128 << 20
 
-// Options are what a Manager needs. All are required but Machines, Logger and Now.
+// Options are what a Manager needs. All are required but Keys, Machines, Logger and Now.
 type Options struct {
 	ID         redoubt.NodeID
 	Node       *cluster.Node
@@ -53,6 +54,9 @@ type Options struct {
 	// Listen opens the NBD socket of an instance; default blockdev.ListenUnix.
 	Listen func(path string) (net.Listener, error)
 
+	// Keys encrypt the files of the instances. If it is nil, new instances are not encrypted.
+	Keys secret.GroupKeys
+
 	Machines Machines
 
 	Logger *slog.Logger
@@ -70,6 +74,7 @@ type Manager struct {
 
 	complaints complaint.Causes // of what is tried again every second
 	hydrating  chan struct{}    // see hydrateOptions.slots
+	keying     sync.Mutex       // keeps two openings of one instance from choosing different keys
 
 	mu    sync.Mutex
 	tests map[string]*Instance
@@ -266,6 +271,10 @@ func (m *Manager) open(ctx context.Context, spec Spec, dir string) (*Instance, e
 
 // openVetted is open; again says that the instance may have been open before.
 func (m *Manager) openVetted(ctx context.Context, spec Spec, dir string, again bool) (*Instance, error) {
+	key, err := m.prepareKey(&spec, dir)
+	if err != nil {
+		return nil, err
+	}
 	view, err := m.o.Store.View(ctx, spec.Group, spec.Point)
 	if err != nil {
 		return nil, err
@@ -274,7 +283,7 @@ func (m *Manager) openVetted(ctx context.Context, spec Spec, dir string, again b
 	if spec.Kind == KindTest {
 		name = string(spec.Group) + "." + spec.ID + ".sock"
 	}
-	return openInstance(spec, dir, filepath.Join(m.o.RunDir, name), m.o.Listen, view, m.o.JournalMax, m.hydrateOptions(spec, dir), m.o.Logger.With("group", string(spec.Group)),
+	return openInstance(spec, key, dir, filepath.Join(m.o.RunDir, name), m.o.Listen, view, m.o.JournalMax, m.hydrateOptions(spec, dir), m.o.Logger.With("group", string(spec.Group)),
 		func(in *Instance) error { return m.vet(ctx, in, again) })
 }
 

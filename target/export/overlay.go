@@ -34,6 +34,7 @@ type Overlay struct {
 	data *pieces
 	log  *allocLog
 	path string // of the files, without their endings
+	key  fileKey
 
 	// hydrator, if not nil, is told of each read of the base. It is set before the first read.
 	hydrator *hydrator
@@ -60,12 +61,12 @@ func OpenOverlay(path string, base Base, size uint64) (*Overlay, error) {
 	_, dataErr := os.Stat(path + ".data")
 	fi, logErr := os.Stat(path + ".alloc")
 	unused := logErr == nil && fi.Size() <= allocHeader
-	return openOverlay(path, base, size, unused || dataErr != nil && logErr != nil, nil)
+	return openOverlay(path, base, size, unused || dataErr != nil && logErr != nil, nil, fileKey{})
 }
 
 // openOverlay creates missing files only if create is set. If l is not nil, it checks the files
 // against the journal, and records every sync there.
-func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_ *Overlay, err error) {
+func openOverlay(path string, base Base, size uint64, create bool, l *ledger, key fileKey) (_ *Overlay, err error) {
 	var want progress
 	if l != nil {
 		if want, err = l.load(); err != nil {
@@ -73,7 +74,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_
 		}
 	}
 	create = create && want == progress{}
-	data, err := openPieces(path+".data", roundUp(size), create)
+	data, err := openPieces(path+".data", roundUp(size), create, key)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +90,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger) (_
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	o := &Overlay{base: base, size: size, data: data, log: log, path: path, ledger: l, syncs: data.newest.syncs, blocks: newBlockMap(roundUp(size) / overlayBlock)}
+	o := &Overlay{base: base, size: size, data: data, log: log, path: path, key: key, ledger: l, syncs: data.newest.syncs, blocks: newBlockMap(roundUp(size) / overlayBlock)}
 	for _, r := range own {
 		o.blocks.set(r, written)
 	}

@@ -19,7 +19,7 @@ func (m image) ReadAt(p []byte, off uint64) error { copy(p, m[off:]); return nil
 
 func openTest(t *testing.T, dir string, base image) *Overlay {
 	t.Helper()
-	o, err := OpenOverlay(filepath.Join(dir, "disk"), base, uint64(len(base)))
+	o, err := openOverlayFor(t, filepath.Join(dir, "disk"), base, uint64(len(base)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // stretchBlocks is the most blocks of a stretch that has copied blocks.
@@ -119,7 +120,7 @@ func (o *Overlay) readChecked(p []byte, off, copies uint64, wait bool) (bad uint
 		if _, err := o.copy.sums.ReadAt(sums, at); err != nil || o.data.ReadAt(whole, start) != nil {
 			return copies
 		}
-	} else if !tryReadAt(o.copy.sums, sums, at) || !o.data.TryReadAt(whole, start) {
+	} else if !vfs.TryReadAt(o.copy.sums, sums, at) || !o.data.TryReadAt(whole, start) {
 		return copies
 	}
 	for rest := copies; rest != 0; rest &= rest - 1 {

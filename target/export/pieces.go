@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"golang.org/x/sys/unix"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // pieceSize is how many bytes of a disk one sparse file holds: ext4 has no
@@ -17,14 +17,16 @@ const pieceSize = 8 << 40
 // pieces is a sparse file in several parts: path, path.1, path.2 and so on. Each ends with a stamp.
 type pieces struct {
 	size  uint64
-	each  uint64 // bytes of all files but the last, without the stamp
-	files []*os.File
+	each  uint64     // bytes of all files but the last, without the stamp
+	files []*os.File // for the stamps and the metadata, which are never encrypted
+
+	content []vfs.File // the disk's bytes in the same files
 
 	oldest, newest stamp // of those that the files had when they were opened
 }
 
 // openPieces opens the files. Unless create is set, one that is missing or too short is an error.
-func openPieces(path string, size uint64, create bool) (*pieces, error) {
+func openPieces(path string, size uint64, create bool, key fileKey) (*pieces, error) {
 	p := &pieces{size: size, each: pieceSize}
 	if fi, err := os.Stat(path); err == nil && fi.Size() > pieceSize+stampSize {
 		p.each = redoubt.MaxDiskSize // made before there were pieces
@@ -34,14 +36,14 @@ func openPieces(path string, size uint64, create bool) (*pieces, error) {
 		if at > 0 {
 			name = fmt.Sprintf("%s.%d", path, at/p.each)
 		}
-		if err := p.openNext(name, create); err != nil {
+		if err := p.openNext(name, create, key); err != nil {
 			return nil, errors.Join(asDamage(name, err), p.Close())
 		}
 	}
 	return p, nil
 }
 
-func (p *pieces) openNext(name string, create bool) error {
+func (p *pieces) openNext(name string, create bool, key fileKey) error {
 	flags := os.O_RDWR
 	if create {
 		flags |= os.O_CREATE
@@ -50,8 +52,12 @@ func (p *pieces) openNext(name string, create bool) error {
 	if err != nil {
 		return err
 	}
+	content, err := key.content(f)
+	if err != nil {
+		return err
+	}
 	i := len(p.files)
-	p.files = append(p.files, f)
+	p.files, p.content = append(p.files, f), append(p.content, content)
 	fi, err := f.Stat()
 	switch {
 	case err != nil:
@@ -103,7 +109,7 @@ func (p *pieces) stamp(s stamp) error {
 
 // parts calls fn for the parts of [off, off+n); done is where the part
 // begins in the range.
-func (p *pieces) parts(off, n uint64, fn func(f *os.File, at int64, done, n uint64) error) error {
+func (p *pieces) parts(off, n uint64, fn func(f vfs.File, at int64, done, n uint64) error) error {
 	for done := uint64(0); done < n; {
 		i := (off + done) / p.each
 		at := (off + done) % p.each
@@ -111,7 +117,7 @@ func (p *pieces) parts(off, n uint64, fn func(f *os.File, at int64, done, n uint
 		if i >= uint64(len(p.files)) {
 			return redoubt.ErrOutOfRange
 		}
-		if err := fn(p.files[i], int64(at), done, part); err != nil {
+		if err := fn(p.content[i], int64(at), done, part); err != nil {
 			return err
 		}
 		done += part
@@ -120,14 +126,14 @@ func (p *pieces) parts(off, n uint64, fn func(f *os.File, at int64, done, n uint
 }
 
 func (p *pieces) ReadAt(b []byte, off uint64) error {
-	return p.parts(off, uint64(len(b)), func(f *os.File, at int64, done, n uint64) error {
+	return p.parts(off, uint64(len(b)), func(f vfs.File, at int64, done, n uint64) error {
 		_, err := f.ReadAt(b[done:done+n], at)
 		return err
 	})
 }
 
 func (p *pieces) WriteAt(b []byte, off uint64) error {
-	return p.parts(off, uint64(len(b)), func(f *os.File, at int64, done, n uint64) error {
+	return p.parts(off, uint64(len(b)), func(f vfs.File, at int64, done, n uint64) error {
 		_, err := f.WriteAt(b[done:done+n], at)
 		return err
 	})
@@ -136,45 +142,38 @@ func (p *pieces) WriteAt(b []byte, off uint64) error {
 // TryReadAt fills b if the page cache has all of it, and reports whether it did.
 func (p *pieces) TryReadAt(b []byte, off uint64) bool {
 	at := off % p.each
-	return at+uint64(len(b)) <= p.each && tryReadAt(p.files[off/p.each], b, int64(at))
-}
-
-func tryReadAt(f *os.File, b []byte, at int64) bool {
-	n, err := unix.Preadv2(int(f.Fd()), [][]byte{b}, at, unix.RWF_NOWAIT)
-	return err == nil && n == len(b)
+	return at+uint64(len(b)) <= p.each && vfs.TryReadAt(p.content[off/p.each], b, int64(at))
 }
 
 // WritevAt writes bufs to e, whose length is theirs.
 func (p *pieces) WritevAt(bufs [][]byte, e redoubt.Extent) error {
 	if at := e.Off % p.each; at+e.Len <= p.each {
-		if n, err := unix.Pwritev(int(p.files[e.Off/p.each].Fd()), bufs, int64(at)); err == nil && uint64(n) == e.Len {
-			return nil
-		}
+		_, err := p.content[e.Off/p.each].WritevAt(bufs, int64(at))
+		return err
 	}
-	// This crosses files, continues after a short write, and names the file in an error.
-	return p.WriteAt(slices.Concat(bufs...), e.Off)
+	return p.WriteAt(slices.Concat(bufs...), e.Off) // it crosses files
 }
 
 // startWriteBack does not wait. A failure is left for the next Sync to report.
 func (p *pieces) startWriteBack() {
-	for _, f := range p.files {
-		_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+	for _, f := range p.content {
+		vfs.StartWriteBack(f, 0, 0) // no length: to its end
 	}
 }
 
 // Punch makes e read as zeros and gives its space back; unix.EOPNOTSUPP if the
 // file system cannot.
 func (p *pieces) Punch(e redoubt.Extent) error {
-	return p.parts(e.Off, e.Len, func(f *os.File, at int64, _, n uint64) error {
-		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, at, int64(n))
+	return p.parts(e.Off, e.Len, func(f vfs.File, at int64, _, n uint64) error {
+		return f.PunchHole(at, int64(n))
 	})
 }
 
 // Sync makes all parts durable. After a failure the caller must not try again.
 func (p *pieces) Sync() error {
 	var err error
-	for _, f := range p.files {
-		err = errors.Join(err, unix.Fdatasync(int(f.Fd())))
+	for _, f := range p.content {
+		err = errors.Join(err, f.Sync())
 	}
 	return err
 }

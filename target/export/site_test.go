@@ -32,6 +32,7 @@ type oneNode struct {
 	m       *Manager
 	options Options
 	cut     atomic.Bool // production cannot connect to the store
+	keys    testKeys    // of the exports
 }
 
 func newOneNode(t *testing.T) *oneNode {
@@ -63,13 +64,16 @@ func newOneNode(t *testing.T) *oneNode {
 	go func(l net.Listener) { _ = receiver.Serve(l) }(mux.Listener(netmux.ProtoShip))
 	run, err := os.MkdirTemp("", "run") // short enough for a socket's name
 	s.check(err)
-	s.options = Options{ID: "n1", Node: node, Store: store, Dir: filepath.Join(dir, "exports"), RunDir: run, JournalMax: 4 << 20,
+	s.options = Options{ID: "n1", Node: node, Store: store, Dir: filepath.Join(dir, "exports"), RunDir: run, JournalMax: 4 << 20, Keys: &s.keys,
 		DialTarget: func(ctx context.Context, addr string) (net.Conn, error) {
 			if s.cut.Load() {
 				return nil, redoubt.ErrUnavailable
 			}
 			return dial(ctx, addr, netmux.ProtoShip)
 		}}
+	if encrypted(t) {
+		s.keys.current.Store(1)
+	}
 	s.start()
 	t.Cleanup(func() {
 		s.stop()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -43,6 +44,10 @@ type Unstored struct {
 	Base ship.Fingerprint `json:"base,omitzero"`
 	// Problem says why the writes cannot be counted or opened as a branch; empty if they can.
 	Problem string `json:"problem,omitempty"`
+	// Encrypted is true if the folder's files are. NeedsKey is true if the Problem is that the node
+	// lacks their key; the writes are described again when it has the key.
+	Encrypted bool `json:"encrypted,omitempty"`
+	NeedsKey  bool `json:"needs_key,omitempty"`
 }
 
 var unstoredTable = document.Versioned[Unstored]("unstored-writes") // by ID
@@ -137,13 +142,15 @@ func (m *Manager) describe(dir string, s Spec) *Unstored {
 	if err != nil && !neverServed {
 		u.Problem = err.Error()
 	}
+	params, _ := cryptfs.ReadParams(journalPath(dir)) // err has reported any damage that matters
+	u.Encrypted, u.NeedsKey = params != nil || s.Encryption != nil, errors.Is(err, errNoKey)
 	return u
 }
 
 // lastStampedLSN returns the highest LSN in the stamps of the data files that can be read.
 func lastStampedLSN(dir string, disks []redoubt.Disk) (lsn redoubt.LSN) {
 	for _, d := range disks {
-		if p, err := openPieces(overlayPath(dir, d.ID)+".data", roundUp(d.Size), false); err == nil {
+		if p, err := openPieces(overlayPath(dir, d.ID)+".data", roundUp(d.Size), false, fileKey{}); err == nil {
 			lsn = max(lsn, p.newest.lsn)
 			_ = p.Close() // nothing was written
 		}
@@ -153,7 +160,11 @@ func lastStampedLSN(dir string, disks []redoubt.Disk) (lsn redoubt.LSN) {
 
 // withJournal calls fn with the journal of a closed instance.
 func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error {
-	j, err := journal.OpenBranch(journalPath(dir), journal.Options{MaxBytes: m.o.JournalMax, Logger: m.o.Logger})
+	key, err := journalKey(dir, m.o.Keys)
+	if err != nil {
+		return err
+	}
+	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), MaxBytes: m.o.JournalMax, Logger: m.o.Logger})
 	if err != nil {
 		return err
 	}
@@ -165,7 +176,13 @@ func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error
 func (m *Manager) publishUnstored(ctx context.Context) error {
 	dirs, err := filepath.Glob(filepath.Join(m.o.Dir, "*", unstoredPrefix+"*"))
 	for _, dir := range dirs {
-		if u, bad := unstoredTable.Get(m.o.Node.Catalog(), filepath.Base(dir)); u == nil && bad == nil {
+		u, bad := unstoredTable.Get(m.o.Node.Catalog(), filepath.Base(dir))
+		due := u == nil && bad == nil
+		if u != nil && u.NeedsKey {
+			_, missing := journalKey(dir, m.o.Keys)
+			due = missing == nil
+		}
+		if due {
 			err = errors.Join(err, m.publish(ctx, dir))
 		}
 	}
@@ -203,8 +220,11 @@ func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
 		problem = "the group no longer exists at the secondary site"
 	}
 	if problem != "" {
-		return Tail{}, &redoubt.Error{Op: "open branch", Object: string(u.Group) + "/" + u.ID, Err: fmt.Errorf("%s: %w", problem, redoubt.ErrState),
-			Hint: fmt.Sprintf("the branch's files are in %s on node %s; each disk-N.data has the written blocks at their offsets on the disk", u.Dir, u.Node)}
+		hint := fmt.Sprintf("the branch's files are in %s on node %s; each disk-N.data has the written blocks at their offsets on the disk", u.Dir, u.Node)
+		if u.Encrypted {
+			hint += ". The files are encrypted; to read them, run there: redoubt export decrypt DIR NEWDIR --key FILE"
+		}
+		return Tail{}, &redoubt.Error{Op: "open branch", Object: string(u.Group) + "/" + u.ID, Err: fmt.Errorf("%s: %w", problem, redoubt.ErrState), Hint: hint}
 	}
 	return Tail{ID: u.ID, After: u.After, Head: u.Head, Base: u.Base, Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
 		dir := m.unstoredDir(u)

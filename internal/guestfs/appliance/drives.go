@@ -10,6 +10,10 @@ import (
 	"sync"
 
 	"github.com/pojntfx/go-nbd/pkg/server"
+
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 const (
@@ -41,7 +45,7 @@ type drives struct {
 
 	mu      sync.Mutex
 	point   Point
-	overlay *os.File
+	overlay vfs.File             // encrypted with a key that exists only in memory
 	written map[driveBlock]int64 // offsets in overlay
 }
 
@@ -66,17 +70,25 @@ func newDrives(p Point) (d *drives, err error) {
 		d.names, d.sizes = append(d.names, v.Name), append(d.sizes, v.Size())
 	}
 	d.sizes = append(d.sizes, (d.agentSize/overlayBlock+1)*overlayBlock)
-	if d.overlay, err = os.CreateTemp("", "redoubt-overlay-"); err != nil {
+	temp, err := os.CreateTemp("", "redoubt-overlay-")
+	if err != nil {
 		return d, err
 	}
-	return d, os.Remove(d.overlay.Name())
+	file, err := vfs.FromOS(temp)
+	if err == nil {
+		d.overlay = cryptfs.Wrap(file, secret.NewKey())
+	}
+	return d, errors.Join(err, os.Remove(temp.Name()))
 }
 
 func (d *drives) close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.point.Close()
-	_, _ = d.agent.Close(), d.overlay.Close() // neither has data to keep
+	_ = d.agent.Close() // neither file has data to keep
+	if d.overlay != nil {
+		_ = d.overlay.Close()
+	}
 }
 
 // fits reports whether p can replace the current point.

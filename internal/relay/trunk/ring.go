@@ -7,11 +7,14 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // ring has the newest blocks that one relay has sent, in a file that grows to its size. It is
-// a cache: never synced, never read by another process, and given up at its first fault.
+// a cache: never synced, never read by another process, and given up at its first fault. It is
+// therefore always encrypted, with a key that exists only in memory.
 type ring struct {
 	ringState
 	fs     vfs.FS
@@ -33,7 +36,7 @@ func (r *ring) add(blocks []byte) (err error) {
 		if err != nil {
 			return r.fail(err)
 		}
-		r.file = f
+		r.file = cryptfs.Wrap(f, secret.NewKey())
 	}
 	for len(blocks) > 0 {
 		slot := r.Added % r.Slots

@@ -74,7 +74,12 @@ func TestFaultOfTheRingCostsAResend(t *testing.T) {
 	g.write(image)
 	f, err := fs.OpenFile("/rings/"+g.lane.s.conn.ring.ID, os.O_RDWR, 0)
 	b.must(err)
-	_, err = f.WriteAt([]byte{^image[5000]}, 5000)
+	stored := make([]byte, 32)
+	_, err = f.ReadAt(stored, 5000)
+	if b.must(err); bytes.Contains(image, stored) {
+		t.Error("the ring is not encrypted")
+	}
+	_, err = f.WriteAt([]byte{^stored[0]}, 5000)
 	b.must(errors.Join(err, f.Close()))
 	if first, second := g.write(image), g.write(image); first < mib || second > mib/100 {
 		t.Errorf("after damage: %d bytes, then %d", first, second)

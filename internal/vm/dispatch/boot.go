@@ -44,8 +44,13 @@ func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot
 
 // keep stores the screenshot of a check in place of the oldest.
 func (d *Dispatcher) keep(ctx context.Context, in *export.Instance, png []byte) error {
+	name := in.UUID + "/" + in.Check
+	stored, err := sealScreenshot(d.o.Keys, in.UUID, name, png)
+	if err != nil {
+		return err
+	}
 	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		docs, err := screenshots.Edit(c, in.UUID+"/"+in.Check, func(*[]byte) *[]byte { return &png })
+		docs, err := screenshots.Edit(c, name, func(*[]byte) *[]byte { return &stored })
 		older := slices.DeleteFunc(c.Documents(screenshots.Kind), func(doc catalog.Document) bool { return !strings.HasPrefix(doc.Name, in.UUID+"/") })
 		for _, doc := range older[:max(0, len(older)+len(docs)-keptScreenshots)] {
 			doc.Body = nil
@@ -73,10 +78,11 @@ func (d *Dispatcher) KeptScreenshot(ctx context.Context, id redoubt.GroupID, che
 	if err != nil {
 		return nil, err
 	}
-	png, err := screenshots.Get(d.catalog, g.UUID+"/"+check)
-	if png == nil {
+	name := g.UUID + "/" + check
+	stored, err := screenshots.Get(d.catalog, name)
+	if stored == nil {
 		return nil, cmp.Or[error](err, &redoubt.Error{Op: "find the screenshot of recovery check", Object: check, Err: redoubt.ErrNotFound,
 			Hint: fmt.Sprintf("only the newest %d screenshots of each VM are kept, and a VM without a video device has none", keptScreenshots)})
 	}
-	return *png, nil
+	return openScreenshot(d.o.Keys, g.UUID, name, *stored)
 }

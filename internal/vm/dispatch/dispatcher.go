@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -35,6 +36,7 @@ const (
 type Options struct {
 	Node        *cluster.Node
 	Store       *target.Store
+	Keys        secret.GroupKeys // encrypt the kept screenshots; may be nil
 	Credentials *pki.Credentials
 	Runners     *rpc.Pool
 	Advertise   string
