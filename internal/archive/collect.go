@@ -1,0 +1,172 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/maphash"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// Collected is the result of a collection.
+type Collected struct {
+	Points       int    // that remain
+	Deleted      int    // versions and delete markers
+	DeletedBytes uint64 // in those versions
+	StoredBytes  uint64 // in the versions that remain
+	Missing      int    // versions that locked points name, but the bucket lacks
+	Cold         int    // needed versions in a storage class that cannot be read directly
+}
+
+// A collector deletes what has expired.
+type collector struct {
+	Collected
+	a *Archive
+	// needed has the hashes of the versions that remaining points name, and is true for those that
+	// should be locked and were not yet listed. Locks alone would protect them, but asking costs a request each.
+	needed  map[uint64]bool
+	seed    maphash.Seed
+	problem error // the first one that did not stop the collection
+}
+
+// Collect deletes the archive's versions whose lock has expired, except those of points for which
+// keep returns true. keep may be nil. It is safe while other processes write or collect.
+func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected, error) {
+	c := &collector{a: a, needed: map[uint64]bool{}, seed: maphash.MakeSeed()}
+	manifests, err := a.listManifests(ctx, "")
+	if c.problem = err; err != nil && !errors.Is(err, errDamaged) {
+		return Collected{}, err
+	}
+	anyLocked := false
+	for _, m := range manifests {
+		// A point that is about to expire may be collected by another node meanwhile.
+		locked := m.Until.After(a.bucket.now().Add(maxSkew))
+		if !m.Until.After(a.bucket.now()) && (m.Partial || keep == nil || !keep(m.Point)) {
+			continue
+		}
+		if !m.Partial {
+			c.Points++
+		}
+		anyLocked = anyLocked || m.Until.After(a.bucket.now())
+		if err := c.mark(ctx, m, locked && !m.Partial); err != nil {
+			return Collected{}, err
+		}
+	}
+	// Manifests go first, so that no listed point lacks its data.
+	prefixes := []string{a.pointPrefix(""), a.packPrefix(), probePrefix}
+	if anyLocked || c.Points == 0 { // otherwise, only expired key files open the points that were kept
+		prefixes = append(prefixes, keyPrefix+a.id)
+	}
+	for _, prefix := range prefixes {
+		if err := c.sweep(ctx, prefix); err != nil {
+			return c.Collected, err
+		}
+	}
+	for _, unseen := range c.needed {
+		if unseen {
+			c.Missing++
+		}
+	}
+	return c.Collected, c.problem
+}
+
+// need notes a needed version, and reports whether that is news.
+func (c *collector) need(o object, locked bool) bool {
+	hash := maphash.Comparable(c.seed, o)
+	wasLocked, known := c.needed[hash]
+	c.needed[hash] = wasLocked || locked
+	return !known || locked && !wasLocked
+}
+
+func (c *collector) mark(ctx context.Context, m *manifest, locked bool) error {
+	c.need(m.object, locked)
+	for _, p := range m.Pages {
+		if !c.need(p.object, locked) {
+			continue
+		}
+		packs, err := c.a.newStore(nil, 0).packs(ctx, p)
+		if err != nil && !errors.Is(err, errDamaged) {
+			return err
+		}
+		if locked {
+			c.problem = cmp.Or(c.problem, err)
+		}
+		for _, p := range packs {
+			c.need(p.object, locked)
+		}
+	}
+	return nil
+}
+
+func (c *collector) sweep(ctx context.Context, prefix string) error {
+	var candidates []listed
+	err := c.a.bucket.list(ctx, prefix, func(v listed) (err error) {
+		c.StoredBytes += uint64(v.size)
+		hash := maphash.Comparable(c.seed, v.object)
+		if _, ok := c.needed[hash]; ok {
+			if c.needed[hash] = false; v.cold {
+				c.Cold++
+			}
+			return nil
+		}
+		// The listing continues from a version of its current page, so those must not be deleted yet.
+		if candidates = append(candidates, v); len(candidates) == 2*listPage {
+			err = c.remove(ctx, candidates[:listPage])
+			candidates = slices.Delete(candidates, 0, listPage)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.remove(ctx, candidates)
+}
+
+func (c *collector) remove(ctx context.Context, candidates []listed) error {
+	removed, refusals := make([]bool, len(candidates)), make([]error, len(candidates))
+	requests, ctx := errgroup.WithContext(ctx)
+	requests.SetLimit(parallelRequests)
+	for i, v := range candidates {
+		requests.Go(func() (err error) {
+			// One version that cannot be deleted, such as junk under a legal hold, must not keep the others.
+			if removed[i], err = c.a.bucket.removeExpired(ctx, v); !errors.Is(err, redoubt.ErrUnavailable) {
+				refusals[i], err = err, ctx.Err()
+			}
+			return err
+		})
+	}
+	err := requests.Wait()
+	for i, v := range candidates {
+		if c.problem = cmp.Or(c.problem, refusals[i]); removed[i] {
+			c.Deleted++
+			c.DeletedBytes += uint64(v.size)
+			c.StoredBytes -= uint64(v.size)
+		}
+	}
+	return err
+}
+
+// removeExpired deletes a version unless it is locked, and reports whether it did.
+func (b *Bucket) removeExpired(ctx context.Context, v listed) (bool, error) {
+	locked := func() (bool, error) {
+		if v.marker {
+			return false, nil
+		}
+		until, err := b.lockedUntil(ctx, v.object)
+		return !until.Before(b.now()), err
+	}
+	isLocked, err := locked()
+	if err == nil && !isLocked {
+		if err = b.remove(ctx, v.object, false); errors.Is(err, redoubt.ErrDenied) {
+			isLocked, _ = locked() // a writer may have just extended the lock
+		}
+	}
+	if isLocked || errors.Is(err, errMissing) {
+		return false, nil
+	}
+	return err == nil, err
+}

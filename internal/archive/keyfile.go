@@ -1,0 +1,144 @@
+package archive
+
+import (
+	"context"
+	"crypto/hmac"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+)
+
+const keyPrefix = "keys/"
+
+// keyNameKey authenticates the names of the key files for one recovery key.
+func keyNameKey(r secret.Recipient) secret.Key { return r.Proof.Derive("archive key names") }
+
+// Keys returns the keys of all archives in a bucket that a recovery key opens. There are several if
+// a site was rebuilt, or if sites share the bucket and the recovery key.
+func Keys(ctx context.Context, b *Bucket, id secret.Identity) ([]secret.Key, error) {
+	files, others, err := b.originals(ctx, keyPrefix, keyNameKey(id.Recipient()))
+	if err != nil {
+		return nil, err
+	}
+	var keys []secret.Key
+	var damage error
+	for _, f := range files {
+		err := f.authentic(func(v listed) error {
+			file, err := b.get(ctx, v.object, 0, v.size)
+			if err != nil {
+				return err
+			}
+			key, err := openKeyFile(id, v.Name, file)
+			if err == nil && !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+			return err
+		})
+		if errors.Is(err, errDamaged) {
+			damage = err
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	failure := &redoubt.Error{Op: "open the archive in", Object: b.url}
+	switch {
+	case len(keys) > 0:
+		return keys, nil
+	case damage != nil:
+		failure.Err, failure.Hint = damage, "try another recovery key of the site, if it was rotated"
+	case others:
+		failure.Err = fmt.Errorf("the recovery key with the fingerprint %s does not open it: %w", id.Recipient().Fingerprint(), secret.ErrWrongKey)
+		failure.Hint = "use the recovery key of the site that wrote the archive; if the key was rotated, try the newer and the older one"
+	default:
+		failure.Err, failure.Hint = fmt.Errorf("there is no archive: %w", redoubt.ErrNotFound), "check the URL, including the prefix after the bucket's name"
+	}
+	return nil, failure
+}
+
+// keyFileSum lets the site, which cannot unwrap a key file, recognise its own.
+func keyFileSum(key secret.Key, name string, body []byte) []byte {
+	sum := keyedHash(key.Derive("archive key file "+name), body)
+	return sum[:]
+}
+
+// splitKeyFile returns a key file without its checksum, and the checksum.
+func splitKeyFile(file []byte) (body, sum []byte) {
+	n := max(0, len(file)-len(digest{}))
+	return file[:n], file[n:]
+}
+
+func openKeyFile(id secret.Identity, name string, file []byte) (secret.Key, error) {
+	body, sum := splitKeyFile(file)
+	key, err := id.Unwrap(body[min(len(header), len(body)):])
+	if err != nil || !hmac.Equal(sum, keyFileSum(key, name, body)) {
+		return secret.Key{}, errDamaged
+	}
+	return key, nil
+}
+
+// StoreKey makes sure that a recovery key opens the archive for as long as any point is locked.
+// Write does so too; call it when the recovery key has been rotated.
+func (a *Archive) StoreKey(ctx context.Context, r secret.Recipient) error {
+	return a.storeKey(ctx, r, wholeSecond(time.Now().Add(maxSkew)))
+}
+
+func (a *Archive) storeKey(ctx context.Context, r secret.Recipient, until time.Time) error {
+	a.keyMu.Lock()
+	defer a.keyMu.Unlock()
+	if a.keyFor == r.Public && !a.keyLocked.Before(until) {
+		return nil
+	}
+	points, _, err := a.bucket.originals(ctx, a.pointPrefix(""), a.nameKey)
+	if err != nil {
+		return err
+	}
+	if err := a.bucket.checkClock(); err != nil {
+		return err
+	}
+	for _, p := range points {
+		if end := untilOf(p.name); end.After(until) {
+			until = end
+		}
+	}
+	if err := a.lockKeyFile(ctx, r, until); err != nil {
+		return err
+	}
+	a.keyFor, a.keyLocked = r.Public, until
+	return nil
+}
+
+// lockKeyFile extends the lock of the recipient's key file, or writes one.
+func (a *Archive) lockKeyFile(ctx context.Context, r secret.Recipient, until time.Time) error {
+	files, _, err := a.bucket.originals(ctx, keyPrefix+a.id, keyNameKey(r))
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		err := f.authentic(func(v listed) error {
+			file, err := a.bucket.get(ctx, v.object, 0, v.size)
+			if err != nil {
+				return err
+			}
+			if body, sum := splitKeyFile(file); !hmac.Equal(sum, keyFileSum(a.key, v.Name, body)) {
+				return errDamaged
+			}
+			return a.bucket.extend(ctx, v.object, until)
+		})
+		if !errors.Is(err, errDamaged) {
+			return err
+		}
+	}
+	wrapped, err := r.Wrap(a.key)
+	if err != nil {
+		return err
+	}
+	name := keyPrefix + a.id + "-" + randomHex(16) + "-"
+	name += tag(keyNameKey(r), name)
+	body := append([]byte(header), wrapped...)
+	_, err = a.bucket.put(ctx, name, append(body, keyFileSum(a.key, name, body)...), until)
+	return err
+}

@@ -1,0 +1,130 @@
+package archive
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// VerifyOptions extends or limits a verification.
+type VerifyOptions struct {
+	// Source is the same recovery point at the site. If it is set, the content is compared with it.
+	Source Source
+	// If Parts is not 0, only one share is verified. Successive values of Part cover the whole point.
+	Part, Parts int
+	// Pace is called with the length of each piece of data, and may wait to slow the download. It may be nil.
+	Pace func(n int) error
+}
+
+func (o VerifyOptions) includes(n uint64) bool {
+	parts := uint64(max(1, o.Parts))
+	return n%parts == uint64(o.Part)%parts
+}
+
+// Verify downloads a point, checks its blocks against their hashes, and checks that its objects are
+// locked. It returns the bytes of data that it checked. Failed checks wrap redoubt.ErrCorrupt.
+func (a *Archive) Verify(ctx context.Context, p Point, o VerifyOptions) (checked uint64, err error) {
+	r := a.Open(ctx, p)
+	defer func() { _ = r.Close() }() // never fails
+	err = r.verifyLocks(o)
+	for _, d := range p.Disks {
+		for off := uint64(0); off < d.Size && err == nil; off += spans[2] {
+			if !o.includes(uint64(d.ID) + off/spans[2]) {
+				continue
+			}
+			e := redoubt.Extent{Off: off, Len: min(spans[2], d.Size-off)}
+			c := comparison{source: o.Source, disk: d, at: off}
+			err = r.eachData(ctx, d, e, func(off uint64, data []byte) error {
+				if checked += uint64(len(data)); o.Pace != nil {
+					if err := o.Pace(len(data)); err != nil {
+						return err
+					}
+				}
+				return c.data(off, data)
+			})
+			if err == nil {
+				err = c.zerosUntil(e.End())
+			}
+		}
+	}
+	if err != nil {
+		err = &redoubt.Error{Op: "verify archived point " + p.Position.String() + " of", Object: string(p.Group), Err: err}
+	}
+	return checked, err
+}
+
+func (r *Reader) verifyLocks(o VerifyOptions) error {
+	b, m := r.store.a.bucket, r.point.manifest
+	if !m.Until.After(time.Now()) {
+		return nil
+	}
+	checks, ctx := errgroup.WithContext(r.ctx)
+	checks.SetLimit(parallelRequests)
+	check := func(v object) {
+		checks.Go(func() error {
+			until, err := b.lockedUntil(ctx, v)
+			if err == nil && until.Before(m.Until) {
+				err = damaged("%s is not locked until %s", v.Name, m.Until.Format(time.RFC3339))
+			}
+			return err
+		})
+	}
+	check(m.object)
+	for _, p := range m.Pages {
+		check(p.object)
+	}
+	err := r.store.eachPack(ctx, func(p pack) error {
+		if o.includes(uint64(p.Number)) {
+			check(p.object)
+		}
+		return nil
+	})
+	return cmp.Or(checks.Wait(), err)
+}
+
+// A comparison checks an archived disk against its source, in ascending order. Without a source, it
+// accepts everything.
+type comparison struct {
+	source Source
+	disk   redoubt.Disk
+	at     uint64 // everything before it is equal
+}
+
+// data compares archived data, and the hole before it.
+func (c *comparison) data(off uint64, archived []byte) error {
+	if err := c.zerosUntil(off); err != nil || c.source == nil {
+		return err
+	}
+	return c.compare(off, archived)
+}
+
+func (c *comparison) zerosUntil(end uint64) error {
+	for c.source != nil && c.at < end {
+		e, ok, err := c.source.NextData(c.disk.ID, c.at)
+		if err != nil || !ok || e.Off >= end {
+			return err
+		}
+		if err := c.compare(e.Off, make([]byte, min(e.Len, end-e.Off, window))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *comparison) compare(off uint64, archived []byte) error {
+	original := make([]byte, len(archived))
+	if err := c.source.ReadAt(c.disk.ID, original, off); err != nil {
+		// Damage at the site must not be taken for damage in the archive.
+		return fmt.Errorf("cannot read the point at the site: %v: %w", err, redoubt.ErrUnavailable)
+	}
+	if c.at = off + uint64(len(archived)); !bytes.Equal(original, archived) {
+		return damaged("disk %s differs from the site's copy between the offsets %d and %d", c.disk.Name, off, c.at)
+	}
+	return nil
+}
