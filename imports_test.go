@@ -84,6 +84,7 @@ var importTable = []importRule{
 	{"internal/support", with(libraries, "admin", "internal/config")},
 	{"internal/rates", with(libraries, "admin")},
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},
+	{"internal/archive", with(libraries, "target/cache")},
 	{"internal/diskrescue", with(libraries, "internal/keyring", "admin", "timeline", "cluster", "target/rescue", "internal/imagefile")},
 	{"console", with(libraries, "internal/filetree", "admin", "internal/config")},
 	{"crashtest", []string{".", "internal/base/vfs", "journal", "blockdev"}},
@@ -125,6 +126,7 @@ var importers = map[string][]string{
 	"github.com/zitadel/oidc":           nil, // tests only
 	"github.com/wneessen/go-mail":       {"internal/alert"},
 	"filippo.io/age":                    {"internal/base/secret"},
+	"github.com/minio":                  {"internal/archive", "internal/s3test"},
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/goccy/go-yaml":          {"internal/config", "cmd", "internal/daemon"},
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/guestfs/appliance", "internal/oracle"},
