@@ -24,6 +24,8 @@ type Options struct {
 	Pool *rpc.Pool
 	// Keys encrypt the stored data. If nil, nothing is encrypted.
 	Keys secret.GroupKeys
+	// KeysMissing, if set, returns why Keys cannot encrypt. Meanwhile the node is given no shards.
+	KeysMissing func() error
 	// Logger may be nil: no logging.
 	Logger *slog.Logger
 	Now    func() time.Time // default time.Now

@@ -74,7 +74,7 @@ func Open(o Options) (*Store, error) {
 // openStorage opens the shard log and the index, and sets up the subpackages that use them. The
 // closures refer to values that are set later; nothing calls them before start.
 func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
-	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes}); err != nil {
+	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes, Keys: o.Keys}); err != nil {
 		return err
 	}
 	s.idx, err = index.Open(filepath.Join(o.Dir, "index"), index.Options{FS: o.FS, Logger: o.Logger, Heads: s, Gone: s.firstLeft, Tag: shards.Tags(s.catalog), Reclaim: o.IndexReclaim, CacheBytes: o.IndexBytes})
@@ -83,7 +83,7 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 		return err
 	}
 	s.peers = peers.New(ctx, peers.Options{Self: o.ID, Catalog: s.catalog, Pool: o.Pool, RPC: o.RPC, Logger: o.Logger, Now: o.Now, Tick: o.Tick,
-		Back: func() { s.repair.SweepSoon() }, Failed: s.log.Err, Room: func() *peers.Room { return s.freeSpace() }, Belongs: o.Node.Belongs})
+		Back: func() { s.repair.SweepSoon() }, Failed: s.cannotStore, Room: func() *peers.Room { return s.freeSpace() }, Belongs: o.Node.Belongs})
 	s.shards = shards.New(shards.Options{Self: o.ID, Log: s.log, Peers: s.peers, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, HeadBytes: o.HeadBytes,
 		Rotten: func(id segment.ID, forget func() error) error { return s.repair.Rotten(id, forget) },
 		Help:   func(ctx context.Context, n int64) (func(), error) { return s.repair.Help(ctx, n) }})

@@ -2,6 +2,7 @@ package keyring
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -54,7 +55,7 @@ func (r *Ring) loadIdentity() {
 		}
 	}
 	if err != nil {
-		r.keyFile = &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: err,
+		r.keyFile = &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: fmt.Errorf("%v, so %w", err, secret.ErrNoKey),
 			Hint: "restore the file, or delete it so that the node creates a new one; if redoubtd cannot write there, set target.key_file"}
 		return
 	}

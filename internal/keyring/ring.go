@@ -49,6 +49,7 @@ type Ring struct {
 
 	mu sync.Mutex
 	state
+	lackingSince time.Time // when a problem was first seen; zero if there is none
 }
 
 // state is what a node knows of the ring.
@@ -212,33 +213,6 @@ func (r *Ring) Open(sealed []byte, label string) ([]byte, error) {
 		return nil, err
 	}
 	return key.Derive(secretsPurpose).Open(sealed[idSize:], label)
-}
-
-// Status describes the ring as one node sees it.
-type Status struct {
-	Exists, Encrypt   bool
-	Generations       int
-	Recovery, Pending Wrapped // Pending is empty unless a rotation waits for its verification
-	Created, Verified time.Time
-	Problem           error // why this node lacks the newest key
-}
-
-// Status returns the present state.
-func (r *Ring) Status() Status {
-	s := r.current()
-	st := Status{Exists: s.exists(), Encrypt: s.encrypts()}
-	ring := s.newestRing()
-	if ring != nil {
-		st.Generations, st.Recovery, st.Pending, st.Created, st.Verified = len(ring.IDs), ring.Recovery, ring.Pending, ring.Created, ring.Verified
-	}
-	switch _, err := s.held.siteKey(ring.newest()); {
-	case !st.Exists && !r.o.Expected:
-	case s.keyFile != nil:
-		st.Problem = s.keyFile
-	case err != nil && st.Exists:
-		st.Problem = &redoubt.Error{Op: "open the key ring with", Object: r.o.KeyFile, Err: errors.New("the key file is new or wrong"), Hint: RecoverHint}
-	}
-	return st
 }
 
 // newestRing returns the catalog's ring, or the node's copy if the catalog has lost some of it.

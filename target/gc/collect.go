@@ -2,6 +2,7 @@ package gc
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -75,9 +77,32 @@ func (c *Collector) Loop() {
 		return
 	}
 	seen := map[redoubt.GroupID]look{}
+	var rekeyAt int
 	for n := range uptime.NowAndAligned(c.ctx, c.o.Tick) {
 		c.round(seen, n == 1)
+		if n >= rekeyAt {
+			rekeyAt = n + c.rekey()
+		}
 	}
+}
+
+// The ticks until the next call of rekey, if it found nothing to do, and if it failed.
+const rekeyIdle, rekeyRetry = 10, 120
+
+// rekey rewrites one file that is unencrypted or uses an older key, and returns the ticks until the
+// next call. It does one file at a time, so that freeing space never waits for long.
+func (c *Collector) rekey() (ticks int) {
+	c.collecting.Lock()
+	defer c.collecting.Unlock()
+	found, err := c.o.Log.Rekey(c.ctx, c.throttle)
+	switch {
+	case found && err == nil:
+		return 1
+	case err == nil, errors.Is(err, secret.ErrNoKey), c.ctx.Err() != nil: // health reports a missing key
+		return rekeyIdle
+	}
+	c.o.Logger.Warn("cannot encrypt stored shards with the current key; will retry", "err", err, "hint", redoubt.Hint(err))
+	return rekeyRetry
 }
 
 // look is how far a group's passes were when the log was looked through.

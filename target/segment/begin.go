@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -36,7 +37,7 @@ func (w *writer) begin(least int64, freeing bool) error {
 		err = w.l.keepSpare()
 	}
 	if err == nil {
-		f, err = w.l.createFile(name, n, size)
+		f, err = w.l.createFile(name, n, w.key, size)
 	}
 	w.lent = false
 	if vfs.IsNoSpace(err) {
@@ -47,7 +48,7 @@ func (w *writer) begin(least int64, freeing bool) error {
 			return noRoom("create shard log file", name, size, err)
 		}
 		full := err
-		if f, err = w.l.spend(name, n); errors.Is(err, fs.ErrNotExist) {
+		if f, err = w.l.spend(name, n, w.key); errors.Is(err, fs.ErrNotExist) {
 			return noRoom("create shard log file", name, size, full)
 		}
 		w.lent = true
@@ -55,7 +56,7 @@ func (w *writer) begin(least int64, freeing bool) error {
 	if err != nil {
 		return err
 	}
-	w.f, w.number, w.end, w.room, w.listed = &logFile{File: f, number: n}, n, sector, size, nil
+	w.f, w.number, w.end, w.room, w.listed = &logFile{File: f, number: n, key: w.key}, n, sector, size, nil
 	w.durable.Store(sector)
 	w.openDirect(name)
 	w.l.mu.Lock()
@@ -66,13 +67,13 @@ func (w *writer) begin(least int64, freeing bool) error {
 
 // createFile makes an empty file of the log with room for size bytes. After an
 // error a part of it may be there.
-func (l *Log) createFile(name string, n uint64, size int64) (vfs.File, error) {
+func (l *Log) createFile(name string, n uint64, key secret.KeyID, size int64) (vfs.File, error) {
 	f, err := l.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	if err = reserve(f, size); err == nil {
-		err = l.found(f, n)
+		err = l.found(f, n, key)
 	}
 	if err != nil {
 		f.Close()
@@ -82,8 +83,8 @@ func (l *Log) createFile(name string, n uint64, size int64) (vfs.File, error) {
 }
 
 // found writes the header of a new file and makes it durable, with its name.
-func (l *Log) found(f vfs.File, n uint64) error {
-	if _, err := f.WriteAt(encodeFileHeader(n), 0); err != nil {
+func (l *Log) found(f vfs.File, n uint64, key secret.KeyID) error {
+	if _, err := f.WriteAt(encodeFileHeader(n, key), 0); err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {

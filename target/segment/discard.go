@@ -126,8 +126,13 @@ func (l *Log) moveOut(ctx context.Context, file uint64, throttle func(n int64)) 
 		case err != nil:
 			return err
 		}
-		s := &Shard{ID: i.ID, K: i.K, M: i.M, Size: i.Size, Head: head, Data: data}
-		if err := l.submit(ctx, &request{h: newHeader(s), head: head, data: data, from: from}); err != nil {
+		r, err := l.newRequest(&Shard{ID: i.ID, K: i.K, M: i.M, Size: i.Size, Head: head, Data: data})
+		if err != nil {
+			return err
+		}
+		r.from = from
+		err = l.submit(ctx, r)
+		if r.free(); err != nil {
 			return err
 		}
 		throttle(int64(len(head) + len(data)))

@@ -9,4 +9,6 @@
 // A shard is checksummed in chunks, and each checksum is bound to the shard's
 // identity, so that a shard in the wrong place is as wrong as a flipped bit.
 // Nothing is returned before its chunks are verified.
+//
+// If the site encrypts, each node encrypts heads and shards as it stores them (encrypt.go).
 package segment

@@ -5,13 +5,14 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // A log file: one sector of file header, records, and, once it is sealed, a
 // footer that lists the records (footer.go) and a trailer that says where it is.
 //
-//	file header  magic "RDSHLOG\n" 8 | version 2 | zero 6 | file number 8 | zeros | CRC32C in the last 4 of 512 bytes
+//	file header  magic "RDSHLOG\n" 8 | version 2 | zero 6 | file number 8 | key identifier 8 | zeros | CRC32C in the last 4 of 512 bytes
 //	trailer      magic "RDSEALED" 8 | footer offset 8 | footer length 8 | CRC32C 4   (the last 28 bytes)
 const (
 	fileMagic    = "RDSHLOG\n"
@@ -22,11 +23,12 @@ const (
 	logFiles     = vfs.Numbered(".shards")
 )
 
-func encodeFileHeader(n uint64) []byte {
+func encodeFileHeader(n uint64, key secret.KeyID) []byte {
 	b := make([]byte, sector)
 	copy(b, fileMagic)
-	binary.LittleEndian.PutUint16(b[8:], version)
+	binary.LittleEndian.PutUint16(b[8:], versionFor(key))
 	binary.LittleEndian.PutUint64(b[16:], n)
+	binary.LittleEndian.PutUint64(b[24:], uint64(key))
 	binary.LittleEndian.PutUint32(b[sector-4:], redoubt.Checksum(b[:sector-4]))
 	return b
 }
@@ -38,13 +40,16 @@ func checkFileHeader(b []byte, n uint64) error {
 		return corrupt("not a shard log file")
 	case le.Uint32(b[sector-4:]) != redoubt.Checksum(b[:sector-4]):
 		return corrupt("the file header does not match its checksum")
-	case le.Uint16(b[8:]) != version:
+	case !known(le.Uint16(b[8:])):
 		return fmt.Errorf("the shard log has format version %d: %w", le.Uint16(b[8:]), redoubt.ErrVersion)
 	case le.Uint64(b[16:]) != n:
 		return corrupt(fmt.Sprintf("the file header has file number %d, which does not match the file name", le.Uint64(b[16:])))
 	}
 	return nil
 }
+
+// fileKey returns the key identifier in a valid file header.
+func fileKey(b []byte) secret.KeyID { return secret.KeyID(binary.LittleEndian.Uint64(b[24:])) }
 
 func encodeTrailer(off int64, n int) []byte {
 	le := binary.LittleEndian

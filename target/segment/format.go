@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
 
 // A record of the shard log. It begins at a multiple of 512 bytes; all numbers
@@ -25,6 +26,7 @@ import (
 //	+72  chunk size          4 | head CRC32C 4 (bound like a chunk)
 //	+80  group g, UUID u
 //	     chunk CRC32Cs       4 each, bound to the identity and the chunk's number
+//	     version 2 only: key identifier 8, IV 16, encrypted checksums of the plaintext (encrypt.go)
 //	     header CRC32C       4
 //	     head, shard, zeros up to a multiple of 512
 //
@@ -33,6 +35,8 @@ import (
 const (
 	recordMagic = "RDSR"
 	version     = 1
+	// versionEncrypted is that of encrypted records, and of the files that may hold them.
+	versionEncrypted = 2
 
 	typeShard     = 1
 	typeTombstone = 2
@@ -46,7 +50,7 @@ const (
 	MaxShard = 64 << 20
 	MaxHead  = 32 << 20
 
-	maxHeader = fixedLen + 64 + maxUUID + 4*(MaxShard/4096) + 4
+	maxHeader = fixedLen + 64 + maxUUID + 8*(MaxShard/4096) + 32
 )
 
 // header is the decoded header of a record.
@@ -64,6 +68,7 @@ type header struct {
 	HeadCRC   uint32
 	Chunks    []uint32
 	Len       uint32 // of the header itself
+	encryption
 
 	sum func() uint32 // returns the CRC32C of the shard; only in headers that decodeHeader returned
 }
@@ -79,19 +84,34 @@ func (h *header) total() int64 {
 
 func roundUp(n int64) int64 { return (n + sector - 1) &^ (sector - 1) }
 
-// newHeader computes the checksums of s; the place is filled in by the writer.
-func newHeader(s *Shard) *header {
+// blankHeader returns the header of s without its checksums and its place.
+func blankHeader(s *Shard) *header {
 	h := &header{ID: s.ID, Type: typeShard, K: s.K, M: s.M, Size: s.Size, HeadLen: uint32(len(s.Head)),
 		ShardLen: uint32(len(s.Data)), ChunkSize: chunkSize}
-	bind := s.ID.bind()
-	h.HeadCRC = headSum(bind, s.Head)
 	h.Chunks = make([]uint32, chunks(h.ShardLen, chunkSize))
-	for i := range h.Chunks {
-		h.Chunks[i] = chunkSum(bind, i, s.Data[i*chunkSize:min((i+1)*chunkSize, len(s.Data))])
-	}
 	h.Len = uint32(fixedLen + len(s.Group) + len(s.UUID) + 4*len(h.Chunks) + 4)
 	return h
 }
+
+// newHeader computes the checksums of s; the place is filled in by the writer.
+func newHeader(s *Shard) *header {
+	h, bind := blankHeader(s), s.ID.bind()
+	h.HeadCRC = headSum(bind, s.Head)
+	for i := range h.Chunks {
+		h.Chunks[i] = chunkSum(bind, i, s.Data[i*chunkSize:min((i+1)*chunkSize, len(s.Data))])
+	}
+	return h
+}
+
+// versionFor returns the format version of a record or file with this key.
+func versionFor(key secret.KeyID) uint16 {
+	if key != 0 {
+		return versionEncrypted
+	}
+	return version
+}
+
+func known(v uint16) bool { return v == version || v == versionEncrypted }
 
 func newTombstone(id ID) *header {
 	return &header{ID: id, Type: typeTombstone, ChunkSize: chunkSize, Len: uint32(fixedLen + len(id.Group) + len(id.UUID) + 4)}
@@ -115,7 +135,7 @@ func (h *header) encode() []byte {
 	le := binary.LittleEndian
 	b := make([]byte, 0, h.Len)
 	b = append(b, recordMagic...)
-	b = le.AppendUint16(b, version)
+	b = le.AppendUint16(b, versionFor(h.Key))
 	b = append(b, h.Type, h.Shard, h.K, h.M, uint8(len(h.Group)), uint8(len(h.UUID)))
 	b = le.AppendUint32(b, h.Len)
 	b = le.AppendUint64(b, h.File)
@@ -131,6 +151,9 @@ func (h *header) encode() []byte {
 	for _, c := range h.Chunks {
 		b = le.AppendUint32(b, c)
 	}
+	if h.Key != 0 {
+		b = h.encryption.append(b)
+	}
 	return le.AppendUint32(b, redoubt.Checksum(b))
 }
 
@@ -143,7 +166,8 @@ func headerLen(b []byte) (int, error) {
 	le := binary.LittleEndian
 	n := le.Uint32(b[12:])
 	shardLen, chunk := le.Uint32(b[68:]), le.Uint32(b[72:])
-	if v := le.Uint16(b[4:]); v != version {
+	v := le.Uint16(b[4:])
+	if !known(v) {
 		// A version is believed only under a valid checksum, or a flipped bit
 		// would be taken for a newer program.
 		if n >= fixedLen+4 && n <= maxHeader {
@@ -155,6 +179,9 @@ func headerLen(b []byte) (int, error) {
 		return 0, corrupt("a record header has invalid lengths")
 	}
 	want := fixedLen + int(b[10]) + int(b[11]) + 4*chunks(shardLen, chunk) + 4
+	if v == versionEncrypted {
+		want += encryptionLen(chunks(shardLen, chunk))
+	}
 	if uint64(n) != uint64(want) {
 		return 0, corrupt("a record header has an invalid length")
 	}
@@ -175,7 +202,8 @@ func decodeHeader(b []byte) (*header, error) {
 	if le.Uint32(b[n-4:]) != redoubt.Checksum(b[:n-4]) {
 		return nil, corrupt("a record header does not match its checksum")
 	}
-	if v := le.Uint16(b[4:]); v != version {
+	v := le.Uint16(b[4:])
+	if !known(v) {
 		return nil, fmt.Errorf("a record has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	h := &header{Type: b[6], K: b[8], M: b[9], Len: uint32(n),
@@ -193,6 +221,11 @@ func decodeHeader(b []byte) (*header, error) {
 	h.Chunks = make([]uint32, chunks(h.ShardLen, h.ChunkSize))
 	for i := range h.Chunks {
 		h.Chunks[i] = le.Uint32(b[fixedLen+g+u+4*i:])
+	}
+	if v == versionEncrypted {
+		if h.encryption = decodeEncryption(b[n-4-encryptionLen(len(h.Chunks)) : n-4]); h.Key == 0 {
+			return nil, corrupt("an encrypted record names no key")
+		}
 	}
 	h.sum = sync.OnceValue(h.joinChunks)
 	return h, nil

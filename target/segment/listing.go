@@ -6,6 +6,7 @@ import (
 	"sort"
 	"sync/atomic"
 
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -13,6 +14,7 @@ import (
 type logFile struct {
 	vfs.File
 	number uint64
+	key    secret.KeyID // of its shards; zero if they are unencrypted, or if its header was damaged
 	bytes  int64
 	list   *listing // nil: it is open for writing, the Log's map knows its records
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/cache"
 )
@@ -19,6 +20,8 @@ type Options struct {
 	FileSize   int64 // bytes that a file has at most, but for one that begins with a larger batch; default 256 MiB
 	CacheBytes int64 // bound on memory for what sealed files list, and for headers; default 16 MiB
 	ReadOnly   bool  // write nothing, also not when it is opened; nothing may be put
+	// Keys encrypt new shards and decrypt stored ones. If nil, new shards are not encrypted.
+	Keys secret.GroupKeys
 }
 
 // Log is the shard log of one node. All methods may be called concurrently.
@@ -97,14 +100,18 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 	if len(s.Data) > MaxShard || len(s.Head) > MaxHead {
 		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: fmt.Errorf("the shard is too large (%d bytes of metadata and %d bytes of data): %w", len(s.Head), len(s.Data), redoubt.ErrInvalid)}
 	}
-	h := newHeader(s)
+	r, err := l.newRequest(s)
+	if err != nil {
+		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
+	}
+	defer r.free()
 	p, ok, err := l.find(s.ID)
 	if err != nil {
 		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 	}
 	if ok {
 		if old, err := l.header(p); err == nil {
-			if old.same(h) {
+			if old.same(newHeader(s)) {
 				return nil
 			}
 			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrExists}
@@ -113,7 +120,7 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 			return err
 		}
 	}
-	return l.submit(ctx, &request{h: h, head: s.Head, data: s.Data})
+	return l.submit(ctx, r)
 }
 
 // Delete forgets the shards for ever; it returns when that is durable. Their

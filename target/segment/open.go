@@ -45,6 +45,9 @@ func Open(dir string, o Options) (*Log, error) {
 	w := &writer{l: l, appended: make(chan *batch, maxUnsynced)}
 	if len(numbers) > 0 {
 		w.number = numbers[len(numbers)-1]
+		if f := l.files[w.number]; f != nil {
+			w.key = f.key
+		}
 	}
 	l.stopped.Add(1)
 	go w.run()
@@ -107,6 +110,9 @@ func (l *Log) load(n uint64, out *loaded) error {
 	headerErr := checkFileHeader(b, n)
 	if errors.Is(headerErr, redoubt.ErrVersion) {
 		return &redoubt.Error{Op: "read", Object: name, Err: headerErr}
+	}
+	if headerErr == nil {
+		out.file.key = fileKey(b)
 	}
 	out.file.bytes = size
 	g, sum, ok, err := openFooter(f, n, size)

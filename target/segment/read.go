@@ -93,8 +93,9 @@ func (l *Log) readRange(id ID, p place, sum *uint32, off, n uint32) (slab.Part, 
 	return out, nil
 }
 
-// verify checks chunks first to last, which are b.
+// verify decrypts chunks first to last, which are b, in place, and checks them.
 func (h *header) verify(id ID, first, last uint32, b []byte) error {
+	h.decrypt(b, dataAt+uint64(first)*uint64(h.ChunkSize))
 	bind := id.bind()
 	for c := first; c <= last; c++ {
 		part := b[(c-first)*h.ChunkSize : min(int((c-first+1)*h.ChunkSize), len(b))]
@@ -117,6 +118,7 @@ func (l *Log) readHead(id ID, p place) ([]byte, error) {
 	if err == nil {
 		b = make([]byte, h.HeadLen)
 		err = l.readAt(p, b, p.off+int64(h.Len))
+		h.decrypt(b, headAt)
 	}
 	if err == nil && headSum(id.bind(), b) != h.HeadCRC {
 		err = corrupt("the segment's table of writes does not match its checksum")
@@ -149,7 +151,7 @@ func (l *Log) headerOf(id ID, p place) (*header, error) {
 	return h, err
 }
 
-// header returns the verified header of the record at p.
+// header returns the verified and unlocked header of the record at p.
 func (l *Log) header(p place) (*header, error) {
 	return l.headers.Load(p, func() (*header, int64, error) {
 		b := make([]byte, p.headerLen)
@@ -163,7 +165,14 @@ func (l *Log) header(p place) (*header, error) {
 		if h.File != p.file || h.Offset != p.off || h.ShardLen != p.shardLen || h.HeadLen != p.headLen {
 			return nil, 0, corrupt("a record is misplaced: it was written for a different file or offset")
 		}
-		return h, int64(300 + 4*len(h.Chunks)), nil
+		if err := h.unlock(l.o.Keys); err != nil {
+			return nil, 0, err
+		}
+		size := 350 + 4*len(h.Chunks)
+		if h.Key != 0 {
+			size += 512 // the expanded key
+		}
+		return h, int64(size), nil
 	})
 }
 

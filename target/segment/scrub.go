@@ -20,7 +20,7 @@ func (l *Log) Numbers() []uint64 {
 }
 
 // Length returns the bytes that the shard's record takes on disk. It is up to 0.1% too
-// high for a record with the larger chunks of earlier versions.
+// high for a record with the larger chunks of earlier versions, and as much too low for an encrypted one.
 func (i *Info) Length() int64 {
 	h := int64(fixedLen+len(i.Group)+len(i.UUID)+4) + 4*int64(chunks(i.ShardLen, chunkSize))
 	return roundUp(h + int64(i.HeadLen) + int64(i.ShardLen))
@@ -132,7 +132,7 @@ func (l *Log) scrubFile(n uint64) (reason error, err error) {
 	}
 	if header != nil {
 		reason = errors.Join(header, reason)
-		if _, err := f.WriteAt(encodeFileHeader(n), 0); err != nil {
+		if _, err := f.WriteAt(encodeFileHeader(n, f.key), 0); err != nil {
 			return reason, err
 		}
 		if err := f.Sync(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -61,7 +62,7 @@ func (l *Log) keepSpare() error {
 }
 
 // spend makes the spare file the log file of this name and number.
-func (l *Log) spend(name string, n uint64) (vfs.File, error) {
+func (l *Log) spend(name string, n uint64, key secret.KeyID) (vfs.File, error) {
 	spare := filepath.Join(l.dir, spareName)
 	if err := l.o.FS.Rename(spare, name); err != nil {
 		return nil, err
@@ -70,7 +71,7 @@ func (l *Log) spend(name string, n uint64) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.found(f, n); err != nil {
+	if err := l.found(f, n, key); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil

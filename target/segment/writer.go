@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -29,8 +31,10 @@ const maxUnsynced = 16
 type request struct {
 	h          *header
 	head, data []byte
-	from       *hit  // of a record that is moved: where it was read
-	kills      []hit // of a tombstone: what it deletes in sealed files
+	from       *hit         // of a record that is moved: where it was read
+	kills      []hit        // of a tombstone: what it deletes in sealed files
+	mem        []byte       // holds head and data if they are encrypted
+	fileKey    secret.KeyID // of a tombstone: if set, it must go into a file with this key
 	err        chan error
 }
 
@@ -46,7 +50,8 @@ type writer struct {
 	l      *Log
 	f      *logFile
 	direct direct
-	number uint64 // of f, or of the last file if f is nil
+	number uint64       // of f, or of the last file if f is nil
+	key    secret.KeyID // of f, or of the next file
 	end    int64
 	room   int64 // bytes of f that are reserved; 0: it must be sealed
 	lent   bool  // f was the spare file: shards wait until there is one again
@@ -108,18 +113,42 @@ func (w *writer) run() {
 					more = false
 				}
 			}
-			err := w.write(rs)
-			if freeing, others := apart(rs); errors.Is(err, errNoRoom) && len(freeing) > 0 && len(others) > 0 {
-				answer(others, err)
-				rs, err = freeing, w.write(freeing)
-			}
-			if err != nil {
-				if !errors.Is(err, errNoRoom) {
-					w.l.fail(err)
-				}
-				answer(rs, err)
+			for len(rs) > 0 {
+				n := w.useKeyOf(rs)
+				w.writeOrAnswer(rs[:n])
+				rs = rs[n:]
 			}
 		}
+	}
+}
+
+// useKeyOf changes to the key of the first request, and returns how many requests can share its file.
+func (w *writer) useKeyOf(rs []*request) int {
+	for i, r := range rs {
+		key := cmp.Or(r.h.Key, r.fileKey)
+		if key == w.key || key == 0 && r.h.Type == typeTombstone {
+			continue
+		}
+		if i > 0 {
+			return i
+		}
+		w.key, w.room = key, 0
+	}
+	return len(rs)
+}
+
+// writeOrAnswer writes the requests, and answers those that cannot be written.
+func (w *writer) writeOrAnswer(rs []*request) {
+	err := w.write(rs)
+	if freeing, others := apart(rs); errors.Is(err, errNoRoom) && len(freeing) > 0 && len(others) > 0 {
+		answer(others, err)
+		rs, err = freeing, w.write(freeing)
+	}
+	if err != nil {
+		if !errors.Is(err, errNoRoom) {
+			w.l.fail(err)
+		}
+		answer(rs, err)
 	}
 }
 
@@ -158,7 +187,7 @@ func (w *writer) write(rs []*request) error {
 		return err
 	}
 	for _, r := range rs {
-		r.h.Chunks = nil // the footer does not list them
+		r.h.Chunks, r.h.Sums = nil, nil // the footer does not list them
 		w.listed = append(w.listed, r.h)
 	}
 	b := &batch{f: w.f, rs: rs, from: w.end, to: end}
