@@ -57,8 +57,9 @@ type text struct {
 
 	RPO *config.Duration `yaml:"rpo"`
 
-	Retention *string `yaml:"retention"`
-	Checks    []struct {
+	Retention     *string          `yaml:"retention"`
+	RetentionLock *config.Duration `yaml:"retention_lock"`
+	Checks        []struct {
 		Script string           `yaml:"script"`
 		At     *string          `yaml:"at"`
 		Every  *config.Duration `yaml:"every"`
@@ -127,6 +128,7 @@ func (r *reader) read() config.Faults {
 	r.settings()
 	r.rpo()
 	r.retention()
+	r.retentionLock()
 	r.checks()
 	return r.Faults
 }
@@ -164,6 +166,17 @@ func (r *reader) retention() {
 		r.Add(KeyRetention, err.Error(), "")
 	}
 	r.policy.Values[KeyRetention] = keep.String()
+}
+
+func (r *reader) retentionLock() {
+	if r.RetentionLock == nil {
+		return
+	}
+	period := r.RetentionLock.Std()
+	if period != 0 && (period < time.Second || period > timeline.MaxSpan) {
+		r.Add(KeyRetentionLock, timeline.FormatSpan(period)+" is out of range", "use a period such as 14d, or 0s for no lock")
+	}
+	r.policy.Values[KeyRetentionLock] = timeline.FormatSpan(period)
 }
 
 func (r *reader) checks() {

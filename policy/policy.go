@@ -13,9 +13,10 @@ import (
 // The keys that are not settings of a group on its host. The secondary site carries out retention
 // and checks, and both sites judge a group's health by the RPO target.
 const (
-	KeyRetention = "retention"
-	KeyChecks    = "checks"
-	KeyRPO       = "rpo"
+	KeyRetention     = "retention"
+	KeyRetentionLock = "retention_lock"
+	KeyChecks        = "checks"
+	KeyRPO           = "rpo"
 )
 
 // Policy is one version of a site policy.

@@ -1378,6 +1378,7 @@ type RetentionStatus struct {
 	FreedBytes      uint64                 `protobuf:"varint,4,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"` // of shards, on all nodes
 	Pins            uint32                 `protobuf:"varint,5,opt,name=pins,proto3" json:"pins,omitempty"`                               // with holds
 	Stopped         string                 `protobuf:"bytes,6,opt,name=stopped,proto3" json:"stopped,omitempty"`                          // why nothing is thinned, at the owner; empty: nothing is wrong
+	Lock            *RetentionLock         `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                               // unset: none
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1452,6 +1453,13 @@ func (x *RetentionStatus) GetStopped() string {
 		return x.Stopped
 	}
 	return ""
+}
+
+func (x *RetentionStatus) GetLock() *RetentionLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
 }
 
 type CopyProgress struct {
@@ -4361,10 +4369,11 @@ func (x *Pin) GetBy() string {
 }
 
 type GetRetentionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Group            string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	ListLockedPoints bool                   `protobuf:"varint,20,opt,name=list_locked_points,json=listLockedPoints,proto3" json:"list_locked_points,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetRetentionRequest) Reset() {
@@ -4404,6 +4413,13 @@ func (x *GetRetentionRequest) GetGroup() string {
 	return ""
 }
 
+func (x *GetRetentionRequest) GetListLockedPoints() bool {
+	if x != nil {
+		return x.ListLockedPoints
+	}
+	return false
+}
+
 type GetRetentionResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Policy          string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`  // such as every=15m,1s=1d,1m=3d,bookmarks=60d
@@ -4419,6 +4435,7 @@ type GetRetentionResponse struct {
 	Stopped         string                 `protobuf:"bytes,11,opt,name=stopped,proto3" json:"stopped,omitempty"` // why nothing is thinned; empty: nothing is wrong, or another node owns the group
 	Hint            string                 `protobuf:"bytes,12,opt,name=hint,proto3" json:"hint,omitempty"`
 	BySitePolicy    bool                   `protobuf:"varint,13,opt,name=by_site_policy,json=bySitePolicy,proto3" json:"by_site_policy,omitempty"` // not chosen, and site policies give it in place of the default
+	Lock            *RetentionLock         `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                                        // unset: none
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4542,6 +4559,13 @@ func (x *GetRetentionResponse) GetBySitePolicy() bool {
 		return x.BySitePolicy
 	}
 	return false
+}
+
+func (x *GetRetentionResponse) GetLock() *RetentionLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
 }
 
 type PlanRetentionRequest struct {
@@ -8182,7 +8206,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -8313,7 +8337,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\amachine\x18x \x01(\v2\x19.redoubt.admin.v1.MachineR\amachine\x12(\n" +
 	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03wayB\x0e\n" +
 	"\f_lag_secondsB\x15\n" +
-	"\x13_rpo_target_seconds\"\xc6\x01\n" +
+	"\x13_rpo_target_seconds\"\xfb\x01\n" +
 	"\x0fRetentionStatus\x12\x14\n" +
 	"\x05plans\x18\x01 \x01(\x04R\x05plans\x12#\n" +
 	"\rsegments_left\x18\x02 \x01(\x04R\fsegmentsLeft\x12)\n" +
@@ -8321,7 +8345,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vfreed_bytes\x18\x04 \x01(\x04R\n" +
 	"freedBytes\x12\x12\n" +
 	"\x04pins\x18\x05 \x01(\rR\x04pins\x12\x18\n" +
-	"\astopped\x18\x06 \x01(\tR\astopped\"\xb1\x01\n" +
+	"\astopped\x18\x06 \x01(\tR\astopped\x123\n" +
+	"\x04lock\x18\x14 \x01(\v2\x1f.redoubt.admin.v1.RetentionLockR\x04lock\"\xb1\x01\n" +
 	"\fCopyProgress\x12\x1d\n" +
 	"\n" +
 	"done_bytes\x18\x01 \x01(\x04R\tdoneBytes\x12\x1f\n" +
@@ -8632,9 +8657,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bposition\x18\x03 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12.\n" +
 	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x120\n" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x0e\n" +
-	"\x02by\x18\x06 \x01(\tR\x02by\"+\n" +
+	"\x02by\x18\x06 \x01(\tR\x02by\"Y\n" +
 	"\x13GetRetentionRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xcb\x03\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12,\n" +
+	"\x12list_locked_points\x18\x14 \x01(\bR\x10listLockedPoints\"\x80\x04\n" +
 	"\x14GetRetentionResponse\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x16\n" +
 	"\x06chosen\x18\x02 \x01(\bR\x06chosen\x120\n" +
@@ -8650,7 +8676,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"freedBytes\x12\x18\n" +
 	"\astopped\x18\v \x01(\tR\astopped\x12\x12\n" +
 	"\x04hint\x18\f \x01(\tR\x04hint\x12$\n" +
-	"\x0eby_site_policy\x18\r \x01(\bR\fbySitePolicy\"D\n" +
+	"\x0eby_site_policy\x18\r \x01(\bR\fbySitePolicy\x123\n" +
+	"\x04lock\x18\x14 \x01(\v2\x1f.redoubt.admin.v1.RetentionLockR\x04lock\"D\n" +
 	"\x14PlanRetentionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\"\xa9\x01\n" +
@@ -8921,7 +8948,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xd5Z\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xde]\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8955,7 +8982,11 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\rListBookmarks\x12&.redoubt.admin.v1.ListBookmarksRequest\x1a'.redoubt.admin.v1.ListBookmarksResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fGetRetention\x12%.redoubt.admin.v1.GetRetentionRequest\x1a&.redoubt.admin.v1.GetRetentionResponse\"\x03\x90\x02\x01\x12e\n" +
 	"\rPlanRetention\x12&.redoubt.admin.v1.PlanRetentionRequest\x1a'.redoubt.admin.v1.PlanRetentionResponse\"\x03\x90\x02\x01\x12]\n" +
-	"\fSetRetention\x12%.redoubt.admin.v1.SetRetentionRequest\x1a&.redoubt.admin.v1.SetRetentionResponse\x12Q\n" +
+	"\fSetRetention\x12%.redoubt.admin.v1.SetRetentionRequest\x1a&.redoubt.admin.v1.SetRetentionResponse\x12`\n" +
+	"\rLockRetention\x12&.redoubt.admin.v1.LockRetentionRequest\x1a'.redoubt.admin.v1.LockRetentionResponse\x12f\n" +
+	"\x0fUnlockRetention\x12(.redoubt.admin.v1.UnlockRetentionRequest\x1a).redoubt.admin.v1.UnlockRetentionResponse\x12`\n" +
+	"\x0fGetLockSettings\x12(.redoubt.admin.v1.GetLockSettingsRequest\x1a\x1e.redoubt.admin.v1.LockSettings\"\x03\x90\x02\x01\x12[\n" +
+	"\x0fSetLockSettings\x12(.redoubt.admin.v1.SetLockSettingsRequest\x1a\x1e.redoubt.admin.v1.LockSettings\x12Q\n" +
 	"\bPinPoint\x12!.redoubt.admin.v1.PinPointRequest\x1a\".redoubt.admin.v1.PinPointResponse\x12W\n" +
 	"\n" +
 	"UnpinPoint\x12#.redoubt.admin.v1.UnpinPointRequest\x1a$.redoubt.admin.v1.UnpinPointResponse\x12T\n" +
@@ -9198,193 +9229,201 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*Check)(nil),                       // 114: redoubt.admin.v1.Check
 	(*Machine)(nil),                     // 115: redoubt.admin.v1.Machine
 	(*Way)(nil),                         // 116: redoubt.admin.v1.Way
-	(*Proof)(nil),                       // 117: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 118: redoubt.admin.v1.OverlaySpan
-	(*PointDisk)(nil),                   // 119: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 120: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 121: google.protobuf.Duration
-	(*HookStep)(nil),                    // 122: redoubt.admin.v1.HookStep
-	(*GetLagHistoryRequest)(nil),        // 123: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 124: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 125: redoubt.admin.v1.GetTimelineRequest
-	(*ResolvePointRequest)(nil),         // 126: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 127: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 128: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 129: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 130: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 131: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 132: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 133: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 134: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 135: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 136: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 137: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 138: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 139: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 140: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 141: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 142: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 143: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 144: redoubt.admin.v1.ListBookmarksRequest
-	(*ResynchroniseRequest)(nil),        // 145: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 146: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 147: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 148: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 149: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 150: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 151: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 152: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 153: redoubt.admin.v1.TestAlertsRequest
-	(*DropSpoolRequest)(nil),            // 154: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 155: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 156: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 157: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 158: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 159: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 160: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 161: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 162: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 163: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 164: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 165: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 166: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 167: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 168: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 169: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 170: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 171: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 172: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 173: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 174: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 175: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 176: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 177: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 178: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 179: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 180: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 181: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 182: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 183: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 184: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 185: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 186: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 187: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 188: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 189: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 190: redoubt.admin.v1.RotateAuthorityRequest
-	(*InviteToConsoleRequest)(nil),      // 191: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 192: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 193: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 194: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 195: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 196: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 197: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 198: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 199: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 200: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 201: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 202: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 203: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 204: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 205: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 206: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 207: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 208: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 209: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 210: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 211: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 212: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 213: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 214: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 215: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 216: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 217: redoubt.admin.v1.GetTimelineResponse
-	(*ResolvePointResponse)(nil),        // 218: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 219: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 220: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 221: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 222: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 223: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 224: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 225: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 226: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 227: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 228: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 229: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 230: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 231: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 232: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 233: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 234: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 235: redoubt.admin.v1.ListBookmarksResponse
-	(*ResynchroniseResponse)(nil),       // 236: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 237: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 238: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 239: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 240: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 241: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 242: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 243: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 244: redoubt.admin.v1.TestAlertsResponse
-	(*DropSpoolResponse)(nil),           // 245: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 246: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 247: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 248: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 249: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 250: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 251: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 252: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 253: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 254: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 255: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 256: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 257: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 258: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 259: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 260: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 261: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 262: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 263: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 264: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 265: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 266: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 267: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 268: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 269: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 270: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 271: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 272: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 273: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 274: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 275: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 276: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 277: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 278: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 279: redoubt.admin.v1.RotateAuthorityResponse
-	(*InviteToConsoleResponse)(nil),     // 280: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 281: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 282: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 283: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 284: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 285: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 286: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 287: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 288: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 289: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 290: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 291: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 292: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 293: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 294: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 295: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 296: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 297: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 298: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 299: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 300: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 301: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 302: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 303: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*RetentionLock)(nil),               // 117: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 118: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 119: redoubt.admin.v1.OverlaySpan
+	(*PointDisk)(nil),                   // 120: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 121: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 122: google.protobuf.Duration
+	(*HookStep)(nil),                    // 123: redoubt.admin.v1.HookStep
+	(*GetLagHistoryRequest)(nil),        // 124: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 125: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 126: redoubt.admin.v1.GetTimelineRequest
+	(*ResolvePointRequest)(nil),         // 127: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 128: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 129: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 130: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 131: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 132: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 133: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 134: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 135: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 136: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 137: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 138: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 139: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 140: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 141: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 142: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 143: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 144: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 145: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 146: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 147: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 148: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 149: redoubt.admin.v1.SetLockSettingsRequest
+	(*ResynchroniseRequest)(nil),        // 150: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 151: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 152: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 153: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 154: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 155: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 156: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 157: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 158: redoubt.admin.v1.TestAlertsRequest
+	(*DropSpoolRequest)(nil),            // 159: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 160: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 161: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 162: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 163: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 164: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 165: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 166: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 167: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 168: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 169: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 170: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 171: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 172: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 173: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 174: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 175: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 176: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 177: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 178: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 179: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 180: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 181: redoubt.admin.v1.SetMachineRequest
+	(*ListMachinesRequest)(nil),         // 182: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 183: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 184: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 185: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 186: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 187: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 188: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 189: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 190: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 191: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 192: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 193: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 194: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 195: redoubt.admin.v1.RotateAuthorityRequest
+	(*InviteToConsoleRequest)(nil),      // 196: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 197: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 198: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 199: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 200: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 201: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 202: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 203: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 204: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 205: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 206: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 207: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 208: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 209: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 210: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 211: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 212: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 213: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 214: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 215: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 216: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 217: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 218: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 219: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 220: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 221: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 222: redoubt.admin.v1.GetTimelineResponse
+	(*ResolvePointResponse)(nil),        // 223: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 224: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 225: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 226: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 227: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 228: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 229: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 230: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 231: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 232: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 233: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 234: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 235: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 236: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 237: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 238: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 239: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 240: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 241: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 242: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 243: redoubt.admin.v1.LockSettings
+	(*ResynchroniseResponse)(nil),       // 244: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 245: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 246: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 247: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 248: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 249: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 250: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 251: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 252: redoubt.admin.v1.TestAlertsResponse
+	(*DropSpoolResponse)(nil),           // 253: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 254: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 255: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 256: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 257: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 258: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 259: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 260: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 261: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 262: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 263: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 264: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 265: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 266: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 267: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 268: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 269: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 270: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 271: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 272: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 273: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 274: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 275: redoubt.admin.v1.SetMachineResponse
+	(*ListMachinesResponse)(nil),        // 276: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 277: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 278: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 279: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 280: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 281: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 282: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 283: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 284: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 285: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 286: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 287: redoubt.admin.v1.RotateAuthorityResponse
+	(*InviteToConsoleResponse)(nil),     // 288: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 289: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 290: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 291: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 292: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 293: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 294: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 295: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 296: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 297: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 298: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 299: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 300: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 301: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 302: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 303: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 304: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 305: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 306: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 307: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 308: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 309: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 310: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 311: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	101, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -9431,371 +9470,381 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	114, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
 	115, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
 	116, // 43: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	31,  // 44: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	101, // 45: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 46: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 47: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 48: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	101, // 49: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	101, // 50: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	101, // 51: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 52: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 53: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 54: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 55: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 56: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	101, // 57: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	101, // 58: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	101, // 59: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	101, // 60: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 61: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 62: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	117, // 63: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	101, // 64: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 65: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 66: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 67: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 68: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 69: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 70: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 71: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 72: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 73: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 74: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	101, // 75: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 76: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 77: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 78: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 79: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	112, // 80: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	118, // 81: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	0,   // 82: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	101, // 83: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	101, // 84: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	119, // 85: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	120, // 86: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 87: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	101, // 88: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	121, // 89: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	122, // 90: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	101, // 91: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	101, // 92: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 93: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	101, // 94: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	101, // 95: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	101, // 96: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 97: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 98: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	101, // 99: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	101, // 100: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	101, // 101: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 102: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 103: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 104: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	101, // 105: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 106: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 107: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 108: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 109: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 110: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 111: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	101, // 112: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	59,  // 113: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 114: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	101, // 115: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 116: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	101, // 117: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	60,  // 118: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	108, // 119: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 120: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	63,  // 121: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	64,  // 122: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	65,  // 123: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 124: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	101, // 125: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 126: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	59,  // 127: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 128: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 129: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 130: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	106, // 131: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	3,   // 132: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 133: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 134: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 135: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 136: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	99,  // 137: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 138: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 139: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	84,  // 140: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	25,  // 141: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 142: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 143: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 144: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	97,  // 145: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 146: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	101, // 147: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 148: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	101, // 149: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	101, // 150: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	101, // 151: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	101, // 152: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	98,  // 153: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	99,  // 154: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	101, // 155: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 156: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 157: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 158: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 159: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 160: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	123, // 161: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	124, // 162: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	125, // 163: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	126, // 164: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	127, // 165: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	128, // 166: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	129, // 167: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	130, // 168: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	131, // 169: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	132, // 170: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	133, // 171: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	134, // 172: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	135, // 173: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	57,  // 174: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 175: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	136, // 176: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	137, // 177: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	138, // 178: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	139, // 179: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	140, // 180: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	141, // 181: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 182: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	142, // 183: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	143, // 184: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	144, // 185: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 186: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 187: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 188: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	49,  // 189: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 190: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 191: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 192: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	66,  // 193: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 194: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 195: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 196: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 197: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 198: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 199: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 200: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 201: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	145, // 202: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	146, // 203: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	147, // 204: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	148, // 205: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	149, // 206: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	150, // 207: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	151, // 208: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	152, // 209: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	153, // 210: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	154, // 211: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	155, // 212: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	156, // 213: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	157, // 214: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	158, // 215: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 216: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	159, // 217: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 218: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	160, // 219: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	85,  // 220: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	161, // 221: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	162, // 222: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	163, // 223: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	164, // 224: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	165, // 225: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	166, // 226: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	167, // 227: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	168, // 228: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	169, // 229: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	170, // 230: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	171, // 231: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	172, // 232: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	173, // 233: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	174, // 234: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	175, // 235: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	176, // 236: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	177, // 237: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	178, // 238: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	179, // 239: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	180, // 240: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	181, // 241: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	182, // 242: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	183, // 243: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	184, // 244: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	185, // 245: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	186, // 246: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	187, // 247: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	188, // 248: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	189, // 249: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	188, // 250: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	188, // 251: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	190, // 252: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	191, // 253: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	192, // 254: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 255: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 256: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 257: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 258: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	193, // 259: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	194, // 260: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	195, // 261: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	196, // 262: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	197, // 263: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	198, // 264: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	199, // 265: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	200, // 266: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	201, // 267: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	202, // 268: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	203, // 269: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	204, // 270: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	205, // 271: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	206, // 272: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	207, // 273: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	208, // 274: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	209, // 275: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	210, // 276: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	211, // 277: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	212, // 278: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	213, // 279: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	214, // 280: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 281: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 282: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 283: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	215, // 284: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	216, // 285: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	217, // 286: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	218, // 287: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	219, // 288: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 289: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	220, // 290: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	221, // 291: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	222, // 292: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	223, // 293: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	224, // 294: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	225, // 295: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	226, // 296: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 297: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 298: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	227, // 299: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	228, // 300: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	229, // 301: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	230, // 302: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	231, // 303: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	232, // 304: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 305: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	233, // 306: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	234, // 307: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	235, // 308: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 309: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 310: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 311: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	50,  // 312: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 313: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 314: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 315: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 316: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 317: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 318: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 319: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 320: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 321: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 322: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 323: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 324: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	236, // 325: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	237, // 326: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	238, // 327: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	239, // 328: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	240, // 329: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	241, // 330: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	242, // 331: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	243, // 332: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	244, // 333: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	245, // 334: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	246, // 335: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	247, // 336: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	248, // 337: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	249, // 338: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 339: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	250, // 340: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 341: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	251, // 342: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 343: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	252, // 344: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	253, // 345: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	254, // 346: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	255, // 347: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	256, // 348: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	257, // 349: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	258, // 350: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	259, // 351: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	260, // 352: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	261, // 353: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	262, // 354: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	263, // 355: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	264, // 356: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	265, // 357: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	266, // 358: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	267, // 359: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	268, // 360: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	269, // 361: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	270, // 362: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	271, // 363: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	272, // 364: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	273, // 365: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	274, // 366: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	275, // 367: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	276, // 368: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	277, // 369: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	278, // 370: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	278, // 371: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	278, // 372: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	278, // 373: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	278, // 374: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	279, // 375: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	280, // 376: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	281, // 377: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 378: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 379: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 380: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 381: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	282, // 382: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	283, // 383: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	284, // 384: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	285, // 385: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	286, // 386: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	287, // 387: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	288, // 388: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	289, // 389: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	290, // 390: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	291, // 391: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	292, // 392: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	293, // 393: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	294, // 394: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	295, // 395: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	296, // 396: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	297, // 397: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	298, // 398: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	299, // 399: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	300, // 400: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	301, // 401: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	302, // 402: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	303, // 403: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	281, // [281:404] is the sub-list for method output_type
-	158, // [158:281] is the sub-list for method input_type
-	158, // [158:158] is the sub-list for extension type_name
-	158, // [158:158] is the sub-list for extension extendee
-	0,   // [0:158] is the sub-list for field type_name
+	117, // 44: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	31,  // 45: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	101, // 46: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 47: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 48: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 49: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	101, // 50: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	101, // 51: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	101, // 52: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 53: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 54: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 55: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 56: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 57: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	101, // 58: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	101, // 59: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	101, // 60: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	101, // 61: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 62: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 63: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	118, // 64: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	101, // 65: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 66: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 67: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 68: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 69: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 70: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 71: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 72: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 73: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 74: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 75: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	101, // 76: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 77: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 78: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 79: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 80: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	112, // 81: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	119, // 82: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	0,   // 83: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	101, // 84: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	101, // 85: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	120, // 86: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	121, // 87: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 88: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	101, // 89: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	122, // 90: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	123, // 91: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	101, // 92: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	101, // 93: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 94: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	101, // 95: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	101, // 96: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	101, // 97: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 98: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 99: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	117, // 100: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	101, // 101: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	101, // 102: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	101, // 103: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 104: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 105: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 106: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	101, // 107: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 108: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	101, // 109: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 110: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 111: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	101, // 112: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 113: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	101, // 114: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	59,  // 115: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 116: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	101, // 117: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 118: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	101, // 119: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	60,  // 120: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	108, // 121: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 122: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	63,  // 123: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	64,  // 124: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	65,  // 125: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 126: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	101, // 127: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 128: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	59,  // 129: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 130: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 131: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 132: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	106, // 133: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	3,   // 134: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 135: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 136: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 137: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 138: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	99,  // 139: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 140: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 141: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	84,  // 142: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	25,  // 143: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 144: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 145: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 146: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	97,  // 147: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 148: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	101, // 149: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 150: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	101, // 151: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	101, // 152: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	101, // 153: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	101, // 154: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	98,  // 155: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	99,  // 156: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	101, // 157: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 158: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 159: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 160: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 161: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 162: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	124, // 163: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	125, // 164: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	126, // 165: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	127, // 166: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	128, // 167: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	129, // 168: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	130, // 169: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	131, // 170: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	132, // 171: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	133, // 172: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	134, // 173: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	135, // 174: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	136, // 175: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	57,  // 176: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	95,  // 177: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	137, // 178: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	138, // 179: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	139, // 180: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	140, // 181: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	141, // 182: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	142, // 183: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 184: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	143, // 185: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	144, // 186: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	145, // 187: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 188: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 189: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 190: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	146, // 191: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	147, // 192: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	148, // 193: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	149, // 194: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 195: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 196: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 197: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 198: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	66,  // 199: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 200: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 201: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 202: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 203: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 204: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 205: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 206: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 207: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	150, // 208: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	151, // 209: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	152, // 210: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	153, // 211: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	154, // 212: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	155, // 213: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	156, // 214: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	157, // 215: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	158, // 216: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	159, // 217: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	160, // 218: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	161, // 219: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	162, // 220: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	163, // 221: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 222: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	164, // 223: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	82,  // 224: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	165, // 225: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	85,  // 226: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	166, // 227: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	167, // 228: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	168, // 229: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	169, // 230: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	170, // 231: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	171, // 232: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	172, // 233: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	173, // 234: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	174, // 235: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	175, // 236: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	176, // 237: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	177, // 238: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	178, // 239: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	179, // 240: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	180, // 241: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	181, // 242: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	182, // 243: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	183, // 244: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	184, // 245: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	185, // 246: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	186, // 247: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	187, // 248: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	188, // 249: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	189, // 250: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	190, // 251: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	191, // 252: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	192, // 253: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	193, // 254: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	194, // 255: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	193, // 256: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	193, // 257: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	195, // 258: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	196, // 259: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	197, // 260: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 261: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 262: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 263: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 264: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	198, // 265: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	199, // 266: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	200, // 267: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	201, // 268: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	202, // 269: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	203, // 270: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	204, // 271: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	205, // 272: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	206, // 273: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	207, // 274: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	208, // 275: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	209, // 276: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	210, // 277: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	211, // 278: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	212, // 279: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	213, // 280: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	214, // 281: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	215, // 282: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	216, // 283: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	217, // 284: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	218, // 285: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	219, // 286: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 287: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 288: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 289: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	220, // 290: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	221, // 291: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	222, // 292: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	223, // 293: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	224, // 294: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 295: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	225, // 296: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	226, // 297: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	227, // 298: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	228, // 299: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	229, // 300: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	230, // 301: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	231, // 302: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	58,  // 303: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 304: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	232, // 305: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	233, // 306: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	234, // 307: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	235, // 308: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	236, // 309: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	237, // 310: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 311: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	238, // 312: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	239, // 313: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	240, // 314: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 315: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 316: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 317: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	241, // 318: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	242, // 319: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	243, // 320: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	243, // 321: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 322: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 323: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 324: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 325: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 326: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 327: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 328: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 329: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 330: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 331: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 332: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 333: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 334: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	244, // 335: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	245, // 336: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	246, // 337: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	247, // 338: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	248, // 339: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	249, // 340: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	250, // 341: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	251, // 342: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	252, // 343: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	253, // 344: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	254, // 345: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	255, // 346: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	256, // 347: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	257, // 348: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 349: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	258, // 350: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 351: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	259, // 352: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	86,  // 353: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	260, // 354: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	261, // 355: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	262, // 356: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	263, // 357: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	264, // 358: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	265, // 359: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	266, // 360: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	267, // 361: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	268, // 362: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	269, // 363: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	270, // 364: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	271, // 365: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	272, // 366: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	273, // 367: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	274, // 368: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	275, // 369: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	276, // 370: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	277, // 371: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	278, // 372: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	279, // 373: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	280, // 374: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	281, // 375: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	282, // 376: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	283, // 377: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	284, // 378: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	285, // 379: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	286, // 380: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	286, // 381: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	286, // 382: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	286, // 383: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	286, // 384: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	287, // 385: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	288, // 386: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	289, // 387: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 388: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 389: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 390: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 391: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	290, // 392: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	291, // 393: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	292, // 394: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	293, // 395: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	294, // 396: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	295, // 397: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	296, // 398: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	297, // 399: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	298, // 400: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	299, // 401: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	300, // 402: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	301, // 403: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	302, // 404: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	303, // 405: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	304, // 406: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	305, // 407: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	306, // 408: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	307, // 409: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	308, // 410: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	309, // 411: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	310, // 412: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	311, // 413: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	287, // [287:414] is the sub-list for method output_type
+	160, // [160:287] is the sub-list for method input_type
+	160, // [160:160] is the sub-list for extension type_name
+	160, // [160:160] is the sub-list for extension extendee
+	0,   // [0:160] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -9813,6 +9862,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_events_proto_init()
 	file_admin_v1_signin_proto_init()
 	file_admin_v1_link_proto_init()
+	file_admin_v1_lock_proto_init()
 	file_admin_v1_relay_proto_init()
 	file_admin_v1_report_proto_init()
 	file_admin_v1_verify_proto_init()

@@ -105,6 +105,7 @@ type GetTimelineResponse struct {
 	Singles       []*TimelineWrite `protobuf:"bytes,8,rep,name=singles,proto3" json:"singles,omitempty"`                     // each point of the range, if they are at most 200; oldest first
 	Events        []*TimelineEvent `protobuf:"bytes,9,rep,name=events,proto3" json:"events,omitempty"`                       // in the range, oldest first
 	NoLeader      bool             `protobuf:"varint,10,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"` // as in ListPointsResponse
+	Lock          *RetentionLock   `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                          // unset: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -207,6 +208,13 @@ func (x *GetTimelineResponse) GetNoLeader() bool {
 		return x.NoLeader
 	}
 	return false
+}
+
+func (x *GetTimelineResponse) GetLock() *RetentionLock {
+	if x != nil {
+		return x.Lock
+	}
+	return nil
 }
 
 // TimelineWrite is a write that is a recovery point.
@@ -680,12 +688,12 @@ var File_admin_v1_timeline_proto protoreflect.FileDescriptor
 
 const file_admin_v1_timeline_proto_rawDesc = "" +
 	"\n" +
-	"\x17admin/v1/timeline.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/bookmark.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/disks.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x01\n" +
+	"\x17admin/v1/timeline.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/bookmark.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/disks.proto\x1a\x13admin/v1/lock.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x01\n" +
 	"\x12GetTimelineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12.\n" +
 	"\x04from\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x18\n" +
-	"\abuckets\x18\x04 \x01(\rR\abuckets\"\xbc\x03\n" +
+	"\abuckets\x18\x04 \x01(\rR\abuckets\"\xf1\x03\n" +
 	"\x13GetTimelineResponse\x12.\n" +
 	"\x04from\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x126\n" +
@@ -697,7 +705,8 @@ const file_admin_v1_timeline_proto_rawDesc = "" +
 	"\asingles\x18\b \x03(\v2\x1f.redoubt.admin.v1.TimelineWriteR\asingles\x127\n" +
 	"\x06events\x18\t \x03(\v2\x1f.redoubt.admin.v1.TimelineEventR\x06events\x12\x1b\n" +
 	"\tno_leader\x18\n" +
-	" \x01(\bR\bnoLeader\"U\n" +
+	" \x01(\bR\bnoLeader\x123\n" +
+	"\x04lock\x18\x14 \x01(\v2\x1f.redoubt.admin.v1.RetentionLockR\x04lock\"U\n" +
 	"\rTimelineWrite\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xd3\x01\n" +
@@ -758,9 +767,10 @@ var file_admin_v1_timeline_proto_goTypes = []any{
 	(*GetLagHistoryResponse)(nil), // 7: redoubt.admin.v1.GetLagHistoryResponse
 	(*LagHistory)(nil),            // 8: redoubt.admin.v1.LagHistory
 	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*PointDisk)(nil),             // 10: redoubt.admin.v1.PointDisk
-	(*Bookmark)(nil),              // 11: redoubt.admin.v1.Bookmark
-	(*Check)(nil),                 // 12: redoubt.admin.v1.Check
+	(*RetentionLock)(nil),         // 10: redoubt.admin.v1.RetentionLock
+	(*PointDisk)(nil),             // 11: redoubt.admin.v1.PointDisk
+	(*Bookmark)(nil),              // 12: redoubt.admin.v1.Bookmark
+	(*Check)(nil),                 // 13: redoubt.admin.v1.Check
 }
 var file_admin_v1_timeline_proto_depIdxs = []int32{
 	9,  // 0: redoubt.admin.v1.GetTimelineRequest.from:type_name -> google.protobuf.Timestamp
@@ -771,20 +781,21 @@ var file_admin_v1_timeline_proto_depIdxs = []int32{
 	9,  // 5: redoubt.admin.v1.GetTimelineResponse.latest:type_name -> google.protobuf.Timestamp
 	2,  // 6: redoubt.admin.v1.GetTimelineResponse.singles:type_name -> redoubt.admin.v1.TimelineWrite
 	3,  // 7: redoubt.admin.v1.GetTimelineResponse.events:type_name -> redoubt.admin.v1.TimelineEvent
-	9,  // 8: redoubt.admin.v1.TimelineWrite.time:type_name -> google.protobuf.Timestamp
-	9,  // 9: redoubt.admin.v1.TimelineEvent.time:type_name -> google.protobuf.Timestamp
-	9,  // 10: redoubt.admin.v1.TimelineEvent.until:type_name -> google.protobuf.Timestamp
-	9,  // 11: redoubt.admin.v1.ResolvePointResponse.time:type_name -> google.protobuf.Timestamp
-	10, // 12: redoubt.admin.v1.ResolvePointResponse.disks:type_name -> redoubt.admin.v1.PointDisk
-	11, // 13: redoubt.admin.v1.ResolvePointResponse.bookmark:type_name -> redoubt.admin.v1.Bookmark
-	12, // 14: redoubt.admin.v1.ResolvePointResponse.check:type_name -> redoubt.admin.v1.Check
-	9,  // 15: redoubt.admin.v1.GetLagHistoryResponse.now:type_name -> google.protobuf.Timestamp
-	8,  // 16: redoubt.admin.v1.GetLagHistoryResponse.groups:type_name -> redoubt.admin.v1.LagHistory
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	10, // 8: redoubt.admin.v1.GetTimelineResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	9,  // 9: redoubt.admin.v1.TimelineWrite.time:type_name -> google.protobuf.Timestamp
+	9,  // 10: redoubt.admin.v1.TimelineEvent.time:type_name -> google.protobuf.Timestamp
+	9,  // 11: redoubt.admin.v1.TimelineEvent.until:type_name -> google.protobuf.Timestamp
+	9,  // 12: redoubt.admin.v1.ResolvePointResponse.time:type_name -> google.protobuf.Timestamp
+	11, // 13: redoubt.admin.v1.ResolvePointResponse.disks:type_name -> redoubt.admin.v1.PointDisk
+	12, // 14: redoubt.admin.v1.ResolvePointResponse.bookmark:type_name -> redoubt.admin.v1.Bookmark
+	13, // 15: redoubt.admin.v1.ResolvePointResponse.check:type_name -> redoubt.admin.v1.Check
+	9,  // 16: redoubt.admin.v1.GetLagHistoryResponse.now:type_name -> google.protobuf.Timestamp
+	8,  // 17: redoubt.admin.v1.GetLagHistoryResponse.groups:type_name -> redoubt.admin.v1.LagHistory
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_timeline_proto_init() }
@@ -795,6 +806,7 @@ func file_admin_v1_timeline_proto_init() {
 	file_admin_v1_bookmark_proto_init()
 	file_admin_v1_check_proto_init()
 	file_admin_v1_disks_proto_init()
+	file_admin_v1_lock_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -175,6 +175,13 @@ func (c *Catalog) LockClock() (now, interval time.Duration) {
 	return c.s.locks.clock, c.s.locks.interval()
 }
 
+// LockTime returns the lock clock. It is cheaper than LockClock.
+func (c *Catalog) LockTime() time.Duration {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.s.locks.clock
+}
+
 // LockSettings returns the site's rules for locks.
 func (c *Catalog) LockSettings() LockSettings {
 	c.mu.RLock()

@@ -22,6 +22,7 @@ var destructive = map[string]lossFunc{
 	"group unprotect": unprotectLoss,
 	"group forget":    forgetLoss,
 	"retention set":   retentionLoss,
+	"retention lock":  lockLoss,
 	"retention unpin": unpinLoss,
 	"policy put":      policyPutLoss,
 	"policy delete":   policyDeleteLoss,

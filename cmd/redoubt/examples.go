@@ -24,6 +24,7 @@ func examples() map[string]string {
 		"reverse":            "redoubt reverse shop --wait\nredoubt failback shop",
 		"check run":          "redoubt check run shop --script e2fsck",
 		"retention set":      "redoubt retention plan shop --policy every=1h,1m=7d\nredoubt retention set shop every=1h,1m=7d",
+		"retention lock":     "redoubt retention lock shop 14d --dry-run\nredoubt retention lock shop 14d",
 		"retention hold":     "redoubt retention hold shop audit --until 2027-06-01T00:00:00Z",
 		"policy put":         "redoubt policy dry-run gold.yaml\nredoubt policy put gold.yaml\nredoubt policy status",
 		"host label":         "redoubt host label host1 env=prod rack-",

@@ -12,12 +12,13 @@ import (
 
 func retentionCommand(a *app) *cobra.Command {
 	return parent("retention", "control which recovery points are kept, and for how long",
-		retentionShowCommand(a), retentionSetCommand(a), retentionPlanCommand(a), pinCommand(a), unpinCommand(a), holdCommand(a), confirmCommand(a))
+		retentionShowCommand(a), retentionSetCommand(a), retentionPlanCommand(a), pinCommand(a), unpinCommand(a), holdCommand(a), confirmCommand(a),
+		retentionLockCommand(a), retentionUnlockCommand(a), lockSettingsCommand(a))
 }
 
 func retentionShowCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "show GROUP", Short: "show a group's retention policy, pins, holds and stored recovery points", Args: args("GROUP"),
+		Use: "show GROUP", Short: "show a group's retention policy, lock, pins, holds and stored recovery points", Args: args("GROUP"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: args[0]}, printRetention)
 		}),
@@ -32,6 +33,7 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 		by = "by site policy"
 	}
 	printNote(w, "policy   %s (%s)", r.Policy, by)
+	printLock(w, r.Lock)
 	printNote(w, "clock    %s (the ages of recovery points are measured from this time)", stamp(r.Clock))
 	fmt.Fprintf(w, "pruning  %d passes, %d segments deleted, %s freed\n", r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {

@@ -39,6 +39,9 @@ const (
 	KindCheck = "check"
 	// KindVerification is a finished comparison of the sites, or the computed hash of a point.
 	KindVerification = "verification"
+	// KindLock is a change of a group's retention lock, including the end of its grace period. Old
+	// and New describe the lock.
+	KindLock = "lock"
 	// KindQuorum says that Node has started, or has lost or regained contact with a leader.
 	KindQuorum = "quorum"
 	// KindAlert is about the delivery of alerts.
@@ -49,7 +52,7 @@ const (
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindQuorum, KindAlert, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindQuorum, KindAlert, KindLog}
 }
 
 // Actions of KindHealth.

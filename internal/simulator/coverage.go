@@ -47,6 +47,7 @@ var commandOfCall = map[string]string{
 	"AddBookmark": "bookmark", "AddBookmarkSet": "bookmark", "Barrier": "bookmark",
 	"SetRetention": "retention set", "PinPoint": "retention pin", "UnpinPoint": "retention unpin",
 	"HoldPoint": "retention hold", "ConfirmClock": "retention confirm",
+	"LockRetention": "retention lock", "UnlockRetention": "retention unlock", "SetLockSettings": "retention lock-settings",
 	"TestFailover": "failover test", "CleanupTest": "failover cleanup", "UnplannedFailover": "failover unplanned",
 	"PlannedFailover": "failover planned", "ChangeRecoveryPoint": "failover change", "CommitFailover": "failover commit",
 	"CancelFailover": "failover cancel", "ReverseReplicate": "reverse", "Failback": "failback",

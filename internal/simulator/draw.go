@@ -104,6 +104,14 @@ var themes = []theme{
 		{2, "Protected", "redoubt NODE bookmark NAME --groups g"},
 		{2, "", "redoubt s1 seed export g NAME.seed; redoubt NODE seed import NAME.seed"},
 	}},
+	{"locks", false, []move{
+		{10, "", "redoubt NODE retention lock-settings --grace 0s|4s --interval 2s; redoubt NODE retention lock g 30s|1m; write DISK PLACE; wait 5s"},
+		{2, "", "redoubt NODE retention unlock g"},
+		{4, "", "write DISK PLACE; redoubt NODE retention set g every=1s,bookmarks=0s; wait 15s"},
+		{2, "", "clock all 1h; write DISK PLACE; redoubt NODE retention confirm g"},
+		{3, "", "redoubt NODE group unprotect g; redoubt NODE group unprotect g --delete-points"},
+		{10, "Unprotected", "redoubt NODE group protect g"},
+	}},
 	{"plans", false, []move{
 		{6, atPrimary, "redoubt NODE plan put plan.yaml; redoubt NODE plan run shop --kind planned|unplanned"},
 		{6, atSecondary, "redoubt NODE plan put plan.yaml; redoubt NODE plan run shop --kind planned --direction failback"},

@@ -67,6 +67,9 @@ func (s *Store) explain(d *documents, g *catalog.Group) policy.Explanation {
 	if r := s.retention(d, g); r.concerned() {
 		e.Settings = append(e.Settings, r.setting())
 	}
+	if p := e.By[policy.KeyRetentionLock]; p != nil {
+		e.Settings = append(e.Settings, s.lockSetting(d, g, p))
+	}
 	if p := e.By[policy.KeyChecks]; p != nil && g.State != catalog.StateUnprotected {
 		e.Settings = append(e.Settings, s.checks(g, p))
 	}

@@ -147,6 +147,11 @@ func (s *Store) settle(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, g := range s.owned(d) {
+		if err := s.enforceLock(ctx, d, &g); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

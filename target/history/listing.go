@@ -17,6 +17,7 @@ type Listing struct {
 	h    *History
 	g    catalog.Group
 	r    catalog.Retention
+	lock catalog.Lock
 	gaps []catalog.Gap
 	now  int64
 	runs []run // the newest first
@@ -47,6 +48,7 @@ func (h *History) List(ctx context.Context, id redoubt.GroupID) (*Listing, error
 	}
 	c := h.o.Catalog
 	l := &Listing{h: h, g: g, r: c.Retention(id), gaps: c.Gaps(id), now: h.Clock(&g), checks: c.Checks(id), changed: len(c.DiskEvents(id)) > 0}
+	l.lock, _ = c.Lock(id)
 	if g.Baseline == 0 {
 		return l, nil
 	}

@@ -79,6 +79,9 @@ func (l *Listing) at(ctx context.Context, i int) (Point, error) {
 func (l *Listing) point(sg *catalog.Segment, at redoubt.Position, t int64) Point {
 	p := Point{Position: at, Time: t, First: at.LSN, Since: t, Bytes: sg.Size, Degraded: bits.OnesCount64(sg.Stored) < int(sg.K)+int(sg.M),
 		Tier: l.r.Policy.Names()[l.r.Policy.TierOf(t, l.now)+1]}
+	if l.lock.Has(at) {
+		p.Tier = "lock " + catalog.FormatSpan(l.lock.Period)
+	}
 	for _, pin := range l.r.Pins {
 		if pin.Position == at {
 			p.Tier = pin.Kind.String() + " " + pin.Name

@@ -99,6 +99,9 @@ func (th *Thinner) growths(ctx context.Context, id redoubt.GroupID, policy *cata
 		if g.ID == id {
 			r.Policy = *policy
 		}
+		if l, ok := th.o.Catalog.Lock(g.ID); ok {
+			r.Policy = withLock(r.Policy, &l)
+		}
 		now := th.o.History.Clock(&g)
 		ts, err := th.tiers(ctx, &g, &r, now)
 		if err != nil {

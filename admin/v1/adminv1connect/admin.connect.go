@@ -130,6 +130,18 @@ const (
 	// AdminServiceSetRetentionProcedure is the fully-qualified name of the AdminService's SetRetention
 	// RPC.
 	AdminServiceSetRetentionProcedure = "/redoubt.admin.v1.AdminService/SetRetention"
+	// AdminServiceLockRetentionProcedure is the fully-qualified name of the AdminService's
+	// LockRetention RPC.
+	AdminServiceLockRetentionProcedure = "/redoubt.admin.v1.AdminService/LockRetention"
+	// AdminServiceUnlockRetentionProcedure is the fully-qualified name of the AdminService's
+	// UnlockRetention RPC.
+	AdminServiceUnlockRetentionProcedure = "/redoubt.admin.v1.AdminService/UnlockRetention"
+	// AdminServiceGetLockSettingsProcedure is the fully-qualified name of the AdminService's
+	// GetLockSettings RPC.
+	AdminServiceGetLockSettingsProcedure = "/redoubt.admin.v1.AdminService/GetLockSettings"
+	// AdminServiceSetLockSettingsProcedure is the fully-qualified name of the AdminService's
+	// SetLockSettings RPC.
+	AdminServiceSetLockSettingsProcedure = "/redoubt.admin.v1.AdminService/SetLockSettings"
 	// AdminServicePinPointProcedure is the fully-qualified name of the AdminService's PinPoint RPC.
 	AdminServicePinPointProcedure = "/redoubt.admin.v1.AdminService/PinPoint"
 	// AdminServiceUnpinPointProcedure is the fully-qualified name of the AdminService's UnpinPoint RPC.
@@ -426,6 +438,14 @@ type AdminServiceClient interface {
 	PlanRetention(context.Context, *v1.PlanRetentionRequest) (*v1.PlanRetentionResponse, error)
 	// SetRetention changes a group's policy (target).
 	SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error)
+	// LockRetention sets or extends a group's retention lock (target).
+	LockRetention(context.Context, *v1.LockRetentionRequest) (*v1.LockRetentionResponse, error)
+	// UnlockRetention withdraws the part of a lock that is still in its grace period (target).
+	UnlockRetention(context.Context, *v1.UnlockRetentionRequest) (*v1.UnlockRetentionResponse, error)
+	// GetLockSettings returns the site's rules for new retention locks (target).
+	GetLockSettings(context.Context, *v1.GetLockSettingsRequest) (*v1.LockSettings, error)
+	// SetLockSettings changes those rules. It needs the role keeper, not operator (target).
+	SetLockSettings(context.Context, *v1.SetLockSettingsRequest) (*v1.LockSettings, error)
 	// PinPoint keeps a point, whatever the policy says (target).
 	PinPoint(context.Context, *v1.PinPointRequest) (*v1.PinPointResponse, error)
 	// UnpinPoint ends a pin; a hold is refused (target).
@@ -835,6 +855,31 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceSetRetentionProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("SetRetention")),
+			connect.WithClientOptions(opts...),
+		),
+		lockRetention: connect.NewClient[v1.LockRetentionRequest, v1.LockRetentionResponse](
+			httpClient,
+			baseURL+AdminServiceLockRetentionProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("LockRetention")),
+			connect.WithClientOptions(opts...),
+		),
+		unlockRetention: connect.NewClient[v1.UnlockRetentionRequest, v1.UnlockRetentionResponse](
+			httpClient,
+			baseURL+AdminServiceUnlockRetentionProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("UnlockRetention")),
+			connect.WithClientOptions(opts...),
+		),
+		getLockSettings: connect.NewClient[v1.GetLockSettingsRequest, v1.LockSettings](
+			httpClient,
+			baseURL+AdminServiceGetLockSettingsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetLockSettings")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		setLockSettings: connect.NewClient[v1.SetLockSettingsRequest, v1.LockSettings](
+			httpClient,
+			baseURL+AdminServiceSetLockSettingsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SetLockSettings")),
 			connect.WithClientOptions(opts...),
 		),
 		pinPoint: connect.NewClient[v1.PinPointRequest, v1.PinPointResponse](
@@ -1449,6 +1494,10 @@ type adminServiceClient struct {
 	getRetention        *connect.Client[v1.GetRetentionRequest, v1.GetRetentionResponse]
 	planRetention       *connect.Client[v1.PlanRetentionRequest, v1.PlanRetentionResponse]
 	setRetention        *connect.Client[v1.SetRetentionRequest, v1.SetRetentionResponse]
+	lockRetention       *connect.Client[v1.LockRetentionRequest, v1.LockRetentionResponse]
+	unlockRetention     *connect.Client[v1.UnlockRetentionRequest, v1.UnlockRetentionResponse]
+	getLockSettings     *connect.Client[v1.GetLockSettingsRequest, v1.LockSettings]
+	setLockSettings     *connect.Client[v1.SetLockSettingsRequest, v1.LockSettings]
 	pinPoint            *connect.Client[v1.PinPointRequest, v1.PinPointResponse]
 	unpinPoint          *connect.Client[v1.UnpinPointRequest, v1.UnpinPointResponse]
 	holdPoint           *connect.Client[v1.HoldPointRequest, v1.HoldPointResponse]
@@ -1800,6 +1849,42 @@ func (c *adminServiceClient) PlanRetention(ctx context.Context, req *v1.PlanRete
 // SetRetention calls redoubt.admin.v1.AdminService.SetRetention.
 func (c *adminServiceClient) SetRetention(ctx context.Context, req *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error) {
 	response, err := c.setRetention.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// LockRetention calls redoubt.admin.v1.AdminService.LockRetention.
+func (c *adminServiceClient) LockRetention(ctx context.Context, req *v1.LockRetentionRequest) (*v1.LockRetentionResponse, error) {
+	response, err := c.lockRetention.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// UnlockRetention calls redoubt.admin.v1.AdminService.UnlockRetention.
+func (c *adminServiceClient) UnlockRetention(ctx context.Context, req *v1.UnlockRetentionRequest) (*v1.UnlockRetentionResponse, error) {
+	response, err := c.unlockRetention.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetLockSettings calls redoubt.admin.v1.AdminService.GetLockSettings.
+func (c *adminServiceClient) GetLockSettings(ctx context.Context, req *v1.GetLockSettingsRequest) (*v1.LockSettings, error) {
+	response, err := c.getLockSettings.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetLockSettings calls redoubt.admin.v1.AdminService.SetLockSettings.
+func (c *adminServiceClient) SetLockSettings(ctx context.Context, req *v1.SetLockSettingsRequest) (*v1.LockSettings, error) {
+	response, err := c.setLockSettings.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2686,6 +2771,14 @@ type AdminServiceHandler interface {
 	PlanRetention(context.Context, *v1.PlanRetentionRequest) (*v1.PlanRetentionResponse, error)
 	// SetRetention changes a group's policy (target).
 	SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error)
+	// LockRetention sets or extends a group's retention lock (target).
+	LockRetention(context.Context, *v1.LockRetentionRequest) (*v1.LockRetentionResponse, error)
+	// UnlockRetention withdraws the part of a lock that is still in its grace period (target).
+	UnlockRetention(context.Context, *v1.UnlockRetentionRequest) (*v1.UnlockRetentionResponse, error)
+	// GetLockSettings returns the site's rules for new retention locks (target).
+	GetLockSettings(context.Context, *v1.GetLockSettingsRequest) (*v1.LockSettings, error)
+	// SetLockSettings changes those rules. It needs the role keeper, not operator (target).
+	SetLockSettings(context.Context, *v1.SetLockSettingsRequest) (*v1.LockSettings, error)
 	// PinPoint keeps a point, whatever the policy says (target).
 	PinPoint(context.Context, *v1.PinPointRequest) (*v1.PinPointResponse, error)
 	// UnpinPoint ends a pin; a hold is refused (target).
@@ -3091,6 +3184,31 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceSetRetentionProcedure,
 		svc.SetRetention,
 		connect.WithSchema(adminServiceMethods.ByName("SetRetention")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceLockRetentionHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceLockRetentionProcedure,
+		svc.LockRetention,
+		connect.WithSchema(adminServiceMethods.ByName("LockRetention")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceUnlockRetentionHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceUnlockRetentionProcedure,
+		svc.UnlockRetention,
+		connect.WithSchema(adminServiceMethods.ByName("UnlockRetention")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetLockSettingsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetLockSettingsProcedure,
+		svc.GetLockSettings,
+		connect.WithSchema(adminServiceMethods.ByName("GetLockSettings")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceSetLockSettingsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSetLockSettingsProcedure,
+		svc.SetLockSettings,
+		connect.WithSchema(adminServiceMethods.ByName("SetLockSettings")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServicePinPointHandler := connect.NewUnaryHandlerSimple(
@@ -3733,6 +3851,14 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServicePlanRetentionHandler.ServeHTTP(w, r)
 		case AdminServiceSetRetentionProcedure:
 			adminServiceSetRetentionHandler.ServeHTTP(w, r)
+		case AdminServiceLockRetentionProcedure:
+			adminServiceLockRetentionHandler.ServeHTTP(w, r)
+		case AdminServiceUnlockRetentionProcedure:
+			adminServiceUnlockRetentionHandler.ServeHTTP(w, r)
+		case AdminServiceGetLockSettingsProcedure:
+			adminServiceGetLockSettingsHandler.ServeHTTP(w, r)
+		case AdminServiceSetLockSettingsProcedure:
+			adminServiceSetLockSettingsHandler.ServeHTTP(w, r)
 		case AdminServicePinPointProcedure:
 			adminServicePinPointHandler.ServeHTTP(w, r)
 		case AdminServiceUnpinPointProcedure:
@@ -4048,6 +4174,22 @@ func (UnimplementedAdminServiceHandler) PlanRetention(context.Context, *v1.PlanR
 
 func (UnimplementedAdminServiceHandler) SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetRetention is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) LockRetention(context.Context, *v1.LockRetentionRequest) (*v1.LockRetentionResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.LockRetention is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) UnlockRetention(context.Context, *v1.UnlockRetentionRequest) (*v1.UnlockRetentionResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.UnlockRetention is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetLockSettings(context.Context, *v1.GetLockSettingsRequest) (*v1.LockSettings, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetLockSettings is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SetLockSettings(context.Context, *v1.SetLockSettingsRequest) (*v1.LockSettings, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetLockSettings is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) PinPoint(context.Context, *v1.PinPointRequest) (*v1.PinPointResponse, error) {

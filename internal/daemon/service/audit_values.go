@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	sitelink "github.com/redoubt-dr/redoubt/link"
 	"github.com/redoubt-dr/redoubt/plan"
@@ -146,6 +147,11 @@ func (s *Service) siteSetting(ctx context.Context, name string, request any) (st
 		if k, _, err := s.router.target.Store.Retention().State(redoubt.GroupID(name)); err == nil {
 			return k.Policy.String(), true
 		}
+	case *adminv1.LockRetentionRequest, *adminv1.UnlockRetentionRequest:
+		return describeLock(c, redoubt.GroupID(name)), true
+	case *adminv1.SetLockSettingsRequest:
+		v := c.LockSettings()
+		return fmt.Sprintf("max=%s grace=%s interval=%s", catalog.FormatSpan(v.Max), catalog.FormatSpan(v.Grace), catalog.FormatSpan(v.Interval)), true
 	case *adminv1.PutPolicyRequest, *adminv1.DeletePolicyRequest:
 		p, _ := s.GetPolicy(ctx, &adminv1.GetPolicyRequest{Name: name + documentName(request)})
 		return string(p.GetText()), true

@@ -193,6 +193,9 @@ func activities(c *catalog.Catalog) map[string][]events.Activity {
 			}
 			all[object] = append(all[object], events.Activity{Key: "check " + k.ID, Event: e})
 		}
+		if lock := lockActivities(c, g.ID); lock != nil {
+			all[object] = append(all[object], lock...)
+		}
 		for _, v := range c.Verifications(g.ID) {
 			all[object] = append(all[object], events.Activity{Key: fmt.Sprint("verify ", v.Finished), Host: g.Source, Event: verificationEvent(g.ID, &v)})
 		}

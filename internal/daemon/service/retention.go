@@ -31,6 +31,7 @@ func (s *retention) GetRetention(ctx context.Context, r *adminv1.GetRetentionReq
 	}
 	out := &adminv1.GetRetentionResponse{Policy: k.Policy.String(), Chosen: k.Set, Clock: admin.FromNanos(k.Clock), Tiers: retentionTiers(tiers), Plans: k.Plans,
 		DroppedSegments: k.DroppedSegments, FreedBytes: k.FreedBytes}
+	out.Lock = s.target.lockOf(ctx, id, r.GetListLockedPoints())
 	out.BySitePolicy = !k.Set && s.target.Policies.Allots(id)
 	for i := range k.Pins {
 		out.Pins = append(out.Pins, pin(&k.Pins[i]))

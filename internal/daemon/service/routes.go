@@ -107,6 +107,11 @@ var routes = map[string]route{
 	"HoldPoint":     {masterTarget, "hold a recovery point of", nil},
 	"ConfirmClock":  {masterTarget, "confirm that the clocks are correct before deleting expired recovery points of group", nil},
 
+	"LockRetention":   {masterTarget, "lock the retention of", nil},
+	"UnlockRetention": {masterTarget, "withdraw the retention lock of", nil},
+	"GetLockSettings": {masterTarget, "show the settings of retention locks", nil},
+	"SetLockSettings": {masterTarget, "change the settings of retention locks", nil},
+
 	"TestFailover":           {masterTarget, "start a test failover of", toNode(client.TestFailover)},
 	"CleanupTest":            {masterTarget, "clean up a test failover of", to(client.CleanupTest, toTest)},
 	"PlannedFailover":        {masterTarget, "start the planned failover of", toNode(client.PlannedFailover)},

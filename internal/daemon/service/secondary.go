@@ -176,7 +176,7 @@ func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus
 	if k.Plan != nil {
 		out.SegmentsLeft = k.Plan.Left()
 	}
-	out.Stopped = errorText(stuck)
+	out.Stopped, out.Lock = errorText(stuck), lockStatus(s.target.Node.Catalog(), id)
 	return out
 }
 

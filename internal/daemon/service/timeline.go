@@ -42,6 +42,7 @@ func (s *points) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest)
 	d := all.Density(ctx, b)
 	out := &adminv1.GetTimelineResponse{From: timestamppb.New(time.Unix(0, b.From)), To: admin.FromNanos(b.To), Earliest: admin.FromNanos(earliest), Latest: admin.FromNanos(latest),
 		Writes: d.Writes, Points: d.Points, Estimated: d.Estimated, NoLeader: read.NoLeader()}
+	out.Lock = s.target.lockOf(ctx, redoubt.GroupID(r.GetGroup()), false)
 	for _, p := range d.Singles {
 		out.Singles = append(out.Singles, &adminv1.TimelineWrite{Point: p.Position.String(), Time: admin.FromNanos(p.Time)})
 	}
