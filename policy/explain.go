@@ -62,8 +62,10 @@ func (s Set) Explain(host, group string, g Group) Explanation {
 		}
 		e.Settings = append(e.Settings, x)
 	}
-	if target, said := e.Value(KeyRPO); said {
-		e.Settings = append(e.Settings, Setting{Key: KeyRPO, Policy: e.By[KeyRPO], Wanted: target, InForce: target, State: Applied})
+	for _, key := range []string{KeyRPO, KeyArchive} { // Health says whether they are met.
+		if value, said := e.Value(key); said {
+			e.Settings = append(e.Settings, Setting{Key: key, Policy: e.By[key], Wanted: value, InForce: value, State: Applied})
+		}
 	}
 	return e
 }

@@ -57,6 +57,8 @@ type text struct {
 
 	RPO *config.Duration `yaml:"rpo"`
 
+	Archive *archiveText `yaml:"archive"`
+
 	Retention     *string          `yaml:"retention"`
 	RetentionLock *config.Duration `yaml:"retention_lock"`
 	Checks        []struct {
@@ -127,6 +129,7 @@ func (r *reader) read() config.Faults {
 	r.take(config.CheckLabels("match.groups", r.Match.Groups))
 	r.settings()
 	r.rpo()
+	r.archive()
 	r.retention()
 	r.retentionLock()
 	r.checks()

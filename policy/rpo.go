@@ -15,10 +15,20 @@ const (
 // RPO returns the RPO target of a group with these labels, or 0 if no policy sets one. It agrees
 // with Decide, but is cheap enough to be called for every group in every status.
 func (s Set) RPO(group Labels) time.Duration {
+	value := s.value(KeyRPO, group)
+	if value == "" {
+		return 0
+	}
+	target, _ := timeline.ParseSpan(value) // Parse has checked it
+	return target
+}
+
+// value returns what the strongest matching policy says about a key, or "" if none sets it.
+func (s Set) value(key string, group Labels) string {
 	var strongest *Policy
 	for i := range s.Policies {
 		p := &s.Policies[i]
-		if p.Values[KeyRPO] == "" || !s.Host.has(p.Match.Hosts) || !group.has(p.Match.Groups) {
+		if p.Values[key] == "" || !s.Host.has(p.Match.Hosts) || !group.has(p.Match.Groups) {
 			continue
 		}
 		if strongest == nil {
@@ -28,10 +38,9 @@ func (s Set) RPO(group Labels) time.Duration {
 		}
 	}
 	if strongest == nil {
-		return 0
+		return ""
 	}
-	target, _ := timeline.ParseSpan(strongest.Values[KeyRPO]) // Parse has checked it
-	return target
+	return strongest.Values[key]
 }
 
 // has reports whether l includes all of wanted.
