@@ -66,6 +66,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	h.history()
 	h.growth(g.GetRedundancy())
 	h.check()
+	h.archive()
 	h.reasons = append(h.reasons, b.Site...)
 	return h.sum()
 }

@@ -99,15 +99,16 @@ type GetTimelineResponse struct {
 	Earliest *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=earliest,proto3" json:"earliest,omitempty"` // of all points; unset: there is none
 	Latest   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=latest,proto3" json:"latest,omitempty"`
 	// For each of the equal parts of the range, on the history that leads to the present.
-	Writes        []uint64         `protobuf:"varint,5,rep,packed,name=writes,proto3" json:"writes,omitempty"`               // that were made, kept or not
-	Points        []uint64         `protobuf:"varint,6,rep,packed,name=points,proto3" json:"points,omitempty"`               // that can be opened
-	Estimated     bool             `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`                // the writes of a segment were taken to be evenly spread
-	Singles       []*TimelineWrite `protobuf:"bytes,8,rep,name=singles,proto3" json:"singles,omitempty"`                     // each point of the range, if they are at most 200; oldest first
-	Events        []*TimelineEvent `protobuf:"bytes,9,rep,name=events,proto3" json:"events,omitempty"`                       // in the range, oldest first
-	NoLeader      bool             `protobuf:"varint,10,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"` // as in ListPointsResponse
-	Lock          *RetentionLock   `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                          // unset: none
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Writes           []uint64               `protobuf:"varint,5,rep,packed,name=writes,proto3" json:"writes,omitempty"`                                       // that were made, kept or not
+	Points           []uint64               `protobuf:"varint,6,rep,packed,name=points,proto3" json:"points,omitempty"`                                       // that can be opened
+	Estimated        bool                   `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`                                        // the writes of a segment were taken to be evenly spread
+	Singles          []*TimelineWrite       `protobuf:"bytes,8,rep,name=singles,proto3" json:"singles,omitempty"`                                             // each point of the range, if they are at most 200; oldest first
+	Events           []*TimelineEvent       `protobuf:"bytes,9,rep,name=events,proto3" json:"events,omitempty"`                                               // in the range, oldest first
+	NoLeader         bool                   `protobuf:"varint,10,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`                         // as in ListPointsResponse
+	EarliestArchived *timestamppb.Timestamp `protobuf:"bytes,170,opt,name=earliest_archived,json=earliestArchived,proto3" json:"earliest_archived,omitempty"` // may be before earliest; unset: no point is archived
+	Lock             *RetentionLock         `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                                                  // unset: none
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetTimelineResponse) Reset() {
@@ -210,6 +211,13 @@ func (x *GetTimelineResponse) GetNoLeader() bool {
 	return false
 }
 
+func (x *GetTimelineResponse) GetEarliestArchived() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EarliestArchived
+	}
+	return nil
+}
+
 func (x *GetTimelineResponse) GetLock() *RetentionLock {
 	if x != nil {
 		return x.Lock
@@ -275,7 +283,8 @@ type TimelineEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "bookmark", "app-bookmark", "check-passed", "check-failed", "check-not-run",
 	// "pin", "hold", "export", "gap", "overlay", "branch", or the kind of a Job that began an epoch;
-	// "epoch" where that is not known.
+	// "epoch" where that is not known. "archived" and "archived-damaged" are points in the archive,
+	// which the site may have pruned; name is their ID, and until the end of their lock.
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of a bookmark or pin; the script of a check; the cause of a gap
 	Point         string                 `protobuf:"bytes,3,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN; of a gap or overlay the last one before it, of a branch its newest
@@ -693,7 +702,7 @@ const file_admin_v1_timeline_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12.\n" +
 	"\x04from\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x12\x18\n" +
-	"\abuckets\x18\x04 \x01(\rR\abuckets\"\xf1\x03\n" +
+	"\abuckets\x18\x04 \x01(\rR\abuckets\"\xbb\x04\n" +
 	"\x13GetTimelineResponse\x12.\n" +
 	"\x04from\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
 	"\x02to\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02to\x126\n" +
@@ -705,7 +714,8 @@ const file_admin_v1_timeline_proto_rawDesc = "" +
 	"\asingles\x18\b \x03(\v2\x1f.redoubt.admin.v1.TimelineWriteR\asingles\x127\n" +
 	"\x06events\x18\t \x03(\v2\x1f.redoubt.admin.v1.TimelineEventR\x06events\x12\x1b\n" +
 	"\tno_leader\x18\n" +
-	" \x01(\bR\bnoLeader\x123\n" +
+	" \x01(\bR\bnoLeader\x12H\n" +
+	"\x11earliest_archived\x18\xaa\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x10earliestArchived\x123\n" +
 	"\x04lock\x18\x14 \x01(\v2\x1f.redoubt.admin.v1.RetentionLockR\x04lock\"U\n" +
 	"\rTimelineWrite\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
@@ -781,21 +791,22 @@ var file_admin_v1_timeline_proto_depIdxs = []int32{
 	9,  // 5: redoubt.admin.v1.GetTimelineResponse.latest:type_name -> google.protobuf.Timestamp
 	2,  // 6: redoubt.admin.v1.GetTimelineResponse.singles:type_name -> redoubt.admin.v1.TimelineWrite
 	3,  // 7: redoubt.admin.v1.GetTimelineResponse.events:type_name -> redoubt.admin.v1.TimelineEvent
-	10, // 8: redoubt.admin.v1.GetTimelineResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	9,  // 9: redoubt.admin.v1.TimelineWrite.time:type_name -> google.protobuf.Timestamp
-	9,  // 10: redoubt.admin.v1.TimelineEvent.time:type_name -> google.protobuf.Timestamp
-	9,  // 11: redoubt.admin.v1.TimelineEvent.until:type_name -> google.protobuf.Timestamp
-	9,  // 12: redoubt.admin.v1.ResolvePointResponse.time:type_name -> google.protobuf.Timestamp
-	11, // 13: redoubt.admin.v1.ResolvePointResponse.disks:type_name -> redoubt.admin.v1.PointDisk
-	12, // 14: redoubt.admin.v1.ResolvePointResponse.bookmark:type_name -> redoubt.admin.v1.Bookmark
-	13, // 15: redoubt.admin.v1.ResolvePointResponse.check:type_name -> redoubt.admin.v1.Check
-	9,  // 16: redoubt.admin.v1.GetLagHistoryResponse.now:type_name -> google.protobuf.Timestamp
-	8,  // 17: redoubt.admin.v1.GetLagHistoryResponse.groups:type_name -> redoubt.admin.v1.LagHistory
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	9,  // 8: redoubt.admin.v1.GetTimelineResponse.earliest_archived:type_name -> google.protobuf.Timestamp
+	10, // 9: redoubt.admin.v1.GetTimelineResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	9,  // 10: redoubt.admin.v1.TimelineWrite.time:type_name -> google.protobuf.Timestamp
+	9,  // 11: redoubt.admin.v1.TimelineEvent.time:type_name -> google.protobuf.Timestamp
+	9,  // 12: redoubt.admin.v1.TimelineEvent.until:type_name -> google.protobuf.Timestamp
+	9,  // 13: redoubt.admin.v1.ResolvePointResponse.time:type_name -> google.protobuf.Timestamp
+	11, // 14: redoubt.admin.v1.ResolvePointResponse.disks:type_name -> redoubt.admin.v1.PointDisk
+	12, // 15: redoubt.admin.v1.ResolvePointResponse.bookmark:type_name -> redoubt.admin.v1.Bookmark
+	13, // 16: redoubt.admin.v1.ResolvePointResponse.check:type_name -> redoubt.admin.v1.Check
+	9,  // 17: redoubt.admin.v1.GetLagHistoryResponse.now:type_name -> google.protobuf.Timestamp
+	8,  // 18: redoubt.admin.v1.GetLagHistoryResponse.groups:type_name -> redoubt.admin.v1.LagHistory
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_timeline_proto_init() }

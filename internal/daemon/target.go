@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/archiver"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -38,6 +39,7 @@ type targetRole struct {
 	hosts     *rpc.Server // answers what hosts ask of the site
 	registrar *enrol.Registrar
 	policies  *store.Store
+	archiver  *archiver.Archiver
 	specs     *groupspec.Site
 	undo      cleanup
 
@@ -144,6 +146,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	home.ServeReports(t.hosts, t.node)
 	home.ServeMarks(t.hosts, t.node)
 	t.keepPolicies(n, policy)
+	t.archiver = t.newArchiver(n)
 	t.keepGroupSpecs()
 	t.enrolHosts(n)
 	return t, nil

@@ -46,13 +46,16 @@ const (
 	KindQuorum = "quorum"
 	// KindAlert is about the delivery of alerts.
 	KindAlert = "alert"
+	// KindArchive is work on the archive. Action is upload, verify, collect, or stop if a group has
+	// lost its schedule. New is the position of the point, and ID its name in the archive.
+	KindArchive = "archive"
 	// KindLog is about the log itself, such as the deletion of its oldest events.
 	KindLog = "log"
 )
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindQuorum, KindAlert, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindQuorum, KindAlert, KindArchive, KindLog}
 }
 
 // Actions of KindHealth.

@@ -198,6 +198,16 @@ const (
 	AdminServiceSetAlertTimingProcedure = "/redoubt.admin.v1.AdminService/SetAlertTiming"
 	// AdminServiceTestAlertsProcedure is the fully-qualified name of the AdminService's TestAlerts RPC.
 	AdminServiceTestAlertsProcedure = "/redoubt.admin.v1.AdminService/TestAlerts"
+	// AdminServiceSetArchiveProcedure is the fully-qualified name of the AdminService's SetArchive RPC.
+	AdminServiceSetArchiveProcedure = "/redoubt.admin.v1.AdminService/SetArchive"
+	// AdminServiceRemoveArchiveProcedure is the fully-qualified name of the AdminService's
+	// RemoveArchive RPC.
+	AdminServiceRemoveArchiveProcedure = "/redoubt.admin.v1.AdminService/RemoveArchive"
+	// AdminServiceGetArchiveProcedure is the fully-qualified name of the AdminService's GetArchive RPC.
+	AdminServiceGetArchiveProcedure = "/redoubt.admin.v1.AdminService/GetArchive"
+	// AdminServiceArchivePointProcedure is the fully-qualified name of the AdminService's ArchivePoint
+	// RPC.
+	AdminServiceArchivePointProcedure = "/redoubt.admin.v1.AdminService/ArchivePoint"
 	// AdminServiceDropSpoolProcedure is the fully-qualified name of the AdminService's DropSpool RPC.
 	AdminServiceDropSpoolProcedure = "/redoubt.admin.v1.AdminService/DropSpool"
 	// AdminServiceExportSeedProcedure is the fully-qualified name of the AdminService's ExportSeed RPC.
@@ -493,6 +503,14 @@ type AdminServiceClient interface {
 	SetAlertTiming(context.Context, *v1.SetAlertTimingRequest) (*v1.SetAlertTimingResponse, error)
 	// TestAlerts sends a test message from this daemon. Failures are in the response.
 	TestAlerts(context.Context, *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error)
+	// SetArchive tests that a bucket enforces Object Lock, and makes it the site's archive.
+	SetArchive(context.Context, *v1.SetArchiveRequest) (*v1.SetArchiveResponse, error)
+	// RemoveArchive stops archiving and forgets the credentials. It changes nothing in the bucket.
+	RemoveArchive(context.Context, *v1.RemoveArchiveRequest) (*v1.RemoveArchiveResponse, error)
+	// GetArchive describes the archive and the groups in it, from the catalog.
+	GetArchive(context.Context, *v1.GetArchiveRequest) (*v1.GetArchiveResponse, error)
+	// ArchivePoint queues a recovery point for archiving.
+	ArchivePoint(context.Context, *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error)
 	// DropSpool deletes what a relay holds of a group (relay).
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
@@ -1016,6 +1034,31 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("TestAlerts")),
 			connect.WithClientOptions(opts...),
 		),
+		setArchive: connect.NewClient[v1.SetArchiveRequest, v1.SetArchiveResponse](
+			httpClient,
+			baseURL+AdminServiceSetArchiveProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SetArchive")),
+			connect.WithClientOptions(opts...),
+		),
+		removeArchive: connect.NewClient[v1.RemoveArchiveRequest, v1.RemoveArchiveResponse](
+			httpClient,
+			baseURL+AdminServiceRemoveArchiveProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RemoveArchive")),
+			connect.WithClientOptions(opts...),
+		),
+		getArchive: connect.NewClient[v1.GetArchiveRequest, v1.GetArchiveResponse](
+			httpClient,
+			baseURL+AdminServiceGetArchiveProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetArchive")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		archivePoint: connect.NewClient[v1.ArchivePointRequest, v1.ArchivePointResponse](
+			httpClient,
+			baseURL+AdminServiceArchivePointProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ArchivePoint")),
+			connect.WithClientOptions(opts...),
+		),
 		dropSpool: connect.NewClient[v1.DropSpoolRequest, v1.DropSpoolResponse](
 			httpClient,
 			baseURL+AdminServiceDropSpoolProcedure,
@@ -1520,6 +1563,10 @@ type adminServiceClient struct {
 	deleteAlertChannel  *connect.Client[v1.DeleteAlertChannelRequest, v1.DeleteAlertChannelResponse]
 	setAlertTiming      *connect.Client[v1.SetAlertTimingRequest, v1.SetAlertTimingResponse]
 	testAlerts          *connect.Client[v1.TestAlertsRequest, v1.TestAlertsResponse]
+	setArchive          *connect.Client[v1.SetArchiveRequest, v1.SetArchiveResponse]
+	removeArchive       *connect.Client[v1.RemoveArchiveRequest, v1.RemoveArchiveResponse]
+	getArchive          *connect.Client[v1.GetArchiveRequest, v1.GetArchiveResponse]
+	archivePoint        *connect.Client[v1.ArchivePointRequest, v1.ArchivePointResponse]
 	dropSpool           *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
 	exportSeed          *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
 	importSeed          *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
@@ -2079,6 +2126,42 @@ func (c *adminServiceClient) SetAlertTiming(ctx context.Context, req *v1.SetAler
 // TestAlerts calls redoubt.admin.v1.AdminService.TestAlerts.
 func (c *adminServiceClient) TestAlerts(ctx context.Context, req *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error) {
 	response, err := c.testAlerts.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetArchive calls redoubt.admin.v1.AdminService.SetArchive.
+func (c *adminServiceClient) SetArchive(ctx context.Context, req *v1.SetArchiveRequest) (*v1.SetArchiveResponse, error) {
+	response, err := c.setArchive.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RemoveArchive calls redoubt.admin.v1.AdminService.RemoveArchive.
+func (c *adminServiceClient) RemoveArchive(ctx context.Context, req *v1.RemoveArchiveRequest) (*v1.RemoveArchiveResponse, error) {
+	response, err := c.removeArchive.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetArchive calls redoubt.admin.v1.AdminService.GetArchive.
+func (c *adminServiceClient) GetArchive(ctx context.Context, req *v1.GetArchiveRequest) (*v1.GetArchiveResponse, error) {
+	response, err := c.getArchive.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ArchivePoint calls redoubt.admin.v1.AdminService.ArchivePoint.
+func (c *adminServiceClient) ArchivePoint(ctx context.Context, req *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error) {
+	response, err := c.archivePoint.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2826,6 +2909,14 @@ type AdminServiceHandler interface {
 	SetAlertTiming(context.Context, *v1.SetAlertTimingRequest) (*v1.SetAlertTimingResponse, error)
 	// TestAlerts sends a test message from this daemon. Failures are in the response.
 	TestAlerts(context.Context, *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error)
+	// SetArchive tests that a bucket enforces Object Lock, and makes it the site's archive.
+	SetArchive(context.Context, *v1.SetArchiveRequest) (*v1.SetArchiveResponse, error)
+	// RemoveArchive stops archiving and forgets the credentials. It changes nothing in the bucket.
+	RemoveArchive(context.Context, *v1.RemoveArchiveRequest) (*v1.RemoveArchiveResponse, error)
+	// GetArchive describes the archive and the groups in it, from the catalog.
+	GetArchive(context.Context, *v1.GetArchiveRequest) (*v1.GetArchiveResponse, error)
+	// ArchivePoint queues a recovery point for archiving.
+	ArchivePoint(context.Context, *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error)
 	// DropSpool deletes what a relay holds of a group (relay).
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
@@ -3343,6 +3434,31 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceTestAlertsProcedure,
 		svc.TestAlerts,
 		connect.WithSchema(adminServiceMethods.ByName("TestAlerts")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceSetArchiveHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSetArchiveProcedure,
+		svc.SetArchive,
+		connect.WithSchema(adminServiceMethods.ByName("SetArchive")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRemoveArchiveHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRemoveArchiveProcedure,
+		svc.RemoveArchive,
+		connect.WithSchema(adminServiceMethods.ByName("RemoveArchive")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetArchiveHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetArchiveProcedure,
+		svc.GetArchive,
+		connect.WithSchema(adminServiceMethods.ByName("GetArchive")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceArchivePointHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceArchivePointProcedure,
+		svc.ArchivePoint,
+		connect.WithSchema(adminServiceMethods.ByName("ArchivePoint")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceDropSpoolHandler := connect.NewUnaryHandlerSimple(
@@ -3903,6 +4019,14 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceSetAlertTimingHandler.ServeHTTP(w, r)
 		case AdminServiceTestAlertsProcedure:
 			adminServiceTestAlertsHandler.ServeHTTP(w, r)
+		case AdminServiceSetArchiveProcedure:
+			adminServiceSetArchiveHandler.ServeHTTP(w, r)
+		case AdminServiceRemoveArchiveProcedure:
+			adminServiceRemoveArchiveHandler.ServeHTTP(w, r)
+		case AdminServiceGetArchiveProcedure:
+			adminServiceGetArchiveHandler.ServeHTTP(w, r)
+		case AdminServiceArchivePointProcedure:
+			adminServiceArchivePointHandler.ServeHTTP(w, r)
 		case AdminServiceDropSpoolProcedure:
 			adminServiceDropSpoolHandler.ServeHTTP(w, r)
 		case AdminServiceExportSeedProcedure:
@@ -4278,6 +4402,22 @@ func (UnimplementedAdminServiceHandler) SetAlertTiming(context.Context, *v1.SetA
 
 func (UnimplementedAdminServiceHandler) TestAlerts(context.Context, *v1.TestAlertsRequest) (*v1.TestAlertsResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.TestAlerts is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SetArchive(context.Context, *v1.SetArchiveRequest) (*v1.SetArchiveResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetArchive is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RemoveArchive(context.Context, *v1.RemoveArchiveRequest) (*v1.RemoveArchiveResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveArchive is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetArchive(context.Context, *v1.GetArchiveRequest) (*v1.GetArchiveResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetArchive is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ArchivePoint(context.Context, *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ArchivePoint is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error) {

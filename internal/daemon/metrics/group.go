@@ -45,6 +45,13 @@ func groupShelf() shelf[*adminv1.Group] {
 	s.gauge("verify_suspected", "1 if another program may have changed an image since it was verified.", func(g group) (float64, bool) { return truth(g.GetVerify().GetSuspicion() != "") })
 	s.gauge("verify_differing_blocks", "4 KiB blocks that differed in the last verification.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetDifferingBlocks()) })
 	s.gauge("verify_unsettled_blocks", "4 KiB blocks that the last verification skipped because they kept changing.", func(g group) (float64, bool) { return inLastVerification(g, g.Verify.GetLast().GetUnsettledBlocks()) })
+	s.gauge("archive_current_timestamp_seconds", "Unix time at which the archive last had the point that the group's schedule selects.",
+		func(g group) (float64, bool) { return unixTime(g.GetArchive().GetCurrent()) })
+	s.gauge("archive_locked_until_timestamp_seconds", "Unix time at which the lock of the newest archived point ends.",
+		func(g group) (float64, bool) { return unixTime(g.GetArchive().GetNewest().GetLockedUntil()) })
+	s.gauge("archive_verified_timestamp_seconds", "Unix time at which a share of the archived data was last read back.",
+		func(g group) (float64, bool) { return unixTime(g.GetArchive().GetVerified()) })
+	s.gauge("archive_failures", "Uploads to the archive that have failed in a row.", func(g group) (float64, bool) { return float64(g.GetArchive().GetFailures()), g.Archive != nil })
 	s.gauge("overflow_bytes", "Changed data that the host has yet to send after its journal overflowed.",
 		func(g group) (float64, bool) { return float64(g.GetOverflow().GetDirtyBytes()), g.Overflow != nil })
 	s.gauge("in_gap", "1 while the newest writes have no recovery point, usually after a journal overflow.",

@@ -180,6 +180,8 @@ func (s *Service) siteSetting(ctx context.Context, name string, request any) (st
 			}
 		}
 		return "", false
+	case *adminv1.SetArchiveRequest, *adminv1.RemoveArchiveRequest:
+		return s.router.target.archiveSetting(), true
 	case *adminv1.ForwardEventsRequest:
 		f, _ := events.GetForwarding(c)
 		return f.To, true

@@ -131,6 +131,7 @@ func (s *Service) observeHealth(ctx context.Context) map[string]events.Observati
 	}
 	reasons := alert.FailingChannels(h.target.Node.Catalog())
 	reasons[events.Site] = admin.SiteHealth(admin.Site{Documents: h.documents.Errors(h.target.Node.Catalog())}).Reasons
+	reasons[events.Site] = append(reasons[events.Site], h.target.archiveHealth().GetReasons()...)
 	for _, r := range s.relays.listRelays(nil, "") {
 		reasons["relay/"+r.Name] = r.GetHealth().GetReasons()
 	}

@@ -45,7 +45,7 @@ func (s *points) ListPoints(ctx context.Context, r *adminv1.ListPointsRequest) (
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.ListPointsResponse{Gaps: gaps(hidden), NoLeader: read.NoLeader()}
+	out := &adminv1.ListPointsResponse{Gaps: gaps(hidden), NoLeader: read.NoLeader(), Archived: s.target.archivedNear(id, r.GetAround(), limit)}
 	if all.Len() == 0 {
 		return out, nil
 	}

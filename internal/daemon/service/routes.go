@@ -181,6 +181,11 @@ var routes = map[string]route{
 	"DeleteAlertChannel": {masterTarget, "remove alert channel", nil},
 	"SetAlertTiming":     {masterTarget, "set the timing of alerts", nil},
 
+	"SetArchive":    {masterTarget, "set up the archive", nil},
+	"RemoveArchive": {masterTarget, "remove the archive's settings", nil},
+	"GetArchive":    {masterTarget, "show the archive", nil},
+	"ArchivePoint":  {masterTarget, "archive a recovery point of", nil},
+
 	"CreateToken":     {masterTarget, "create token", nil},
 	"ListTokens":      {masterTarget, "list tokens", nil},
 	"DeleteToken":     {masterTarget, "delete token", nil},

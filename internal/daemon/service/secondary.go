@@ -35,11 +35,12 @@ func (s *secondary) chosenGroups(chosen func(*catalog.Group) bool) []*adminv1.Gr
 		return nil
 	}
 	var out []*adminv1.Group
-	rpoTarget := s.target.Policies.RPOTargets()
+	rpoTarget, archived := s.target.Policies.RPOTargets(), s.target.Archiver.Groups()
 	for _, g := range s.target.Node.Catalog().Groups() {
 		if chosen(&g) {
 			group := s.group(g)
 			group.RpoTargetSeconds = secondsIfSet(rpoTarget(&g))
+			group.Archive = archived(&g)
 			if group.Machine == nil {
 				group.Machine = home.Reported(s.target.Node.Catalog(), group)
 			}

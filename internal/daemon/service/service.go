@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/archiver"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -67,6 +68,7 @@ type Target struct {
 	Exports *export.Manager
 	Checker *check.Checker
 
+	Archiver *archiver.Archiver
 	Policies *store.Store
 	Specs    *groupspec.Site
 }
@@ -95,6 +97,7 @@ type Service struct {
 	*watch
 	*lags
 	reports
+	archives
 	*eventLog
 	*alerts
 	*files
@@ -140,6 +143,7 @@ func New(n Node, src Source, t *Target) *Service {
 		watch:       newWatch(st),
 		lags:        newLags(),
 		reports:     newReports(here),
+		archives:    archives{t},
 		health:      h,
 		alerts:      st.alerts,
 		groups:      &groups{both},

@@ -53,6 +53,7 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 	}
 	// A failing channel does not affect recovery, so it is no reason of the groups.
 	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
+	out.Node.Health = admin.JoinHealth(out.Node.Health, s.secondary.target.archiveHealth())
 	spooled := false
 	if s.node.Relay != nil {
 		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0

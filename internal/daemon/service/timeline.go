@@ -49,6 +49,7 @@ func (s *points) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest)
 	for _, e := range events {
 		out.Events = append(out.Events, timelineEvent(e))
 	}
+	s.target.addArchived(out, redoubt.GroupID(r.GetGroup()), b)
 	return out, nil
 }
 

@@ -1,0 +1,234 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+const (
+	// tick is that of the policies, so an idle node does not wake more often.
+	tick = 2 * time.Second
+	// A node runs at most this many uploads and verifications at once. The limits are separate,
+	// so that neither kind can hold up the other.
+	maxUploads       = 3
+	maxVerifications = 1
+)
+
+type taskKind int
+
+const (
+	uploadTask taskKind = iota
+	verifyTask
+	upkeepTask
+)
+
+// A task is one run of some work on a group, or on the whole bucket.
+type task struct {
+	kind  taskKind
+	uuid  string    // of the group; empty for the upkeep
+	since time.Time // when it last ran; the earliest goes first
+	run   func(context.Context, *connection) error
+}
+
+type taskKey struct {
+	kind taskKind
+	uuid string
+}
+
+// scheduler starts and cancels the tasks of this node. Only Run's goroutine uses it.
+type scheduler struct {
+	*Archiver
+	version    uint64      // of the settings
+	conn       *connection // nil until a task needs it
+	running    map[taskKey]context.CancelFunc
+	done       chan taskResult
+	complaints complaint.Causes
+}
+
+type taskResult struct {
+	taskKey
+	err error // the task could not record its outcome
+}
+
+// Run carries out this node's tasks until ctx is done.
+func (a *Archiver) Run(ctx context.Context) {
+	s := &scheduler{Archiver: a, running: map[taskKey]context.CancelFunc{}, done: make(chan taskResult)}
+	defer s.stop()
+	timer := time.NewTimer(uptime.UntilTick(tick))
+	defer timer.Stop()
+	for {
+		var err error
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+			timer.Reset(uptime.UntilTick(tick))
+		case r := <-s.done:
+			s.running[r.taskKey]()
+			delete(s.running, r.taskKey)
+			err = r.err // The task is still due, but it waits for the next tick.
+		}
+		if err == nil {
+			err = s.round(ctx)
+		}
+		if err != nil && !errors.Is(err, context.Canceled) {
+			s.complaints.Warn(a.o.Logger, time.Now(), "round", "cannot update the archive; will retry", "err", err, "hint", redoubt.Hint(err))
+		}
+	}
+}
+
+// stop cancels all tasks, waits for them, and closes the connection.
+func (s *scheduler) stop() {
+	for _, cancel := range s.running {
+		cancel()
+	}
+	for len(s.running) > 0 {
+		delete(s.running, (<-s.done).taskKey)
+	}
+	if s.conn != nil {
+		s.conn.bucket.Close()
+		s.conn = nil
+	}
+}
+
+// round starts the tasks that are due, and cancels those that another node now has to run.
+func (s *scheduler) round(ctx context.Context) error {
+	current, err := s.readSettings()
+	if err != nil {
+		return err
+	}
+	if current.Version != s.version {
+		s.stop()
+		s.version = current.Version
+	}
+	set := &current.Value
+	if !set.active() {
+		return nil
+	}
+	schedules, err := s.o.Schedules()
+	if err != nil {
+		return err
+	}
+	var due []task
+	var changed []catalog.Group
+	mine := map[string]bool{"": s.o.Cluster.IsLeader()}
+	for _, g := range s.o.Cluster.Catalog().Groups() {
+		if g.Owner != s.o.Cluster.ID() {
+			continue
+		}
+		r, bad := s.readRecord(set, g.UUID)
+		if bad != nil {
+			continue // Health reports the document, and the other groups go on.
+		}
+		mine[g.UUID] = true
+		schedule := effective(schedules(&g), &g, set)
+		if r.Scheduled.IsZero() != (schedule.Every == 0) {
+			changed = append(changed, g)
+		}
+		due = append(due, s.dueTasks(&g, r, schedule, set)...)
+	}
+	if mine[""] && s.upkeepDue(set) {
+		due = append(due, task{kind: upkeepTask, run: s.upkeep})
+	}
+	for key, cancel := range s.running {
+		if !mine[key.uuid] {
+			cancel()
+		}
+	}
+	if err := s.noteSchedules(ctx, set, changed, schedules); err != nil {
+		return err
+	}
+	return s.start(ctx, set, due)
+}
+
+// effective returns the schedule that applies to a group in its present state, within the site's limit.
+func effective(schedule policy.Archive, g *catalog.Group, s *settings) policy.Archive {
+	if g.Baseline == 0 || g.State == catalog.StateUnprotected {
+		return policy.Archive{}
+	}
+	if schedule.Keep > s.MaxKeep { // The interval shrinks too if the newest point would otherwise expire.
+		schedule.Keep, schedule.Every = s.MaxKeep, min(schedule.Every, s.MaxKeep/2)
+	}
+	return schedule
+}
+
+// dueTasks returns what is to be done now for one group.
+func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archive, set *settings) (due []task) {
+	now := s.o.Now()
+	switch {
+	case r.Failure.waits(now, set):
+	case len(r.Requests) > 0:
+		q := r.Requests[0]
+		due = append(due, task{uploadTask, g.UUID, time.Time{}, func(ctx context.Context, c *connection) error { return s.uploadRequested(ctx, c, g, q) }})
+	case r.due(schedule, now):
+		due = append(due, task{uploadTask, g.UUID, latest(r.Current, r.Failure.Time), func(ctx context.Context, c *connection) error { return s.uploadScheduled(ctx, c, g, schedule) }})
+	}
+	if v := r.Verification; set.VerifyEvery != 0 && len(r.Points) > 0 && now.Sub(v.Time).Abs() >= timeline.Day && !v.Failure.waits(now, set) {
+		due = append(due, task{verifyTask, g.UUID, latest(v.Time, v.Failure.Time), func(ctx context.Context, c *connection) error { return s.verify(ctx, c, g) }})
+	}
+	return due
+}
+
+// due reports whether an interval has begun since the last scheduled upload. Intervals are aligned
+// to the clock, so a daily one begins at midnight UTC.
+func (r *record) due(schedule policy.Archive, now time.Time) bool {
+	return schedule.Every != 0 && !now.Truncate(schedule.Every).Equal(r.Current.Truncate(schedule.Every))
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+
+// noteSchedules records that groups have gained or lost their schedule. Lateness counts from the gain.
+func (s *scheduler) noteSchedules(ctx context.Context, set *settings, groups []catalog.Group, schedules func(*catalog.Group) policy.Archive) error {
+	for _, g := range groups[:min(len(groups), 64)] { // The rest follow in the next rounds.
+		var since time.Time
+		if effective(schedules(&g), &g, set).Every != 0 {
+			since = s.o.Now()
+		}
+		if err := s.update(ctx, set, g.UUID, func(r *record) { r.Scheduled = since }); err != nil {
+			return err
+		}
+		if since.IsZero() { // A host can cause this by changing its labels, so it leaves a trace.
+			s.report(events.Event{Action: "stop", Object: "group/" + string(g.ID), Text: "the group is no longer archived on a schedule"}, nil)
+		}
+	}
+	return nil
+}
+
+// start starts as many of the tasks as the limits allow.
+func (s *scheduler) start(ctx context.Context, set *settings, due []task) error {
+	room := map[taskKind]int{uploadTask: maxUploads, verifyTask: maxVerifications, upkeepTask: 1}
+	for key := range s.running {
+		room[key.kind]--
+	}
+	slices.SortStableFunc(due, func(a, b task) int { return a.since.Compare(b.since) })
+	for _, t := range due {
+		key := taskKey{t.kind, t.uuid}
+		if room[t.kind] <= 0 || s.running[key] != nil {
+			continue
+		}
+		if s.conn == nil {
+			x, err := s.unseal(set)
+			if err != nil {
+				return err
+			}
+			if s.conn, err = s.connect(*set, x, 0); err != nil {
+				return err
+			}
+		}
+		room[t.kind]--
+		ctx, cancel := context.WithCancel(ctx)
+		s.running[key] = cancel
+		go func(c *connection) { s.done <- taskResult{key, t.run(ctx, c)} }(s.conn)
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/archive"
+	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+var upkeepTable = document.Versioned[upkeep]("archive-upkeep")
+
+// upkeep is the state of the leader's work on the bucket.
+type upkeep struct {
+	Archive   string    `json:"archive"`            // settings.ID
+	Recovery  string    `json:"recovery"`           // the fingerprint of the last recovery key for which the archive's key was stored
+	Collected time.Time `json:"collected,omitzero"` // when the daily work last succeeded
+	Stored    uint64    `json:"stored"`
+	Points    int       `json:"points"`
+	Failure   failure   `json:"failure,omitzero"`
+}
+
+func (a *Archiver) readUpkeep(s *settings) (upkeep, error) {
+	u, err := upkeepTable.Value(a.o.Cluster.Catalog(), single)
+	if u.Archive != s.ID {
+		return upkeep{}, err
+	}
+	return u, err
+}
+
+func editUpkeep(c *catalog.Catalog, archiveID string, change func(*upkeep)) ([]catalog.Document, error) {
+	return upkeepTable.Edit(c, single, func(u *upkeep) *upkeep {
+		if u == nil || u.Archive != archiveID {
+			u = &upkeep{Archive: archiveID}
+		}
+		change(u)
+		return u
+	})
+}
+
+// upkeepDue reports whether a day has passed, or the recovery key has been rotated.
+func (a *Archiver) upkeepDue(s *settings) bool {
+	u, err := a.readUpkeep(s)
+	if now := a.o.Now(); err != nil || u.Failure.waits(now, s) {
+		return false
+	} else if u.Failure.Count > 0 || now.Sub(u.Collected).Abs() >= timeline.Day {
+		return true
+	}
+	recipient, err := a.o.Keys.Recovery()
+	return err == nil && recipient.Fingerprint() != u.Recovery
+}
+
+// upkeep stores the key, tests Object Lock, deletes expired data, and forgets deleted groups.
+func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
+	var collected archive.Collected
+	recipient, failed := a.o.Keys.Recovery()
+	if failed == nil {
+		failed = c.StoreKey(ctx, recipient)
+	}
+	keyStored := failed == nil
+	if keyStored {
+		failed = c.bucket.Probe(ctx)
+	}
+	if failed == nil {
+		collected, failed = a.collect(ctx, c)
+	}
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	var failures int
+	err := a.o.Cluster.Amend(ctx, func(cat *catalog.Catalog) ([]catalog.Document, error) {
+		if s, err := settingsTable.Value(cat, single); err != nil || s.ID != c.ID {
+			return nil, err
+		}
+		docs, err := editUpkeep(cat, c.ID, func(u *upkeep) {
+			if keyStored {
+				u.Recovery = recipient.Fingerprint()
+			}
+			if failed != nil {
+				u.Failure.add(a.o.Now(), failed)
+			} else {
+				u.Collected, u.Stored, u.Points, u.Failure = a.o.Now(), collected.StoredBytes, collected.Points, failure{}
+			}
+			failures = u.Failure.Count
+		})
+		return append(docs, orphans(cat)...), err
+	})
+	if err == nil && failures <= maxFailures {
+		a.report(events.Event{Action: "collect", Object: events.Site,
+			Text: fmt.Sprintf("deleted %s of expired data; %d points take %s", admin.FormatSize(collected.DeletedBytes), collected.Points, admin.FormatSize(collected.StoredBytes))}, failed)
+	}
+	return err
+}
+
+// collect deletes the points whose locks have ended, except each group's last one. That is kept
+// until this site deletes the group: a rebuilt site may not have restored it yet.
+func (a *Archiver) collect(ctx context.Context, c *connection) (archive.Collected, error) {
+	if err := a.o.Cluster.Barrier(ctx); err != nil {
+		return archive.Collected{}, err
+	}
+	points, err := c.Points(ctx, "")
+	if err != nil && !errors.Is(err, redoubt.ErrCorrupt) { // Collect decides what damage means.
+		return archive.Collected{}, err
+	}
+	last := map[redoubt.GroupID]archive.Point{}
+	for _, p := range points {
+		if q := last[p.Group]; p.Time.After(q.Time) || p.Time.Equal(q.Time) && !p.Until.Before(q.Until) {
+			last[p.Group] = p
+		}
+	}
+	cat := a.o.Cluster.Catalog()
+	collected, err := c.Collect(ctx, func(p archive.Point) bool {
+		_, exists := cat.Group(p.Group)
+		return p.ID == last[p.Group].ID && (exists || p.Labels[siteLabel] != cat.Cluster())
+	})
+	if err == nil && collected.Missing+collected.Cold > 0 {
+		err = &redoubt.Error{Op: "check the archive", Object: c.URL, Hint: "remove any lifecycle rules from the bucket, and see which points are affected with redoubt archive verify --help",
+			Err: fmt.Errorf("of the objects that archived points need, %d are missing and %d are in cold storage: %w", collected.Missing, collected.Cold, redoubt.ErrCorrupt)}
+	}
+	return collected, err
+}
+
+// orphans returns the deletions of the records of groups that no longer exist.
+func orphans(c *catalog.Catalog) (deletions []catalog.Document) {
+	records, exists := c.Documents(recordTable.Kind), map[string]bool{}
+	for _, g := range c.Groups() {
+		exists[g.UUID] = true
+	}
+	for _, d := range records {
+		if !exists[d.Name] {
+			d.Body = nil
+			deletions = append(deletions, d)
+		}
+	}
+	return deletions
+}

@@ -1,0 +1,21 @@
+package daemon
+
+import (
+	"context"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/archiver"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+// newArchiver returns the node's part in the archive. It is run after the daemon records events.
+func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
+	return archiver.New(archiver.Options{
+		Cluster: t.node, Keys: t.keys, History: t.store.History(), Schedules: t.policies.ArchiveSchedules,
+		Open: func(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (archiver.View, error) {
+			return t.store.View(ctx, id, p)
+		},
+		Dial: n.machine.Dial, Record: func(e events.Event) { n.events.Record(e) }, Logger: n.log, Now: time.Now,
+	})
+}
