@@ -27,6 +27,8 @@ func ParsePoint(s string) (*adminv1.PointSpec, error) {
 		return &adminv1.PointSpec{At: &adminv1.PointSpec_LatestApp{LatestApp: true}}, nil
 	case !p.Time.IsZero():
 		return &adminv1.PointSpec{At: &adminv1.PointSpec_Time{Time: timestamppb.New(p.Time)}}, nil
+	case p.Clean: // An older node refuses the bookmark. Without it, that node would open the latest point.
+		return &adminv1.PointSpec{LatestClean: true, At: &adminv1.PointSpec_Bookmark{Bookmark: "latest-clean (upgrade this node to use it)"}}, nil
 	case p.Crash:
 		return &adminv1.PointSpec{At: &adminv1.PointSpec_LatestCrash{LatestCrash: true}}, nil
 	}
@@ -36,6 +38,9 @@ func ParsePoint(s string) (*adminv1.PointSpec, error) {
 // ToPoint reads the point of a request. None is the latest one; a point of which
 // the value is missing is refused, or it would be the latest one, too.
 func ToPoint(p *adminv1.PointSpec) (out timeline.PointSpec, err error) {
+	if p.GetLatestClean() {
+		return timeline.PointSpec{Clean: true}, nil
+	}
 	switch at := p.GetAt().(type) {
 	case *adminv1.PointSpec_Time:
 		out.Time = at.Time.AsTime()

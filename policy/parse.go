@@ -57,6 +57,8 @@ type text struct {
 
 	RPO *config.Duration `yaml:"rpo"`
 
+	DetectionOff []string `yaml:"detection_off"`
+
 	Archive *archiveText `yaml:"archive"`
 
 	Retention     *string          `yaml:"retention"`
@@ -129,6 +131,7 @@ func (r *reader) read() config.Faults {
 	r.take(config.CheckLabels("match.groups", r.Match.Groups))
 	r.settings()
 	r.rpo()
+	r.detection()
 	r.archive()
 	r.retention()
 	r.retentionLock()
@@ -197,8 +200,8 @@ func (r *reader) checks() {
 		if slices.ContainsFunc(r.policy.Checks, func(other Check) bool { return other.Script == c.Script }) {
 			r.Add(key+".script", strconv.Quote(c.Script)+" is used twice", "")
 		}
-		if c.At != "latest" && c.At != "latest-app" {
-			r.Add(key+".at", strconv.Quote(c.At)+" is not valid", "one of latest, latest-app")
+		if c.At != "latest" && c.At != "latest-app" && c.At != "latest-clean" {
+			r.Add(key+".at", strconv.Quote(c.At)+" is not valid", "one of latest, latest-app, latest-clean")
 		}
 		if c.Every < time.Minute || c.Every > 365*timeline.Day {
 			r.Add(key+".every", c.Every.String()+" is out of range", "use a value from 1m to 365d")

@@ -65,7 +65,7 @@ func (l Labels) lacks(wanted Labels) Labels {
 // Check is a recovery check that a group's owner repeats.
 type Check struct {
 	Script string        `json:"script"` // a name in the node's target.checks.scripts
-	At     string        `json:"at"`     // latest or latest-app
+	At     string        `json:"at"`     // latest, latest-app or latest-clean
 	Every  time.Duration `json:"every"`
 	Hash   bool          `json:"hash"` // read all of the disks
 }

@@ -23,13 +23,15 @@ type PointSpec struct {
 	// Crash says that the latest point is wanted although it is only
 	// crash-consistent. It changes nothing but the text.
 	Crash bool
+	// Clean asks for the newest point from before any open suspicion of mass encryption.
+	Clean bool
 }
 
-const pointHint = "a recovery point is written as: latest | latest-app | latest-crash | an RFC 3339 time such as 2026-11-22T22:15:03.25Z | unix:NANOSECONDS | lsn:N | EPOCH:LSN | bookmark:NAME"
+const pointHint = "a recovery point is written as: latest | latest-app | latest-crash | latest-clean | an RFC 3339 time such as 2026-11-22T22:15:03.25Z | unix:NANOSECONDS | lsn:N | EPOCH:LSN | bookmark:NAME"
 
 // ParsePoint reads a recovery point as an operator writes it: "latest" (or
-// nothing), "latest-app", "latest-crash", an RFC 3339 time with up to nine digits
-// of a second, "unix:NANOS", "lsn:N" or just N, "EPOCH:LSN" or "bookmark:NAME".
+// nothing), "latest-app", "latest-crash", "latest-clean", an RFC 3339 time with up to nine
+// digits of a second, "unix:NANOS", "lsn:N" or just N, "EPOCH:LSN" or "bookmark:NAME".
 func ParsePoint(s string) (PointSpec, error) {
 	hint := pointHint
 	fail := func(why string) (PointSpec, error) {
@@ -53,6 +55,8 @@ func ParsePoint(s string) (PointSpec, error) {
 		return PointSpec{App: true}, nil
 	case s == "latest-crash":
 		return PointSpec{Crash: true}, nil
+	case s == "latest-clean":
+		return PointSpec{Clean: true}, nil
 	case head == "lsn":
 		return lsn(rest)
 	case head == "unix":
@@ -119,6 +123,8 @@ func (p PointSpec) String() string {
 		return "latest-app"
 	case !p.Time.IsZero():
 		return p.Time.UTC().Format(time.RFC3339Nano)
+	case p.Clean:
+		return "latest-clean"
 	case p.Crash:
 		return "latest-crash"
 	}

@@ -28,6 +28,8 @@ func (t *Timeline) Resolve(spec PointSpec, now time.Time, w Times) (Point, error
 		p, err = t.atBookmark(path, spec)
 	case !spec.Time.IsZero():
 		p, err = t.atTime(t.Line(path, w), spec.Time, now)
+	case spec.Clean:
+		p, err = t.latestClean(base, path, w)
 	default:
 		p, err = t.latest(base, t.Line(path, w))
 	}

@@ -18,6 +18,9 @@ type Timeline struct {
 	Pins      []Pin
 	Marks     []Mark     // bookmarks below the horizons
 	Lock      []LockTier // of the group's retention lock
+	// Suspicions are the open ones. Only a PointSpec with Clean needs them, and whoever resolves
+	// one must set them.
+	Suspicions []Suspicion
 	// Production is the point over which production at the secondary lies; zero: it
 	// is at the primary.
 	Production redoubt.Position

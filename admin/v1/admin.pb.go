@@ -215,7 +215,10 @@ type PointSpec struct {
 	//	*PointSpec_Bookmark
 	//	*PointSpec_LatestApp
 	//	*PointSpec_LatestCrash
-	At            isPointSpec_At `protobuf_oneof:"at"`
+	At isPointSpec_At `protobuf_oneof:"at"`
+	// The newest point from before any open suspicion of mass encryption. It overrides at. Older nodes
+	// ignore this field, so also set at to something that they refuse, such as a bookmark with a space.
+	LatestClean   bool `protobuf:"varint,130,opt,name=latest_clean,json=latestClean,proto3" json:"latest_clean,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -316,6 +319,13 @@ func (x *PointSpec) GetLatestCrash() bool {
 		if x, ok := x.At.(*PointSpec_LatestCrash); ok {
 			return x.LatestCrash
 		}
+	}
+	return false
+}
+
+func (x *PointSpec) GetLatestClean() bool {
+	if x != nil {
+		return x.LatestClean
 	}
 	return false
 }
@@ -3838,6 +3848,7 @@ type ListPointsResponse struct {
 	Gaps          []*Gap                 `protobuf:"bytes,75,rep,name=gaps,proto3" json:"gaps,omitempty"`                                      // stretches without points, newest first
 	NoLeader      bool                   `protobuf:"varint,91,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`             // read without one, from the node's own copy of the catalog: newer points may be missing
 	OverlaySpans  []*OverlaySpan         `protobuf:"bytes,100,rep,name=overlay_spans,json=overlaySpans,proto3" json:"overlay_spans,omitempty"` // newest first
+	Suspicions    []*Suspicion           `protobuf:"bytes,130,rep,name=suspicions,proto3" json:"suspicions,omitempty"`                         // that were not dismissed, oldest first
 	Archived      []*ArchivedPoint       `protobuf:"bytes,170,rep,name=archived,proto3" json:"archived,omitempty"`                             // the newest, or those nearest to around; they may have been pruned at the site
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3929,6 +3940,13 @@ func (x *ListPointsResponse) GetOverlaySpans() []*OverlaySpan {
 	return nil
 }
 
+func (x *ListPointsResponse) GetSuspicions() []*Suspicion {
+	if x != nil {
+		return x.Suspicions
+	}
+	return nil
+}
+
 func (x *ListPointsResponse) GetArchived() []*ArchivedPoint {
 	if x != nil {
 		return x.Archived
@@ -3952,6 +3970,7 @@ type Point struct {
 	Tier          string                 `protobuf:"bytes,8,opt,name=tier,proto3" json:"tier,omitempty"`                                    // for which it is kept, such as "every 1s for 1d" or "hold audit"
 	Disks         []*PointDisk           `protobuf:"bytes,86,rep,name=disks,proto3" json:"disks,omitempty"`                                 // at position; empty: the group's disks of now
 	Inconsistent  bool                   `protobuf:"varint,100,opt,name=inconsistent,proto3" json:"inconsistent,omitempty"`                 // some or all points of the stretch lie in an OverlaySpan
+	Suspect       bool                   `protobuf:"varint,130,opt,name=suspect,proto3" json:"suspect,omitempty"`                           // position is later than the clean point of an open suspicion
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4066,6 +4085,13 @@ func (x *Point) GetDisks() []*PointDisk {
 func (x *Point) GetInconsistent() bool {
 	if x != nil {
 		return x.Inconsistent
+	}
+	return false
+}
+
+func (x *Point) GetSuspect() bool {
+	if x != nil {
+		return x.Suspect
 	}
 	return false
 }
@@ -8222,7 +8248,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -8232,7 +8258,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\",\n" +
 	"\x06Extent\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\x04R\x03off\x12\x10\n" +
-	"\x03len\x18\x02 \x01(\x04R\x03len\"\x8f\x02\n" +
+	"\x03len\x18\x02 \x01(\x04R\x03len\"\xb3\x02\n" +
 	"\tPointSpec\x12\x18\n" +
 	"\x06latest\x18\x01 \x01(\bH\x00R\x06latest\x120\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampH\x00R\x04time\x12\x12\n" +
@@ -8241,7 +8267,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bbookmark\x18\x05 \x01(\tH\x00R\bbookmark\x12\x1f\n" +
 	"\n" +
 	"latest_app\x18P \x01(\bH\x00R\tlatestApp\x12#\n" +
-	"\flatest_crash\x18Q \x01(\bH\x00R\vlatestCrashB\x04\n" +
+	"\flatest_crash\x18Q \x01(\bH\x00R\vlatestCrash\x12\"\n" +
+	"\flatest_clean\x18\x82\x01 \x01(\bR\vlatestCleanB\x04\n" +
 	"\x02at\"\x80\x04\n" +
 	"\x04Disk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -8625,7 +8652,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x11ListPointsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x122\n" +
-	"\x06around\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06around\"\xca\x03\n" +
+	"\x06around\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06around\"\x88\x04\n" +
 	"\x12ListPointsResponse\x12/\n" +
 	"\x06points\x18\x01 \x03(\v2\x17.redoubt.admin.v1.PointR\x06points\x123\n" +
 	"\bearliest\x18\x02 \x01(\v2\x17.redoubt.admin.v1.PointR\bearliest\x12/\n" +
@@ -8635,7 +8662,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04gaps\x18K \x03(\v2\x15.redoubt.admin.v1.GapR\x04gaps\x12\x1b\n" +
 	"\tno_leader\x18[ \x01(\bR\bnoLeader\x12B\n" +
 	"\roverlay_spans\x18d \x03(\v2\x1d.redoubt.admin.v1.OverlaySpanR\foverlaySpans\x12<\n" +
-	"\barchived\x18\xaa\x01 \x03(\v2\x1f.redoubt.admin.v1.ArchivedPointR\barchived\"\xca\x03\n" +
+	"\n" +
+	"suspicions\x18\x82\x01 \x03(\v2\x1b.redoubt.admin.v1.SuspicionR\n" +
+	"suspicions\x12<\n" +
+	"\barchived\x18\xaa\x01 \x03(\v2\x1f.redoubt.admin.v1.ArchivedPointR\barchived\"\xe5\x03\n" +
 	"\x05Point\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1b\n" +
@@ -8649,7 +8679,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\achecked\x18Q \x01(\tR\achecked\x12\x12\n" +
 	"\x04tier\x18\b \x01(\tR\x04tier\x121\n" +
 	"\x05disks\x18V \x03(\v2\x1b.redoubt.admin.v1.PointDiskR\x05disks\x12\"\n" +
-	"\finconsistent\x18d \x01(\bR\finconsistent\"r\n" +
+	"\finconsistent\x18d \x01(\bR\finconsistent\x12\x19\n" +
+	"\asuspect\x18\x82\x01 \x01(\bR\asuspect\"r\n" +
 	"\x12AddBookmarkRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x122\n" +
@@ -8966,7 +8997,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xd6`\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xa5b\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -8974,7 +9005,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tWatchSite\x12\".redoubt.admin.v1.WatchSiteRequest\x1a#.redoubt.admin.v1.WatchSiteResponse\"\x03\x90\x02\x010\x01\x12e\n" +
 	"\rGetLagHistory\x12&.redoubt.admin.v1.GetLagHistoryRequest\x1a'.redoubt.admin.v1.GetLagHistoryResponse\"\x03\x90\x02\x01\x12Y\n" +
 	"\tGetReport\x12\".redoubt.admin.v1.GetReportRequest\x1a#.redoubt.admin.v1.GetReportResponse\"\x03\x90\x02\x01\x12_\n" +
-	"\vGetTimeline\x12$.redoubt.admin.v1.GetTimelineRequest\x1a%.redoubt.admin.v1.GetTimelineResponse\"\x03\x90\x02\x01\x12b\n" +
+	"\vGetTimeline\x12$.redoubt.admin.v1.GetTimelineRequest\x1a%.redoubt.admin.v1.GetTimelineResponse\"\x03\x90\x02\x01\x12h\n" +
+	"\x0eListSuspicions\x12'.redoubt.admin.v1.ListSuspicionsRequest\x1a(.redoubt.admin.v1.ListSuspicionsResponse\"\x03\x90\x02\x01\x12c\n" +
+	"\x0eCloseSuspicion\x12'.redoubt.admin.v1.CloseSuspicionRequest\x1a(.redoubt.admin.v1.CloseSuspicionResponse\x12b\n" +
 	"\fResolvePoint\x12%.redoubt.admin.v1.ResolvePointRequest\x1a&.redoubt.admin.v1.ResolvePointResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\tListFiles\x12\".redoubt.admin.v1.ListFilesRequest\x1a#.redoubt.admin.v1.ListFilesResponse\x12T\n" +
 	"\bReadFile\x12!.redoubt.admin.v1.ReadFileRequest\x1a#.redoubt.admin.v1.ReadPointResponse0\x01\x12S\n" +
@@ -9257,207 +9290,212 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*RetentionLock)(nil),               // 118: redoubt.admin.v1.RetentionLock
 	(*Proof)(nil),                       // 119: redoubt.admin.v1.Proof
 	(*OverlaySpan)(nil),                 // 120: redoubt.admin.v1.OverlaySpan
-	(*ArchivedPoint)(nil),               // 121: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 122: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 123: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 124: google.protobuf.Duration
-	(*HookStep)(nil),                    // 125: redoubt.admin.v1.HookStep
-	(*GetLagHistoryRequest)(nil),        // 126: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 127: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 128: redoubt.admin.v1.GetTimelineRequest
-	(*ResolvePointRequest)(nil),         // 129: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 130: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 131: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 132: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 133: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 134: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 135: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 136: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 137: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 138: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 139: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 140: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 141: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 142: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 143: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 144: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 145: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 146: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 147: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 148: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 149: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 150: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 151: redoubt.admin.v1.SetLockSettingsRequest
-	(*ResynchroniseRequest)(nil),        // 152: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 153: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 154: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 155: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 156: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 157: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 158: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 159: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 160: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 161: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 162: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 163: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 164: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 165: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 166: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 167: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 168: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 169: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 170: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 171: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 172: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 173: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 174: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 175: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 176: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 177: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 178: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 179: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 180: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 181: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 182: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 183: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 184: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 185: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 186: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 187: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 188: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 189: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 190: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 191: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 192: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 193: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 194: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 195: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 196: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 197: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 198: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 199: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 200: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 201: redoubt.admin.v1.RotateAuthorityRequest
-	(*InviteToConsoleRequest)(nil),      // 202: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 203: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 204: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 205: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 206: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 207: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 208: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 209: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 210: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 211: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 212: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 213: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 214: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 215: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 216: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 217: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 218: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 219: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 220: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 221: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 222: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 223: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 224: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 225: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 226: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 227: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 228: redoubt.admin.v1.GetTimelineResponse
-	(*ResolvePointResponse)(nil),        // 229: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 230: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 231: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 232: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 233: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 234: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 235: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 236: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 237: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 238: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 239: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 240: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 241: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 242: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 243: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 244: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 245: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 246: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 247: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 248: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 249: redoubt.admin.v1.LockSettings
-	(*ResynchroniseResponse)(nil),       // 250: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 251: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 252: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 253: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 254: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 255: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 256: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 257: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 258: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 259: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 260: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 261: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 262: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 263: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 264: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 265: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 266: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 267: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 268: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 269: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 270: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 271: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 272: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 273: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 274: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 275: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 276: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 277: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 278: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 279: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 280: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 281: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 282: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 283: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 284: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 285: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 286: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 287: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 288: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 289: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 290: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 291: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 292: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 293: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 294: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 295: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 296: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 297: redoubt.admin.v1.RotateAuthorityResponse
-	(*InviteToConsoleResponse)(nil),     // 298: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 299: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 300: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 301: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 302: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 303: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 304: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 305: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 306: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 307: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 308: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 309: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 310: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 311: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 312: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 313: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 314: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 315: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 316: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 317: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 318: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 319: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 320: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 321: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Suspicion)(nil),                   // 121: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 122: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 123: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 124: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 125: google.protobuf.Duration
+	(*HookStep)(nil),                    // 126: redoubt.admin.v1.HookStep
+	(*GetLagHistoryRequest)(nil),        // 127: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 128: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 129: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 130: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 131: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 132: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 133: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 134: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 135: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 136: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 137: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 138: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 139: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 140: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 141: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 142: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 143: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 144: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 145: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 146: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 147: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 148: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 149: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 150: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 151: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 152: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 153: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 154: redoubt.admin.v1.SetLockSettingsRequest
+	(*ResynchroniseRequest)(nil),        // 155: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 156: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 157: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 158: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 159: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 160: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 161: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 162: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 163: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 164: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 165: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 166: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 167: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 168: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 169: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 170: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 171: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 172: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 173: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 174: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 175: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 176: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 177: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 178: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 179: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 180: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 181: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 182: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 183: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 184: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 185: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 186: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 187: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 188: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 189: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 190: redoubt.admin.v1.SetMachineRequest
+	(*ListMachinesRequest)(nil),         // 191: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 192: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 193: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 194: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 195: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 196: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 197: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 198: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 199: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 200: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 201: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 202: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 203: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 204: redoubt.admin.v1.RotateAuthorityRequest
+	(*InviteToConsoleRequest)(nil),      // 205: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 206: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 207: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 208: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 209: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 210: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 211: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 212: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 213: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 214: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 215: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 216: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 217: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 218: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 219: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 220: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 221: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 222: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 223: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 224: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 225: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 226: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 227: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 228: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 229: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 230: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 231: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 232: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 233: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 234: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 235: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 236: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 237: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 238: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 239: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 240: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 241: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 242: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 243: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 244: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 245: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 246: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 247: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 248: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 249: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 250: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 251: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 252: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 253: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 254: redoubt.admin.v1.LockSettings
+	(*ResynchroniseResponse)(nil),       // 255: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 256: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 257: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 258: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 259: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 260: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 261: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 262: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 263: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 264: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 265: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 266: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 267: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 268: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 269: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 270: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 271: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 272: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 273: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 274: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 275: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 276: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 277: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 278: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 279: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 280: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 281: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 282: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 283: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 284: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 285: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 286: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 287: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 288: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 289: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 290: redoubt.admin.v1.SetMachineResponse
+	(*ListMachinesResponse)(nil),        // 291: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 292: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 293: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 294: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 295: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 296: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 297: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 298: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 299: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 300: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 301: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 302: redoubt.admin.v1.RotateAuthorityResponse
+	(*InviteToConsoleResponse)(nil),     // 303: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 304: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 305: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 306: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 307: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 308: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 309: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 310: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 311: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 312: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 313: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 314: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 315: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 316: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 317: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 318: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 319: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 320: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 321: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 322: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 323: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 324: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 325: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 326: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	101, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -9544,351 +9582,356 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	40,  // 81: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
 	112, // 82: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
 	120, // 83: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	121, // 84: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
-	0,   // 85: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	101, // 86: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	101, // 87: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	122, // 88: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	123, // 89: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 90: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	101, // 91: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	124, // 92: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	125, // 93: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	101, // 94: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	101, // 95: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 96: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	101, // 97: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	101, // 98: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	101, // 99: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 100: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 101: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	118, // 102: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	101, // 103: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	101, // 104: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	101, // 105: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 106: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 107: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 108: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	101, // 109: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 110: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 111: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 112: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 113: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 114: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 115: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	101, // 116: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	59,  // 117: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 118: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	101, // 119: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 120: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	101, // 121: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	60,  // 122: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	108, // 123: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 124: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	63,  // 125: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	64,  // 126: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	65,  // 127: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 128: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	101, // 129: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 130: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	59,  // 131: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 132: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 133: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 134: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	106, // 135: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	3,   // 136: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 137: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 138: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 139: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 140: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	99,  // 141: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 142: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 143: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	84,  // 144: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	25,  // 145: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 146: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 147: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 148: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	97,  // 149: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 150: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	101, // 151: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 152: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	101, // 153: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	101, // 154: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	101, // 155: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	101, // 156: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	98,  // 157: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	99,  // 158: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	101, // 159: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 160: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 161: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 162: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 163: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 164: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	126, // 165: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	127, // 166: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	128, // 167: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	129, // 168: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	130, // 169: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	131, // 170: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	132, // 171: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	133, // 172: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	134, // 173: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	135, // 174: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	136, // 175: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	137, // 176: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	138, // 177: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	57,  // 178: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 179: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	139, // 180: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	140, // 181: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	141, // 182: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	142, // 183: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	143, // 184: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	144, // 185: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 186: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	145, // 187: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	146, // 188: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	147, // 189: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 190: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 191: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 192: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	148, // 193: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	149, // 194: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	150, // 195: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	151, // 196: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 197: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 198: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 199: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 200: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	66,  // 201: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 202: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 203: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 204: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 205: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 206: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 207: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 208: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 209: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	152, // 210: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	153, // 211: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	154, // 212: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	155, // 213: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	156, // 214: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	157, // 215: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	158, // 216: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	159, // 217: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	160, // 218: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	161, // 219: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	162, // 220: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	163, // 221: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	164, // 222: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	165, // 223: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	166, // 224: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	167, // 225: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	168, // 226: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	169, // 227: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 228: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	170, // 229: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 230: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	171, // 231: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	85,  // 232: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	172, // 233: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	173, // 234: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	174, // 235: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	175, // 236: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	176, // 237: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	177, // 238: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	178, // 239: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	179, // 240: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	180, // 241: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	181, // 242: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	182, // 243: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	183, // 244: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	184, // 245: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	185, // 246: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	186, // 247: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	187, // 248: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	188, // 249: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	189, // 250: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	190, // 251: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	191, // 252: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	192, // 253: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	193, // 254: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	194, // 255: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	195, // 256: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	196, // 257: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	197, // 258: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	198, // 259: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	199, // 260: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	200, // 261: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	199, // 262: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	199, // 263: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	201, // 264: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	202, // 265: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	203, // 266: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 267: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 268: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 269: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 270: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	204, // 271: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	205, // 272: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	206, // 273: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	207, // 274: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	208, // 275: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	209, // 276: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	210, // 277: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	211, // 278: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	212, // 279: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	213, // 280: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	214, // 281: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	215, // 282: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	216, // 283: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	217, // 284: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	218, // 285: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	219, // 286: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	220, // 287: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	221, // 288: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	222, // 289: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	223, // 290: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	224, // 291: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	225, // 292: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 293: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 294: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 295: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	226, // 296: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	227, // 297: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	228, // 298: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	229, // 299: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	230, // 300: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 301: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	231, // 302: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	232, // 303: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	233, // 304: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	234, // 305: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	235, // 306: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	236, // 307: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	237, // 308: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 309: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 310: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	238, // 311: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	239, // 312: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	240, // 313: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	241, // 314: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	242, // 315: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	243, // 316: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 317: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	244, // 318: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	245, // 319: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	246, // 320: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 321: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 322: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 323: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	247, // 324: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	248, // 325: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	249, // 326: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	249, // 327: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 328: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 329: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 330: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 331: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 332: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 333: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 334: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 335: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 336: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 337: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 338: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 339: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 340: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	250, // 341: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	251, // 342: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	252, // 343: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	253, // 344: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	254, // 345: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	255, // 346: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	256, // 347: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	257, // 348: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	258, // 349: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	259, // 350: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	260, // 351: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	261, // 352: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	262, // 353: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	263, // 354: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	264, // 355: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	265, // 356: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	266, // 357: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	267, // 358: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 359: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	268, // 360: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 361: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	269, // 362: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 363: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	270, // 364: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	271, // 365: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	272, // 366: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	273, // 367: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	274, // 368: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	275, // 369: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	276, // 370: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	277, // 371: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	278, // 372: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	279, // 373: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	280, // 374: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	281, // 375: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	282, // 376: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	283, // 377: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	284, // 378: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	285, // 379: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	286, // 380: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	287, // 381: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	288, // 382: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	289, // 383: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	290, // 384: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	291, // 385: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	292, // 386: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	293, // 387: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	294, // 388: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	295, // 389: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	296, // 390: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	296, // 391: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	296, // 392: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	296, // 393: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	296, // 394: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	297, // 395: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	298, // 396: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	299, // 397: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 398: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 399: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 400: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 401: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	300, // 402: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	301, // 403: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	302, // 404: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	303, // 405: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	304, // 406: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	305, // 407: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	306, // 408: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	307, // 409: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	308, // 410: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	309, // 411: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	310, // 412: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	311, // 413: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	312, // 414: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	313, // 415: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	314, // 416: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	315, // 417: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	316, // 418: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	317, // 419: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	318, // 420: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	319, // 421: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	320, // 422: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	321, // 423: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	293, // [293:424] is the sub-list for method output_type
-	162, // [162:293] is the sub-list for method input_type
-	162, // [162:162] is the sub-list for extension type_name
-	162, // [162:162] is the sub-list for extension extendee
-	0,   // [0:162] is the sub-list for field type_name
+	121, // 84: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	122, // 85: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	0,   // 86: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	101, // 87: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	101, // 88: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	123, // 89: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	124, // 90: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 91: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	101, // 92: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	125, // 93: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	126, // 94: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	101, // 95: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	101, // 96: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 97: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	101, // 98: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	101, // 99: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	101, // 100: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 101: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 102: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	118, // 103: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	101, // 104: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	101, // 105: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	101, // 106: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 107: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 108: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 109: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	101, // 110: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	3,   // 111: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	101, // 112: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 113: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	3,   // 114: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	101, // 115: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 116: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	101, // 117: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	59,  // 118: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 119: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	101, // 120: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 121: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	101, // 122: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	60,  // 123: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	108, // 124: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 125: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	63,  // 126: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	64,  // 127: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	65,  // 128: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 129: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	101, // 130: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 131: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	59,  // 132: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 133: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 134: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 135: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	106, // 136: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	3,   // 137: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 138: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 139: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 140: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 141: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	99,  // 142: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 143: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 144: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	84,  // 145: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	25,  // 146: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 147: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 148: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 149: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	97,  // 150: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 151: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	101, // 152: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 153: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	101, // 154: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	101, // 155: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	101, // 156: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	101, // 157: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	98,  // 158: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	99,  // 159: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	101, // 160: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 161: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 162: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 163: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 164: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 165: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	127, // 166: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	128, // 167: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	129, // 168: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	130, // 169: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	131, // 170: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	132, // 171: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	133, // 172: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	134, // 173: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	135, // 174: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	136, // 175: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	137, // 176: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	138, // 177: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	139, // 178: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	140, // 179: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	141, // 180: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	57,  // 181: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	95,  // 182: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	142, // 183: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	143, // 184: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	144, // 185: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	145, // 186: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	146, // 187: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	147, // 188: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 189: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	148, // 190: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	149, // 191: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	150, // 192: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 193: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 194: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 195: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	151, // 196: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	152, // 197: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	153, // 198: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	154, // 199: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 200: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 201: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 202: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 203: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	66,  // 204: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 205: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 206: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 207: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 208: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 209: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 210: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 211: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 212: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	155, // 213: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	156, // 214: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	157, // 215: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	158, // 216: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	159, // 217: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	160, // 218: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	161, // 219: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	162, // 220: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	163, // 221: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	164, // 222: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	165, // 223: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	166, // 224: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	167, // 225: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	168, // 226: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	169, // 227: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	170, // 228: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	171, // 229: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	172, // 230: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 231: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	173, // 232: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	82,  // 233: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	174, // 234: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	85,  // 235: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	175, // 236: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	176, // 237: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	177, // 238: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	178, // 239: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	179, // 240: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	180, // 241: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	181, // 242: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	182, // 243: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	183, // 244: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	184, // 245: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	185, // 246: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	186, // 247: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	187, // 248: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	188, // 249: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	189, // 250: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	190, // 251: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	191, // 252: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	192, // 253: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	193, // 254: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	194, // 255: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	195, // 256: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	196, // 257: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	197, // 258: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	198, // 259: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	199, // 260: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	200, // 261: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	201, // 262: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	202, // 263: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	203, // 264: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	202, // 265: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	202, // 266: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	204, // 267: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	205, // 268: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	206, // 269: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 270: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 271: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 272: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 273: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	207, // 274: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	208, // 275: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	209, // 276: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	210, // 277: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	211, // 278: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	212, // 279: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	213, // 280: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	214, // 281: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	215, // 282: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	216, // 283: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	217, // 284: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	218, // 285: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	219, // 286: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	220, // 287: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	221, // 288: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	222, // 289: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	223, // 290: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	224, // 291: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	225, // 292: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	226, // 293: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	227, // 294: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	228, // 295: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 296: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 297: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 298: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	229, // 299: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	230, // 300: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	231, // 301: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	232, // 302: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	233, // 303: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	234, // 304: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	235, // 305: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 306: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	236, // 307: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	237, // 308: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	238, // 309: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	239, // 310: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	240, // 311: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	241, // 312: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	242, // 313: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	58,  // 314: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 315: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	243, // 316: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	244, // 317: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	245, // 318: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	246, // 319: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	247, // 320: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	248, // 321: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 322: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	249, // 323: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	250, // 324: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	251, // 325: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 326: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 327: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 328: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	252, // 329: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	253, // 330: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	254, // 331: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	254, // 332: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 333: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 334: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 335: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 336: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	67,  // 337: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 338: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 339: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 340: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 341: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 342: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 343: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 344: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 345: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	255, // 346: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	256, // 347: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	257, // 348: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	258, // 349: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	259, // 350: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	260, // 351: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	261, // 352: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	262, // 353: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	263, // 354: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	264, // 355: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	265, // 356: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	266, // 357: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	267, // 358: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	268, // 359: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	269, // 360: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	270, // 361: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	271, // 362: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	272, // 363: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 364: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	273, // 365: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 366: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	274, // 367: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	86,  // 368: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	275, // 369: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	276, // 370: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	277, // 371: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	278, // 372: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	279, // 373: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	280, // 374: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	281, // 375: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	282, // 376: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	283, // 377: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	284, // 378: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	285, // 379: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	286, // 380: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	287, // 381: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	288, // 382: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	289, // 383: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	290, // 384: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	291, // 385: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	292, // 386: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	293, // 387: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	294, // 388: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	295, // 389: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	296, // 390: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	297, // 391: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	298, // 392: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	299, // 393: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	300, // 394: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	301, // 395: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	301, // 396: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	301, // 397: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	301, // 398: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	301, // 399: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	302, // 400: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	303, // 401: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	304, // 402: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 403: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 404: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 405: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 406: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	305, // 407: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	306, // 408: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	307, // 409: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	308, // 410: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	309, // 411: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	310, // 412: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	311, // 413: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	312, // 414: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	313, // 415: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	314, // 416: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	315, // 417: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	316, // 418: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	317, // 419: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	318, // 420: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	319, // 421: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	320, // 422: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	321, // 423: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	322, // 424: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	323, // 425: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	324, // 426: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	325, // 427: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	326, // 428: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	296, // [296:429] is the sub-list for method output_type
+	163, // [163:296] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -9917,6 +9960,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_policy_proto_init()
 	file_admin_v1_job_proto_init()
 	file_admin_v1_gap_proto_init()
+	file_admin_v1_suspicion_proto_init()
 	file_admin_v1_timeline_proto_init()
 	file_admin_v1_files_proto_init()
 	file_admin_v1_bookmark_proto_init()

@@ -285,6 +285,7 @@ type TimelineEvent struct {
 	// "pin", "hold", "export", "gap", "overlay", "branch", or the kind of a Job that began an epoch;
 	// "epoch" where that is not known. "archived" and "archived-damaged" are points in the archive,
 	// which the site may have pruned; name is their ID, and until the end of their lock.
+	// A "suspicion" of mass encryption has its number as the name, and lasts from its clean point until it was detected.
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of a bookmark or pin; the script of a check; the cause of a gap
 	Point         string                 `protobuf:"bytes,3,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN; of a gap or overlay the last one before it, of a branch its newest
@@ -376,11 +377,12 @@ func (x *TimelineEvent) GetMore() bool {
 }
 
 type ResolvePointRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Point         string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"` // as --at takes it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Point          string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`                                            // as --at takes it
+	BeforeFailover bool                   `protobuf:"varint,130,opt,name=before_failover,json=beforeFailover,proto3" json:"before_failover,omitempty"` // choose from the history before an uncommitted failover, as ChangeRecoveryPoint does
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ResolvePointRequest) Reset() {
@@ -427,6 +429,13 @@ func (x *ResolvePointRequest) GetPoint() string {
 	return ""
 }
 
+func (x *ResolvePointRequest) GetBeforeFailover() bool {
+	if x != nil {
+		return x.BeforeFailover
+	}
+	return false
+}
+
 type ResolvePointResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN
@@ -438,6 +447,7 @@ type ResolvePointResponse struct {
 	LaterWrites   uint64                 `protobuf:"varint,7,opt,name=later_writes,json=laterWrites,proto3" json:"later_writes,omitempty"` // on that history, which the secondary has and the point has not
 	NoLeader      bool                   `protobuf:"varint,8,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
 	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"` // that the point may be inconsistent
+	Reason        string                 `protobuf:"bytes,130,opt,name=reason,proto3" json:"reason,omitempty"`     // why latest-clean means this point
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -533,6 +543,13 @@ func (x *ResolvePointResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *ResolvePointResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 type GetLagHistoryRequest struct {
@@ -727,10 +744,11 @@ const file_admin_v1_timeline_proto_rawDesc = "" +
 	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x120\n" +
 	"\x05until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x0e\n" +
 	"\x02by\x18\x06 \x01(\tR\x02by\x12\x12\n" +
-	"\x04more\x18\a \x01(\bR\x04more\"A\n" +
+	"\x04more\x18\a \x01(\bR\x04more\"k\n" +
 	"\x13ResolvePointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05point\x18\x02 \x01(\tR\x05point\"\xef\x02\n" +
+	"\x05point\x18\x02 \x01(\tR\x05point\x12(\n" +
+	"\x0fbefore_failover\x18\x82\x01 \x01(\bR\x0ebeforeFailover\"\x88\x03\n" +
 	"\x14ResolvePointResponse\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x121\n" +
@@ -740,7 +758,8 @@ const file_admin_v1_timeline_proto_rawDesc = "" +
 	"\ton_branch\x18\x06 \x01(\bR\bonBranch\x12!\n" +
 	"\flater_writes\x18\a \x01(\x04R\vlaterWrites\x12\x1b\n" +
 	"\tno_leader\x18\b \x01(\bR\bnoLeader\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\".\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\x12\x17\n" +
+	"\x06reason\x18\x82\x01 \x01(\tR\x06reason\".\n" +
 	"\x14GetLagHistoryRequest\x12\x16\n" +
 	"\x06groups\x18\x01 \x03(\tR\x06groups\"\x9e\x01\n" +
 	"\x15GetLagHistoryResponse\x12,\n" +

@@ -187,7 +187,7 @@ func (c completer) runs(ctx context.Context) (ids []string) {
 // points offers bookmarks only after a "b", so that hundreds of scheduled ones do not hide the words.
 func (c completer) points(ctx context.Context) []string {
 	if c.group == "" || !strings.HasPrefix(c.typed, "b") {
-		return []string{"latest", "latest-app", "today", "yesterday", "bookmark:"}
+		return []string{"latest", "latest-app", "latest-clean", "today", "yesterday", "bookmark:"}
 	}
 	r := lookUp(ctx, c.app, (*admin.Client).ListBookmarks, &adminv1.ListBookmarksRequest{Group: c.group, Limit: 10_000})
 	return namesOf(r.GetBookmarks(), func(b *adminv1.Bookmark) string { return "bookmark:" + b.Name })

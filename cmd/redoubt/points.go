@@ -24,8 +24,9 @@ func pointsCommand(a *app) *cobra.Command {
 
 GAP is the time since the previous point, and KEPT FOR is the retention tier (a rule such as 1m=3d) or pin that
 keeps the point. DISKS appears if a point has different disks than the group has now. INCONSISTENT marks
-points written while a VM had an external snapshot; their disks may not be crash-consistent. Further tables
-list the periods without recovery points, and the contents of each retention tier.`,
+points written while a VM had an external snapshot; their disks may not be crash-consistent. SUSPECT marks
+points that may hold files encrypted by ransomware. Further tables list the periods without recovery points,
+and the contents of each retention tier.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if limit == 0 {
 				return usage(c, "omit --limit to list 20 recovery points", "--limit must be at least 1")
@@ -70,6 +71,10 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	if overlays {
 		columns = append(columns, "INCONSISTENT")
 	}
+	suspects := slices.ContainsFunc(r.Points, (*adminv1.Point).GetSuspect)
+	if suspects {
+		columns = append(columns, "SUSPECT")
+	}
 	t := newTable(w, columns...).optional("FROM LSN", "SPAN", "GAP", "STORED", "KEPT FOR")
 	for i, p := range r.Points {
 		gap := ""
@@ -83,9 +88,16 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 		if overlays {
 			cells = append(cells, yes(p.Inconsistent))
 		}
+		if suspects {
+			cells = append(cells, yes(p.Suspect))
+		}
 		t.row(cells...)
 	}
 	t.flush()
+	if len(r.Suspicions) > 0 {
+		fmt.Fprintln(w)
+		printSuspicions(w, r.Suspicions)
+	}
 	printGaps(w, r.Gaps)
 	printOverlaySpans(w, r.OverlaySpans)
 	fmt.Fprintln(w)

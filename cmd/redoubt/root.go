@@ -23,7 +23,8 @@ func newRoot(a *app) *cobra.Command {
 		Long: `redoubt is the client of redoubtd. By default it connects to the daemon on this computer.
 
 Write a recovery point (--at) as latest, latest-app (the newest application-consistent
-bookmark), latest-crash (same as latest), an RFC 3339 time such as 2026-11-22T22:15:03.25Z,
+bookmark), latest-clean (the newest from before any suspected ransomware attack),
+latest-crash (same as latest), an RFC 3339 time such as 2026-11-22T22:15:03.25Z,
 unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence number of a write.`,
 		Version:       thisVersion().Version,
 		SilenceUsage:  true,
@@ -45,7 +46,7 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 		commands []*cobra.Command
 	}{
 		{"Everyday operation:", []*cobra.Command{statusCommand(a), doctorCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a), eventsCommand(a), alertCommand(a), reportCommand(a)}},
-		{"Recovery points:", []*cobra.Command{pointsCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
+		{"Recovery points:", []*cobra.Command{pointsCommand(a), suspicionCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), branchCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
 		{"Verification and repair:", []*cobra.Command{verifyCommand(a), repairCommand(a), resyncCommand(a)}},
 		{"Bandwidth, relays and seeds:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},

@@ -48,7 +48,7 @@ func timeFlag(f *pflag.FlagSet, value *string, kind, name, usage string) {
 // atFlag declares --at.
 func atFlag(f *pflag.FlagSet, at *string) {
 	*at = "latest"
-	timeFlag(f, at, groupPoint, "at", `recovery point to use: latest, latest-app, a time such as -1h or "yesterday 14:00", EPOCH:LSN or bookmark:NAME`)
+	timeFlag(f, at, groupPoint, "at", `recovery point to use: latest, latest-app, latest-clean, a time such as -1h or "yesterday 14:00", EPOCH:LSN or bookmark:NAME`)
 }
 
 // timeOf returns the time in the value of a timeFlag, or nil if the flag was not given.
@@ -62,7 +62,7 @@ func timeOf(value string) *timestamppb.Timestamp {
 
 // resolveTimes rewrites the flags that take a time, and an argument named POINT.
 func (a *app) resolveTimes(c *cobra.Command, args []string) error {
-	r := timeResolver{app: a, now: time.Now(), group: groupOf(c, args)}
+	r := timeResolver{app: a, now: time.Now(), group: groupOf(c, args), changesFailover: c.Name() == "change"}
 	var err error
 	if i := slices.Index(operands(c), "POINT"); i >= 0 && i < len(args) {
 		args[i], err = r.resolve(c.Context(), groupPoint, "POINT", args[i])
@@ -110,6 +110,8 @@ type timeResolver struct {
 	app   *app
 	now   time.Time
 	group string // the group that the command is about, if it has one
+
+	changesFailover bool
 }
 
 // resolve returns text in a form that nodes accept. name is the flag or argument.
@@ -149,6 +151,9 @@ func (r timeResolver) resolvePoint(ctx context.Context, kind, name, text string)
 		return "", notPoint
 	case notPoint != nil:
 	case hoursAndMinutes.MatchString(text) && (kind == planPoint || r.lacksEpoch(ctx, spec.Position.Epoch)):
+	case spec.Clean:
+		r.explainClean(ctx, name)
+		return text, nil
 	case !spec.Time.IsZero():
 		return r.choose(name, text, spec.Time), nil
 	default:
@@ -178,7 +183,7 @@ func unknownPoint(text string, err error) error {
 	if !ok || strings.Contains(text, ":") && !strings.Contains(text, " ") {
 		return err
 	}
-	hint := "write latest, latest-app, EPOCH:LSN, bookmark:NAME, or a time such as " + when.Examples
+	hint := "write latest, latest-app, latest-clean, EPOCH:LSN, bookmark:NAME, or a time such as " + when.Examples
 	if redoubt.ValidName("bookmark", text) == nil {
 		hint += "; if it is the name of a bookmark, write bookmark:" + text
 	}

@@ -26,11 +26,21 @@ const (
 	stormGrouping = 30 * time.Minute
 )
 
+// CodeMassEncryption is the health code of a suspected ransomware attack. It is announced at once,
+// whatever the hold time: it never flaps, and every second costs files.
+const CodeMassEncryption = "mass-encryption"
+
+// isUrgent reports whether the incident has news that must not wait.
+func (in *incident) isUrgent() bool {
+	return in.News != nil && slices.Contains(in.Problem.Critical, CodeMassEncryption) && !slices.Contains(in.AnnouncedCodes, CodeMassEncryption)
+}
+
 // A batch collects the changes that share a message.
 type batch struct {
 	due            []string // keys of incidents
 	oldest, newest time.Time
 	growing        bool // Another change will soon be due.
+	urgent         bool
 }
 
 func (b *batch) add(key string, since time.Time) {
@@ -48,7 +58,7 @@ func (t *tracker) ready(b *batch, pause, limit time.Duration) bool {
 	if len(b.due) == 0 {
 		return false
 	}
-	return t.reached(b.oldest.Add(t.settings.Hold+limit)) || !b.growing && t.reached(b.newest.Add(pause))
+	return b.urgent || t.reached(b.oldest.Add(t.settings.Hold+limit)) || !b.growing && t.reached(b.newest.Add(pause))
 }
 
 // reached reports whether the time has come. If not, it plans the next look for then at the latest.
@@ -120,6 +130,9 @@ func (t *tracker) sortChanges() (started, joined, ended batch) {
 			starts = &joined
 		}
 		switch n := in.News; {
+		case in.isUrgent():
+			starts.add(key, n.First)
+			started.urgent = started.urgent || starts == &started // The rest of a storm still waits.
 		case t.isDue(n):
 			starts.add(key, n.First)
 		case n != nil && n.Present:

@@ -203,7 +203,7 @@ func (k *checker) checks(c Checks) {
 		key := fmt.Sprintf("target.checks.schedule[%d]", i)
 		k.CheckName(key+".group", "group", s.Group)
 		k.CheckName(key+".script", "script", s.Script)
-		k.oneOf(key+".at", s.At, "latest", "latest-app")
+		k.oneOf(key+".at", s.At, "latest", "latest-app", "latest-clean")
 		k.duration(key+".every", s.Every, Duration(time.Minute), Duration(365*24*time.Hour))
 	}
 }

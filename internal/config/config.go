@@ -144,7 +144,7 @@ type Checks struct {
 type Scheduled struct {
 	Group  string   `yaml:"group"`  // Group that this node checks on a schedule.
 	Script string   `yaml:"script"` // Name of a check script, or `boot` to boot the group's VM.
-	At     string   `yaml:"at"`     // Recovery point to check: `latest`, or `latest-app` for the newest application-consistent one.
+	At     string   `yaml:"at"`     // Recovery point to check: `latest`, `latest-clean`, or `latest-app` for the newest application-consistent one.
 	Every  Duration `yaml:"every"`  // Interval between checks, 1m to 8760h. With `1h`, checks start on the hour (UTC).
 	Hash   bool     `yaml:"hash"`   // Read the whole disks and record their hash in the check's result.
 }

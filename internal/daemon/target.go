@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/detect"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
@@ -44,6 +45,7 @@ type targetRole struct {
 	undo      cleanup
 
 	dispatcher *dispatch.Dispatcher
+	detector   *detect.Watcher
 }
 
 func (t *targetRole) close() error { return t.undo.run() }
@@ -148,6 +150,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.keepPolicies(n, policy)
 	t.archiver = t.newArchiver(n)
 	t.keepGroupSpecs()
+	t.detectEncryption(n)
 	t.enrolHosts(n)
 	return t, nil
 }

@@ -16,6 +16,7 @@ var readOnlyCommands = []string{
 	"status", "report", "points", "version", "man", "doctor", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
 	"export", "export list", "files get", "files ls", "files versions", "failover receipt", "retention plan", "retention show",
+	"suspicion list",
 	"events", "events export", "events verify",
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
@@ -29,6 +30,7 @@ var readOnlyCommands = []string{
 // commandsLeftOut lists the other commands, by the reason.
 var commandsLeftOut = map[string][]string{
 	"needs a mail or web server":            {"alert setup", "alert test", "alert remove"},
+	"needs megabytes of encrypted writes":   {"suspicion dismiss", "suspicion resolve"},
 	"needs a syslog server":                 {"events forward"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
@@ -57,7 +59,8 @@ var commandOfCall = map[string]string{
 	"CreateGroup": "protect", "ChangeGroup": "group set", "DeleteGroup": "group delete", "ForgetGroup": "group forget",
 	"PauseGroup": "group pause", "ResumeGroup": "group resume", "ProtectGroup": "group protect", "UnprotectGroup": "group unprotect",
 	"PutAlertChannel": "alert setup", "SetAlertTiming": "alert setup", "DeleteAlertChannel": "alert remove", "TestAlerts": "alert test",
-	"GrowDisk": "disk grow", "RemoveDisk": "disk remove",
+	"CloseSuspicion": "suspicion dismiss",
+	"GrowDisk":       "disk grow", "RemoveDisk": "disk remove",
 	"AcceptEvents": "events accept", "ForwardEvents": "events forward",
 	"AddNode": "node add", "DrainNode": "node drain", "ReplaceNode": "node replace", "RemoveNode": "node remove",
 	"PutPolicy": "policy put", "DeletePolicy": "policy delete", "AcceptPolicy": "policy accept", "LabelHost": "host label",

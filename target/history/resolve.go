@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -22,6 +23,13 @@ func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline
 		return none(err)
 	}
 	past, _ := h.o.Catalog.Timeline(id)
+	if spec.Clean {
+		all, err := suspicion.Of(h.o.Catalog, &g)
+		if err != nil {
+			return none(err)
+		}
+		past.Suspicions = all.Open()
+	}
 	p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, &g))
 	if err != nil {
 		return none(err)

@@ -60,6 +60,12 @@ const (
 	// AdminServiceGetTimelineProcedure is the fully-qualified name of the AdminService's GetTimeline
 	// RPC.
 	AdminServiceGetTimelineProcedure = "/redoubt.admin.v1.AdminService/GetTimeline"
+	// AdminServiceListSuspicionsProcedure is the fully-qualified name of the AdminService's
+	// ListSuspicions RPC.
+	AdminServiceListSuspicionsProcedure = "/redoubt.admin.v1.AdminService/ListSuspicions"
+	// AdminServiceCloseSuspicionProcedure is the fully-qualified name of the AdminService's
+	// CloseSuspicion RPC.
+	AdminServiceCloseSuspicionProcedure = "/redoubt.admin.v1.AdminService/CloseSuspicion"
 	// AdminServiceResolvePointProcedure is the fully-qualified name of the AdminService's ResolvePoint
 	// RPC.
 	AdminServiceResolvePointProcedure = "/redoubt.admin.v1.AdminService/ResolvePoint"
@@ -398,6 +404,10 @@ type AdminServiceClient interface {
 	GetReport(context.Context, *v1.GetReportRequest) (*v1.GetReportResponse, error)
 	// GetTimeline returns the writes and events of any range of a group's past (target).
 	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
+	// ListSuspicions lists suspicions of mass encryption (target).
+	ListSuspicions(context.Context, *v1.ListSuspicionsRequest) (*v1.ListSuspicionsResponse, error)
+	// CloseSuspicion dismisses a suspicion as a false alarm, or marks it as resolved (target).
+	CloseSuspicion(context.Context, *v1.CloseSuspicionRequest) (*v1.CloseSuspicionResponse, error)
 	// ResolvePoint says which recovery point a time or a name means (target).
 	ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error)
 	// ListFiles lists a directory of a point (target). Like ReadPoint it is not for viewers.
@@ -710,6 +720,19 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			baseURL+AdminServiceGetTimelineProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("GetTimeline")),
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		listSuspicions: connect.NewClient[v1.ListSuspicionsRequest, v1.ListSuspicionsResponse](
+			httpClient,
+			baseURL+AdminServiceListSuspicionsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListSuspicions")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		closeSuspicion: connect.NewClient[v1.CloseSuspicionRequest, v1.CloseSuspicionResponse](
+			httpClient,
+			baseURL+AdminServiceCloseSuspicionProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CloseSuspicion")),
 			connect.WithClientOptions(opts...),
 		),
 		resolvePoint: connect.NewClient[v1.ResolvePointRequest, v1.ResolvePointResponse](
@@ -1512,6 +1535,8 @@ type adminServiceClient struct {
 	getLagHistory       *connect.Client[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse]
 	getReport           *connect.Client[v1.GetReportRequest, v1.GetReportResponse]
 	getTimeline         *connect.Client[v1.GetTimelineRequest, v1.GetTimelineResponse]
+	listSuspicions      *connect.Client[v1.ListSuspicionsRequest, v1.ListSuspicionsResponse]
+	closeSuspicion      *connect.Client[v1.CloseSuspicionRequest, v1.CloseSuspicionResponse]
 	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
 	listFiles           *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
 	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
@@ -1683,6 +1708,24 @@ func (c *adminServiceClient) GetReport(ctx context.Context, req *v1.GetReportReq
 // GetTimeline calls redoubt.admin.v1.AdminService.GetTimeline.
 func (c *adminServiceClient) GetTimeline(ctx context.Context, req *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error) {
 	response, err := c.getTimeline.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListSuspicions calls redoubt.admin.v1.AdminService.ListSuspicions.
+func (c *adminServiceClient) ListSuspicions(ctx context.Context, req *v1.ListSuspicionsRequest) (*v1.ListSuspicionsResponse, error) {
+	response, err := c.listSuspicions.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CloseSuspicion calls redoubt.admin.v1.AdminService.CloseSuspicion.
+func (c *adminServiceClient) CloseSuspicion(ctx context.Context, req *v1.CloseSuspicionRequest) (*v1.CloseSuspicionResponse, error) {
+	response, err := c.closeSuspicion.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -2804,6 +2847,10 @@ type AdminServiceHandler interface {
 	GetReport(context.Context, *v1.GetReportRequest) (*v1.GetReportResponse, error)
 	// GetTimeline returns the writes and events of any range of a group's past (target).
 	GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error)
+	// ListSuspicions lists suspicions of mass encryption (target).
+	ListSuspicions(context.Context, *v1.ListSuspicionsRequest) (*v1.ListSuspicionsResponse, error)
+	// CloseSuspicion dismisses a suspicion as a false alarm, or marks it as resolved (target).
+	CloseSuspicion(context.Context, *v1.CloseSuspicionRequest) (*v1.CloseSuspicionResponse, error)
 	// ResolvePoint says which recovery point a time or a name means (target).
 	ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error)
 	// ListFiles lists a directory of a point (target). Like ReadPoint it is not for viewers.
@@ -3112,6 +3159,19 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		svc.GetTimeline,
 		connect.WithSchema(adminServiceMethods.ByName("GetTimeline")),
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListSuspicionsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListSuspicionsProcedure,
+		svc.ListSuspicions,
+		connect.WithSchema(adminServiceMethods.ByName("ListSuspicions")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceCloseSuspicionHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCloseSuspicionProcedure,
+		svc.CloseSuspicion,
+		connect.WithSchema(adminServiceMethods.ByName("CloseSuspicion")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceResolvePointHandler := connect.NewUnaryHandlerSimple(
@@ -3917,6 +3977,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGetReportHandler.ServeHTTP(w, r)
 		case AdminServiceGetTimelineProcedure:
 			adminServiceGetTimelineHandler.ServeHTTP(w, r)
+		case AdminServiceListSuspicionsProcedure:
+			adminServiceListSuspicionsHandler.ServeHTTP(w, r)
+		case AdminServiceCloseSuspicionProcedure:
+			adminServiceCloseSuspicionHandler.ServeHTTP(w, r)
 		case AdminServiceResolvePointProcedure:
 			adminServiceResolvePointHandler.ServeHTTP(w, r)
 		case AdminServiceListFilesProcedure:
@@ -4198,6 +4262,14 @@ func (UnimplementedAdminServiceHandler) GetReport(context.Context, *v1.GetReport
 
 func (UnimplementedAdminServiceHandler) GetTimeline(context.Context, *v1.GetTimelineRequest) (*v1.GetTimelineResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetTimeline is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListSuspicions(context.Context, *v1.ListSuspicionsRequest) (*v1.ListSuspicionsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListSuspicions is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CloseSuspicion(context.Context, *v1.CloseSuspicionRequest) (*v1.CloseSuspicionResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CloseSuspicion is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ResolvePoint(context.Context, *v1.ResolvePointRequest) (*v1.ResolvePointResponse, error) {

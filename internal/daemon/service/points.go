@@ -73,6 +73,7 @@ func (s *points) ListPoints(ctx context.Context, r *adminv1.ListPointsRequest) (
 		from = all.Around(admin.ToNanos(r.GetAround()), limit)
 	}
 	out.Points, out.Truncated = list(from, limit), all.Len() > limit
+	s.target.markSuspicions(id, out)
 	if latest, earliest := list(0, 1), list(all.Len()-1, 1); err == nil {
 		out.Latest, out.Earliest = latest[0], earliest[0]
 	}

@@ -91,6 +91,9 @@ var routes = map[string]route{
 	"ReadFile":      {masterTarget, "read a file of", nil},
 	"ReadTree":      {masterTarget, "read a directory of", nil},
 
+	"ListSuspicions": {masterTarget, "list suspicions", nil},
+	"CloseSuspicion": {masterTarget, "close a suspicion of", nil},
+
 	"ListFileVersions": {masterTarget, "find the versions of a file of", nil},
 
 	"ListEvents":         {masterTarget, "list events", nil},

@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/detect"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
@@ -67,6 +68,8 @@ type Target struct {
 	Store   *target.Store
 	Exports *export.Manager
 	Checker *check.Checker
+
+	Detector *detect.Watcher
 
 	Archiver *archiver.Archiver
 	Policies *store.Store

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -39,6 +40,8 @@ func (s *points) GetTimeline(ctx context.Context, r *adminv1.GetTimelineRequest)
 	if err != nil {
 		return nil, err
 	}
+	events = append(events, s.target.suspicionEvents(redoubt.GroupID(r.GetGroup()), b)...)
+	slices.SortStableFunc(events, func(a, b history.Event) int { return cmp.Compare(a.Time, b.Time) })
 	d := all.Density(ctx, b)
 	out := &adminv1.GetTimelineResponse{From: timestamppb.New(time.Unix(0, b.From)), To: admin.FromNanos(b.To), Earliest: admin.FromNanos(earliest), Latest: admin.FromNanos(latest),
 		Writes: d.Writes, Points: d.Points, Estimated: d.Estimated, NoLeader: read.NoLeader()}
@@ -86,7 +89,14 @@ func timelineEvent(e history.Event) *adminv1.TimelineEvent {
 func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointRequest) (*adminv1.ResolvePointResponse, error) {
 	ctx, read := cluster.ReadOnly(ctx)
 	id, c := redoubt.GroupID(r.GetGroup()), s.target.Node.Catalog()
-	pos, at, err := s.target.resolve(ctx, id, r.GetPoint())
+	spec, err := timeline.ParsePoint(r.GetPoint())
+	if err != nil {
+		return nil, err
+	}
+	if g, _ := c.Group(id); r.GetBeforeFailover() {
+		spec.Before = g.Before
+	}
+	pos, at, err := s.target.Store.History().Resolve(ctx, id, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +104,9 @@ func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointReques
 	last, shared := g.Written(pos), sharedWrites(g.Lineage.Path(pos), g.Lineage.Path(g.Committed))
 	out := &adminv1.ResolvePointResponse{Point: pos.String(), Time: stamp(at), Disks: point(history.Point{Disks: c.DisksAt(id, pos)}, g.Disks).Disks,
 		OnBranch: shared < pos.LSN, LaterWrites: uint64(g.Committed.LSN - shared), NoLeader: read.NoLeader(), Warnings: s.target.pointWarnings(ctx, id, pos)}
+	if spec.Clean {
+		out.Reason = s.target.cleanReason(id, cmp.Or(spec.Before, g.Committed), pos)
+	}
 	for _, b := range c.Bookmarks(id, redoubt.Stretch{Epoch: last.Epoch, From: last.LSN - 1, To: last.LSN}, 1, nil) {
 		out.Bookmark = bookmark(&b)
 	}

@@ -1,0 +1,163 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/alert"
+	"github.com/redoubt-dr/redoubt/internal/suspicion"
+	"github.com/redoubt-dr/redoubt/target/history"
+)
+
+// ListSuspicions lists the suspicions of mass encryption of one group or of all.
+func (s *points) ListSuspicions(ctx context.Context, r *adminv1.ListSuspicionsRequest) (*adminv1.ListSuspicionsResponse, error) {
+	ctx, _ = cluster.ReadOnly(ctx)
+	if err := s.target.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	c, out := s.target.Node.Catalog(), &adminv1.ListSuspicionsResponse{}
+	groups := c.Groups()
+	if r.GetGroup() != "" {
+		g, err := s.target.Store.History().Group(redoubt.GroupID(r.GetGroup()))
+		if err != nil {
+			return nil, err
+		}
+		groups = []catalog.Group{g}
+	}
+	for _, g := range groups {
+		all, err := suspicion.Of(c, &g)
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range all {
+			out.Suspicions = append(out.Suspicions, s.target.suspicion(&g, &x))
+		}
+		if r.GetGroup() != "" {
+			if out.Detection, err = s.target.detection(&g, all); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return out, nil
+}
+
+// CloseSuspicion dismisses a suspicion as a false alarm, or marks it as resolved.
+func (s *points) CloseSuspicion(ctx context.Context, r *adminv1.CloseSuspicionRequest) (*adminv1.CloseSuspicionResponse, error) {
+	g, err := s.target.Store.History().CurrentGroup(ctx, redoubt.GroupID(r.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	state := suspicion.Resolved
+	if r.GetFalseAlarm() {
+		state = suspicion.Dismissed
+	}
+	closed, err := suspicion.Close(ctx, s.target.Node, &g, r.GetNumber(), state, caller(ctx), time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.CloseSuspicionResponse{Suspicion: s.target.suspicion(&g, &closed)}, nil
+}
+
+func (t *Target) detection(g *catalog.Group, all suspicion.List) (*adminv1.Detection, error) {
+	st, err := t.Detector.Status(g, all)
+	d := &adminv1.Detection{Off: st.Off, ReplacedBytes: uint64(st.Level.Bytes), ReplacedBytesLimit: uint64(st.Limit.Bytes),
+		RandomFiles: uint64(st.Level.Files), RandomFilesLimit: uint64(st.Limit.Files)}
+	if !st.Examined.IsZero() {
+		d.ExaminedPoint = st.Examined.String()
+	}
+	return d, err
+}
+
+func (t *Target) suspicion(g *catalog.Group, s *suspicion.Suspicion) *adminv1.Suspicion {
+	out := &adminv1.Suspicion{Group: string(g.ID), Number: s.Number, State: s.State, Detected: stamp(s.Detected), DetectedPoint: s.At.String(),
+		CleanPoint: s.Clean.String(), CleanTime: admin.FromNanos(s.CleanTime), ReplacedBytes: uint64(s.Peak.Bytes), RandomFiles: uint64(s.Peak.Files), ClosedBy: s.ClosedBy}
+	if s.State != suspicion.Open {
+		out.Closed = stamp(s.Closed)
+	} else if !s.Affects(g) {
+		out.State = "bypassed"
+	}
+	for _, p := range t.Node.Catalog().Retention(g.ID).Pins {
+		if p.Name == s.PinName() && p.Position == s.Clean {
+			out.KeptUntil = admin.FromNanos(p.Until)
+		}
+	}
+	return out
+}
+
+// suspicionsOf returns the suspicions of a group. If their document is unreadable, the site's health says so.
+func (t *Target) suspicionsOf(id redoubt.GroupID) (*catalog.Group, suspicion.List) {
+	g, _ := t.Node.Catalog().Group(id)
+	all, _ := suspicion.Of(t.Node.Catalog(), &g)
+	return &g, all
+}
+
+// suspicionReasons returns the health reason of a group under suspicion. The group's host is not
+// told, because an intruder would read it there.
+func (t *Target) suspicionReasons(id redoubt.GroupID) []*adminv1.HealthReason {
+	g, all := t.suspicionsOf(id)
+	i := slices.IndexFunc(all, func(s suspicion.Suspicion) bool { return s.Affects(g) })
+	if i < 0 {
+		return nil
+	}
+	return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: alert.CodeMassEncryption,
+		Text: fmt.Sprintf("the disks may be under attack by ransomware: writes that look like mass encryption were detected at %s, and the last clean recovery point is %s",
+			all[i].Detected.UTC().Format(time.RFC3339), all[i].Clean),
+		Hint: fmt.Sprintf("check the files on the host; to open the disks as they were before, run `redoubt failover test %s --at latest-clean`; for details, run redoubt suspicion list %[1]s", id)}}
+}
+
+// markSuspicions adds the suspicions that were not dismissed to a listing of points.
+func (t *Target) markSuspicions(id redoubt.GroupID, out *adminv1.ListPointsResponse) {
+	g, all := t.suspicionsOf(id)
+	for _, s := range all {
+		if s.State == suspicion.Dismissed {
+			continue
+		}
+		out.Suspicions = append(out.Suspicions, t.suspicion(g, &s))
+		for _, p := range out.Points {
+			p.Suspect = p.Suspect || s.Affects(g) && p.Position.GetLsn() > uint64(s.Clean.LSN)
+		}
+	}
+}
+
+// suspicionEvents returns the suspicions that were not dismissed and touch a range of the timeline.
+func (t *Target) suspicionEvents(id redoubt.GroupID, b history.Buckets) (out []history.Event) {
+	_, all := t.suspicionsOf(id)
+	for _, s := range all {
+		e := history.Event{Kind: "suspicion", Name: fmt.Sprint(s.Number), Position: s.Clean, Time: s.CleanTime, Until: max(s.CleanTime, s.Detected.UnixNano())}
+		if s.State != suspicion.Dismissed && e.Time < b.To && e.Until >= b.From {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// cleanReason explains why latest-clean chose the point p among those up to base.
+func (t *Target) cleanReason(id redoubt.GroupID, base, p redoubt.Position) string {
+	g, all := t.suspicionsOf(id)
+	past, _ := t.Node.Catalog().Timeline(id)
+	past.Suspicions = all.Open()
+	first, found := past.Suspected(g.Lineage.Path(base))
+	for _, s := range all {
+		if found && s.Suspicion == first {
+			why := fmt.Sprintf("it precedes the writes that raised suspicion %d at %s", s.Number, s.Detected.UTC().Format(time.RFC3339))
+			if p != s.Clean {
+				why += fmt.Sprintf(", whose clean point %s is no longer kept", s.Clean)
+			}
+			return why
+		}
+	}
+	switch st, _ := t.Detector.Status(g, all); {
+	case st.Off:
+		return "it is the latest point, and was not examined because a policy turns detection off for this group"
+	case st.Examined.IsZero():
+		return "it is the latest point, and detection has not examined this group yet"
+	}
+	return "it is the latest point, and no open suspicion of mass encryption concerns it"
+}

@@ -1,0 +1,108 @@
+package detect
+
+import (
+	"context"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/target/shards"
+)
+
+// Of a window with more segments or separate writes than this, an even share is examined.
+const (
+	maxSegments = 4096
+	maxRuns     = 1 << 16
+)
+
+// examine estimates the evidence in the stretches, which lead from the point old to the point now.
+func (w *Watcher) examine(ctx context.Context, g *catalog.Group, old, now redoubt.Position, stretches []redoubt.Stretch, samples int, closely bool) (estimate, error) {
+	runs, err := w.written(ctx, g, stretches)
+	if err != nil {
+		return estimate{}, err
+	}
+	// A disk that is being added or has grown has no earlier content to compare with.
+	sizes := map[redoubt.DiskID]uint64{}
+	before := w.catalog.DisksAt(g.ID, old)
+	for _, d := range w.catalog.DisksAt(g.ID, now) {
+		if i := slices.IndexFunc(before, func(b redoubt.Disk) bool { return b.ID == d.ID }); i >= 0 {
+			sizes[d.ID] = min(d.Size, before[i].Size)
+		}
+	}
+	runs = mergeRuns(slices.DeleteFunc(runs, func(r run) bool { return !r.Within(sizes[r.disk]) }))
+	if len(runs) == 0 {
+		return estimate{}, nil
+	}
+	ctx, cancel := context.WithCancel(ctx) // closes the views
+	defer cancel()
+	open := func(p redoubt.Position) reader {
+		return &lazyView{open: func() (reader, error) {
+			v, err := w.o.Store.View(ctx, g.ID, p)
+			if err != nil {
+				return nil, err
+			}
+			context.AfterFunc(ctx, func() { _ = v.Close() })
+			return v, nil
+		}}
+	}
+	w.window.old, w.window.now, w.window.runs, w.window.unfinishedArchive = open(old), open(now), runs, false
+	defer func() { w.window.old, w.window.now, w.window.runs = nil, nil, nil }()
+	return w.window.examine(samples, closely)
+}
+
+// lazyView opens its point for the first read, because most small windows need none.
+type lazyView struct {
+	open func() (reader, error)
+	view reader
+}
+
+func (l *lazyView) ReadThrough(d redoubt.DiskID, p []byte, off uint64) (err error) {
+	if l.view == nil {
+		if l.view, err = l.open(); err != nil {
+			return err
+		}
+	}
+	return l.view.ReadThrough(d, p, off)
+}
+
+// written lists the writes of the stretches that carry data, as far as pruning has left them.
+func (w *Watcher) written(ctx context.Context, g *catalog.Group, stretches []redoubt.Stretch) (runs []run, _ error) {
+	oneIn := 1
+	skip := func(run) bool { return w.window.rand.IntN(2) == 0 }
+	for _, st := range stretches {
+		first, ok1 := w.catalog.FindSegment(g.ID, st.Epoch, st.From+1)
+		last, ok2 := w.catalog.FindSegment(g.ID, st.Epoch, st.To)
+		if !ok1 || !ok2 {
+			continue
+		}
+		step := (last.Ordinal-first.Ordinal)/maxSegments + 1
+		for ordinal := first.Ordinal; ordinal <= last.Ordinal; ordinal += step {
+			entries, err := w.o.Store.Entries(ctx, shards.SeriesOf(g, st.Epoch), ordinal)
+			if err != nil {
+				return nil, err
+			}
+			for _, e := range entries {
+				switch n := len(runs); {
+				case e.Zero || e.LSN <= st.From || e.LSN > st.To:
+				case n > 0 && runs[n-1].disk == e.Disk && runs[n-1].End() == e.Extent.Off:
+					runs[n-1].Len += e.Extent.Len
+				case n >= maxRuns:
+					runs, oneIn = slices.DeleteFunc(runs, skip), 2*oneIn
+				case oneIn == 1 || w.window.rand.IntN(oneIn) == 0:
+					runs = append(runs, run{disk: e.Disk, Extent: e.Extent})
+				}
+			}
+		}
+	}
+	return runs, nil
+}
+
+// stretchesAfter returns the writes that follow old on the history of now, oldest first.
+func stretchesAfter(g *catalog.Group, old, now redoubt.Position) (out []redoubt.Stretch) {
+	for _, st := range slices.Backward(g.Lineage.Path(now)) {
+		if st.From = max(st.From, old.LSN); st.To > st.From {
+			out = append(out, st)
+		}
+	}
+	return out
+}

@@ -1,0 +1,35 @@
+package policy
+
+import (
+	"slices"
+	"strings"
+)
+
+// KeyDetectionOff lists the groups in which the secondary site does not look for mass encryption.
+const KeyDetectionOff = "detection_off"
+
+// DetectionOff reports whether the policies turn detection off for the group with this name. Labels
+// of groups play no part, because their host chooses them.
+func (s Set) DetectionOff(group string) bool {
+	list, _ := s.Decide(nil).Value(KeyDetectionOff)
+	return listsGroup(list, group)
+}
+
+func listsGroup(list, group string) bool {
+	return slices.ContainsFunc(strings.Split(list, ","), func(name string) bool { return name == group || name == "*" })
+}
+
+func (r *reader) detection() {
+	if r.DetectionOff == nil {
+		return
+	}
+	if len(r.Match.Groups) > 0 {
+		r.Add(KeyDetectionOff, "cannot be combined with match.groups, because an intruder on a host could set those labels", "move the key to a policy that matches only hosts, or everything")
+	}
+	for _, name := range r.DetectionOff {
+		if name != "*" {
+			r.CheckName(KeyDetectionOff, "group", name)
+		}
+	}
+	r.policy.Values[KeyDetectionOff] = strings.Join(slices.Compact(slices.Sorted(slices.Values(r.DetectionOff))), ",")
+}
