@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -153,6 +154,7 @@ func TestSnapshotDamageIsFound(t *testing.T) {
 func FuzzDecodeCommand(f *testing.F) {
 	m := newMachine(f, 4)
 	g := m.protected("g")
+	m.must(SetLock{Group: "g", Period: time.Hour})
 	m.must(putPlan("p", "old"))
 	m.must(DrainNode{ID: "n1"})
 	m.must(PlanMoves{Moves: m.s.leavingMoves(alive, 9)})
@@ -171,6 +173,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		BeginResync{Group: "g", NewEpoch: 2, Now: 5}, RequireResync{Group: "g", Epoch: 1, Reason: "why", Now: 5}, BindJournal{Group: "g", Epoch: 1, Journal: "j"},
 		SetLives{Group: "g", Lives: Lives{Life: "a", Epoch: 1, Addr: "10.0.0.1", Lost: "b", Others: []OtherLife{{"c", "10.0.0.2", 5, 6}}}, Resync: 2, Now: 7}, FollowEpoch{Group: "g", Epoch: 1, Source: 3, Reason: "why", Now: 7}, ForgetGroup{Group: "g", UUID: "uuid-g"},
 		PutDocuments{[]Document{{"host", "h", 0, []byte("{}")}}},
+		SetLock{Group: "old", Period: time.Hour, By: "b"}, WithdrawLock{Group: "g"}, SetLockSettings{DefaultLockSettings()}, TickLockClock{Node: "n2", Waited: time.Minute},
 		OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: GapOverflow, Now: 5},
 		HidePoints{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 11, Whole: 20, Since: 4, Now: 5}, RevealEpoch{Group: "g", Epoch: 1},
 		InviteNode{ID: "n4"}, AnnounceNode{Node: NodeInfo{ID: "n4", Addr: "a:1", Instance: "i"}, Domain: "d"}, ActivateNode{ID: "n4"},
@@ -204,6 +207,7 @@ func FuzzDecodeCommand(f *testing.F) {
 }
 
 func FuzzReadSnapshot(f *testing.F) {
+	f.Add(lockedHour(f).image())
 	m := newMachine(f, 4)
 	m.must(putPlan("p", "text"))
 	m.must(startRun("p", 1, RunTest))

@@ -32,6 +32,8 @@ var breakages = map[string][]edit{
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
 	"unstored-deleted": {{"target/export/unstored.go", `if u.Writes == 0 && u.Problem == "" {`, "if true {"}},
+	// Pruning ignores the retention lock.
+	"lock": {{"timeline/keep.go", "out = append(out, Claim{k.Position, LockReason})", "_ = k"}},
 	// disk grow discards what the image holds in the new space.
 	"grow-zeroes": {{"source/grow.go", "if zero {", "if true {"}},
 	// A host that was reinstalled with other disks is not fenced.

@@ -20,6 +20,7 @@ func (s *site) check() {
 	if node := s.answeringNode(); node != nil {
 		_ = s.checkPoints(node) // while there are mishaps, a point need not be readable
 		s.collectReceipt(node)
+		s.checkLock(node)
 	}
 }
 

@@ -105,9 +105,9 @@ var themes = []theme{
 		{2, "", "redoubt s1 seed export g NAME.seed; redoubt NODE seed import NAME.seed"},
 	}},
 	{"locks", false, []move{
-		{10, "", "redoubt NODE retention lock-settings --grace 0s|4s --interval 2s; redoubt NODE retention lock g 30s|1m; write DISK PLACE; wait 5s"},
+		{10, "", "redoubt NODE retention lock-settings --grace 0s|4s --interval 2s; redoubt NODE retention lock g 30s|2m; write DISK PLACE; wait 5s"},
 		{2, "", "redoubt NODE retention unlock g"},
-		{4, "", "write DISK PLACE; redoubt NODE retention set g every=1s,bookmarks=0s; wait 15s"},
+		{4, "", "write DISK PLACE; redoubt NODE retention set g every=1s,bookmarks=0s; wait 2s; write DISK PLACE; wait 5s|1m"},
 		{2, "", "clock all 1h; write DISK PLACE; redoubt NODE retention confirm g"},
 		{3, "", "redoubt NODE group unprotect g; redoubt NODE group unprotect g --delete-points"},
 		{10, "Unprotected", "redoubt NODE group protect g"},

@@ -37,6 +37,7 @@ type model struct {
 
 	owed     map[stamp]write // acknowledged, and neither overwritten nor given up
 	receipts []*adminv1.LossReceipt
+	promises map[string]promise // by locked point
 }
 
 // history is what one host served in one epoch.
@@ -58,7 +59,7 @@ type note struct {
 }
 
 func newModel() model {
-	return model{bookmarks: map[string][]content{}, rolledBack: map[string]bool{}, owed: map[stamp]write{}}
+	return model{bookmarks: map[string][]content{}, rolledBack: map[string]bool{}, owed: map[stamp]write{}, promises: map[string]promise{}}
 }
 
 func (m *model) newStamp() stamp {

@@ -192,6 +192,7 @@ func (s *site) startOver(node *host) bool {
 	if node == nil || !hinted(node.group, "unprotect g --delete-points") || !writable(s.source().group) {
 		return false
 	}
+	s.outwaitLock(node)
 	return s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
 }
 
