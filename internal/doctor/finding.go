@@ -41,11 +41,12 @@ const (
 	Libvirt       = "libvirt"
 	Tools         = "tools"
 	Alerts        = "alerts"
+	Encryption    = "encryption"
 	Health        = "health"
 )
 
 // order lists the checks so that causes come before their effects.
-var order = []string{Configuration, Daemon, Certificates, Ports, Clocks, Versions, Mounts, Space, Libvirt, Tools, Alerts, Health}
+var order = []string{Configuration, Daemon, Certificates, Ports, Clocks, Versions, Mounts, Space, Libvirt, Tools, Alerts, Encryption, Health}
 
 var levels = []string{Problem, Warning, Note, OK}
 

@@ -9,7 +9,7 @@ import (
 // Every command of redoubt must be drawn by a move in draw.go, or be in one of these tables.
 
 // commandsOfSteps are run by steps that do more than run a command.
-var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "node replace", "node alone", "rescue", "events accept"}
+var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "node replace", "node alone", "rescue", "key rotate", "key verify", "events accept"}
 
 // readOnlyCommands change nothing that a daemon uses.
 var readOnlyCommands = []string{
@@ -21,6 +21,7 @@ var readOnlyCommands = []string{
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
 	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
+	"key status",
 	"alert list", "alert incidents", "alert deliveries",
 	"vm check", "vm definition", "vm list", "vm screenshot", "vm status",
 	"catalog dump", "catalog verify", "index dump", "index verify", "journal dump", "journal verify",
@@ -31,6 +32,7 @@ var readOnlyCommands = []string{
 var commandsLeftOut = map[string][]string{
 	"needs a mail or web server":            {"alert setup", "alert test", "alert remove"},
 	"needs megabytes of encrypted writes":   {"suspicion dismiss", "suspicion resolve"},
+	"is done when the site is created":      {"key init"},
 	"needs a syslog server":                 {"events forward"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
@@ -69,6 +71,7 @@ var commandOfCall = map[string]string{
 	"StartMachine": "vm start", "MapMachines": "vm map", "SetMachine": "vm protect", "ProtectMachine": "vm protect",
 	"CreateToken": "token create", "DeleteToken": "token delete", "ApproveHost": "host approve", "DenyHost": "host deny",
 	"RenameHost": "host rename", "RevokeHost": "host revoke", "RemoveHost": "host remove", "RotateAuthority": "site rotate",
+	"InitKeys": "key init", "VerifyRecoveryKey": "key verify", "RotateKeys": "key rotate",
 	"InviteToConsole": "console invite", "SignOutOfConsole": "console sign-out",
 }
 

@@ -316,6 +316,15 @@ const (
 	// AdminServiceRotateAuthorityProcedure is the fully-qualified name of the AdminService's
 	// RotateAuthority RPC.
 	AdminServiceRotateAuthorityProcedure = "/redoubt.admin.v1.AdminService/RotateAuthority"
+	// AdminServiceGetKeysProcedure is the fully-qualified name of the AdminService's GetKeys RPC.
+	AdminServiceGetKeysProcedure = "/redoubt.admin.v1.AdminService/GetKeys"
+	// AdminServiceInitKeysProcedure is the fully-qualified name of the AdminService's InitKeys RPC.
+	AdminServiceInitKeysProcedure = "/redoubt.admin.v1.AdminService/InitKeys"
+	// AdminServiceVerifyRecoveryKeyProcedure is the fully-qualified name of the AdminService's
+	// VerifyRecoveryKey RPC.
+	AdminServiceVerifyRecoveryKeyProcedure = "/redoubt.admin.v1.AdminService/VerifyRecoveryKey"
+	// AdminServiceRotateKeysProcedure is the fully-qualified name of the AdminService's RotateKeys RPC.
+	AdminServiceRotateKeysProcedure = "/redoubt.admin.v1.AdminService/RotateKeys"
 	// AdminServiceInviteToConsoleProcedure is the fully-qualified name of the AdminService's
 	// InviteToConsole RPC.
 	AdminServiceInviteToConsoleProcedure = "/redoubt.admin.v1.AdminService/InviteToConsole"
@@ -610,6 +619,15 @@ type AdminServiceClient interface {
 	RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
 	// RotateAuthority begins to replace the site's authority (target).
 	RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error)
+	// GetKeys describes the site's encryption and its recovery key (target).
+	GetKeys(context.Context, *v1.GetKeysRequest) (*v1.GetKeysResponse, error)
+	// InitKeys registers the first recovery key, and turns encryption on (target).
+	InitKeys(context.Context, *v1.InitKeysRequest) (*v1.InitKeysResponse, error)
+	// VerifyRecoveryKey proves that a recovery key works. It completes a rotation, and
+	// gives the keys to nodes that have lost them (target).
+	VerifyRecoveryKey(context.Context, *v1.VerifyRecoveryKeyRequest) (*v1.VerifyRecoveryKeyResponse, error)
+	// RotateKeys registers a new recovery key, which takes effect when it is verified (target).
+	RotateKeys(context.Context, *v1.RotateKeysRequest) (*v1.RotateKeysResponse, error)
 	// InviteToConsole makes a link that signs in to this node's console once (target).
 	InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error)
 	// SignOutOfConsole ends a person's sessions and links at this node (target).
@@ -1346,6 +1364,31 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RotateAuthority")),
 			connect.WithClientOptions(opts...),
 		),
+		getKeys: connect.NewClient[v1.GetKeysRequest, v1.GetKeysResponse](
+			httpClient,
+			baseURL+AdminServiceGetKeysProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetKeys")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		initKeys: connect.NewClient[v1.InitKeysRequest, v1.InitKeysResponse](
+			httpClient,
+			baseURL+AdminServiceInitKeysProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("InitKeys")),
+			connect.WithClientOptions(opts...),
+		),
+		verifyRecoveryKey: connect.NewClient[v1.VerifyRecoveryKeyRequest, v1.VerifyRecoveryKeyResponse](
+			httpClient,
+			baseURL+AdminServiceVerifyRecoveryKeyProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("VerifyRecoveryKey")),
+			connect.WithClientOptions(opts...),
+		),
+		rotateKeys: connect.NewClient[v1.RotateKeysRequest, v1.RotateKeysResponse](
+			httpClient,
+			baseURL+AdminServiceRotateKeysProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RotateKeys")),
+			connect.WithClientOptions(opts...),
+		),
 		inviteToConsole: connect.NewClient[v1.InviteToConsoleRequest, v1.InviteToConsoleResponse](
 			httpClient,
 			baseURL+AdminServiceInviteToConsoleProcedure,
@@ -1634,6 +1677,10 @@ type adminServiceClient struct {
 	revokeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
 	removeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
 	rotateAuthority     *connect.Client[v1.RotateAuthorityRequest, v1.RotateAuthorityResponse]
+	getKeys             *connect.Client[v1.GetKeysRequest, v1.GetKeysResponse]
+	initKeys            *connect.Client[v1.InitKeysRequest, v1.InitKeysResponse]
+	verifyRecoveryKey   *connect.Client[v1.VerifyRecoveryKeyRequest, v1.VerifyRecoveryKeyResponse]
+	rotateKeys          *connect.Client[v1.RotateKeysRequest, v1.RotateKeysResponse]
 	inviteToConsole     *connect.Client[v1.InviteToConsoleRequest, v1.InviteToConsoleResponse]
 	signOutOfConsole    *connect.Client[v1.SignOutOfConsoleRequest, v1.SignOutOfConsoleResponse]
 	addNode             *connect.Client[v1.AddNodeRequest, v1.AddNodeResponse]
@@ -2581,6 +2628,42 @@ func (c *adminServiceClient) RotateAuthority(ctx context.Context, req *v1.Rotate
 	return nil, err
 }
 
+// GetKeys calls redoubt.admin.v1.AdminService.GetKeys.
+func (c *adminServiceClient) GetKeys(ctx context.Context, req *v1.GetKeysRequest) (*v1.GetKeysResponse, error) {
+	response, err := c.getKeys.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// InitKeys calls redoubt.admin.v1.AdminService.InitKeys.
+func (c *adminServiceClient) InitKeys(ctx context.Context, req *v1.InitKeysRequest) (*v1.InitKeysResponse, error) {
+	response, err := c.initKeys.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// VerifyRecoveryKey calls redoubt.admin.v1.AdminService.VerifyRecoveryKey.
+func (c *adminServiceClient) VerifyRecoveryKey(ctx context.Context, req *v1.VerifyRecoveryKeyRequest) (*v1.VerifyRecoveryKeyResponse, error) {
+	response, err := c.verifyRecoveryKey.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// RotateKeys calls redoubt.admin.v1.AdminService.RotateKeys.
+func (c *adminServiceClient) RotateKeys(ctx context.Context, req *v1.RotateKeysRequest) (*v1.RotateKeysResponse, error) {
+	response, err := c.rotateKeys.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // InviteToConsole calls redoubt.admin.v1.AdminService.InviteToConsole.
 func (c *adminServiceClient) InviteToConsole(ctx context.Context, req *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error) {
 	response, err := c.inviteToConsole.CallUnary(ctx, connect.NewRequest(req))
@@ -3053,6 +3136,15 @@ type AdminServiceHandler interface {
 	RemoveHost(context.Context, *v1.HostRequest) (*v1.HostResponse, error)
 	// RotateAuthority begins to replace the site's authority (target).
 	RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error)
+	// GetKeys describes the site's encryption and its recovery key (target).
+	GetKeys(context.Context, *v1.GetKeysRequest) (*v1.GetKeysResponse, error)
+	// InitKeys registers the first recovery key, and turns encryption on (target).
+	InitKeys(context.Context, *v1.InitKeysRequest) (*v1.InitKeysResponse, error)
+	// VerifyRecoveryKey proves that a recovery key works. It completes a rotation, and
+	// gives the keys to nodes that have lost them (target).
+	VerifyRecoveryKey(context.Context, *v1.VerifyRecoveryKeyRequest) (*v1.VerifyRecoveryKeyResponse, error)
+	// RotateKeys registers a new recovery key, which takes effect when it is verified (target).
+	RotateKeys(context.Context, *v1.RotateKeysRequest) (*v1.RotateKeysResponse, error)
 	// InviteToConsole makes a link that signs in to this node's console once (target).
 	InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error)
 	// SignOutOfConsole ends a person's sessions and links at this node (target).
@@ -3785,6 +3877,31 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RotateAuthority")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceGetKeysHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetKeysProcedure,
+		svc.GetKeys,
+		connect.WithSchema(adminServiceMethods.ByName("GetKeys")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceInitKeysHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceInitKeysProcedure,
+		svc.InitKeys,
+		connect.WithSchema(adminServiceMethods.ByName("InitKeys")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceVerifyRecoveryKeyHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceVerifyRecoveryKeyProcedure,
+		svc.VerifyRecoveryKey,
+		connect.WithSchema(adminServiceMethods.ByName("VerifyRecoveryKey")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRotateKeysHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRotateKeysProcedure,
+		svc.RotateKeys,
+		connect.WithSchema(adminServiceMethods.ByName("RotateKeys")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceInviteToConsoleHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceInviteToConsoleProcedure,
 		svc.InviteToConsole,
@@ -4175,6 +4292,14 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRemoveHostHandler.ServeHTTP(w, r)
 		case AdminServiceRotateAuthorityProcedure:
 			adminServiceRotateAuthorityHandler.ServeHTTP(w, r)
+		case AdminServiceGetKeysProcedure:
+			adminServiceGetKeysHandler.ServeHTTP(w, r)
+		case AdminServiceInitKeysProcedure:
+			adminServiceInitKeysHandler.ServeHTTP(w, r)
+		case AdminServiceVerifyRecoveryKeyProcedure:
+			adminServiceVerifyRecoveryKeyHandler.ServeHTTP(w, r)
+		case AdminServiceRotateKeysProcedure:
+			adminServiceRotateKeysHandler.ServeHTTP(w, r)
 		case AdminServiceInviteToConsoleProcedure:
 			adminServiceInviteToConsoleHandler.ServeHTTP(w, r)
 		case AdminServiceSignOutOfConsoleProcedure:
@@ -4658,6 +4783,22 @@ func (UnimplementedAdminServiceHandler) RemoveHost(context.Context, *v1.HostRequ
 
 func (UnimplementedAdminServiceHandler) RotateAuthority(context.Context, *v1.RotateAuthorityRequest) (*v1.RotateAuthorityResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RotateAuthority is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetKeys(context.Context, *v1.GetKeysRequest) (*v1.GetKeysResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetKeys is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) InitKeys(context.Context, *v1.InitKeysRequest) (*v1.InitKeysResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.InitKeys is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) VerifyRecoveryKey(context.Context, *v1.VerifyRecoveryKeyRequest) (*v1.VerifyRecoveryKeyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.VerifyRecoveryKey is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RotateKeys(context.Context, *v1.RotateKeysRequest) (*v1.RotateKeysResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RotateKeys is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) InviteToConsole(context.Context, *v1.InviteToConsoleRequest) (*v1.InviteToConsoleResponse, error) {

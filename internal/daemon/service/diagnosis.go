@@ -47,7 +47,8 @@ func (s *diagnosis) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*
 	checks := append(c.Checks(), doctor.Check{Name: doctor.Health, Subject: "the daemon's status", Run: s.healthFindings})
 	if s.target != nil {
 		checks = append(checks, doctor.Check{Name: doctor.Tools, Subject: "libguestfs", Run: guestfsFindings},
-			doctor.Check{Name: doctor.Alerts, Subject: "the alert channels", Run: s.alertFindings})
+			doctor.Check{Name: doctor.Alerts, Subject: "the alert channels", Run: s.alertFindings},
+			doctor.Check{Name: doctor.Encryption, Subject: "the site's keys", Run: s.target.keyFindings})
 	}
 	own := s.runner.Run(ctx, checks...)
 	return &adminv1.DiagnoseResponse{Findings: slices.Concat(own.On(s.node.Name), <-others).Merged()}, ctx.Err()

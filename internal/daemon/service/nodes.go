@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/repair"
 	"github.com/redoubt-dr/redoubt/target/scrub"
@@ -100,7 +101,9 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 		if n.State.Member() {
 			failed = s.target.Store.Failed(n.ID)
 		}
-		if failed != "" {
+		if strings.Contains(failed, secret.ErrNoKey.Error()) { // other nodes report only a text
+			hint = "for details, run: redoubt key status"
+		} else if failed != "" {
 			hint = fmt.Sprintf("repair the disk and restart redoubtd on %[1]s, which then rebuilds its missing shards; or take the node out of service with `redoubt node replace %[1]s NEW` or `redoubt node drain %[1]s`", n.ID)
 		}
 		c := &adminv1.ClusterNode{

@@ -200,6 +200,11 @@ var routes = map[string]route{
 	"RemoveHost":      {masterTarget, "remove host", nil},
 	"RotateAuthority": {masterTarget, "rotate the CA", nil},
 
+	"GetKeys":           {masterTarget, "show the site's keys", nil},
+	"InitKeys":          {masterTarget, "create the site's keys", nil},
+	"VerifyRecoveryKey": {masterTarget, "verify the recovery key", nil},
+	"RotateKeys":        {masterTarget, "rotate the site's keys", nil},
+
 	"InviteToConsole":  {masterTarget, "create a sign-in link for", nil},
 	"SignOutOfConsole": {masterTarget, "sign out", nil},
 

@@ -116,6 +116,7 @@ type Service struct {
 	*comparisons
 	*nodes
 	*enrolment
+	*siteKeys
 	signIns
 	*plans
 	*scripts
@@ -171,6 +172,7 @@ func New(n Node, src Source, t *Target) *Service {
 		scripts:     sc,
 		router:      r,
 
+		siteKeys:      &siteKeys{both},
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}

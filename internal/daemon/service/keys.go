@@ -1,0 +1,156 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/doctor"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
+)
+
+// nodeKeysTimeout bounds the wait for another node's figures.
+const nodeKeysTimeout = 3 * time.Second
+
+// siteKeys answers the requests about encryption at rest.
+type siteKeys struct{ *roles }
+
+// GetKeys describes the site's keys, and how much of each node's data uses them.
+func (s *siteKeys) GetKeys(ctx context.Context, r *adminv1.GetKeysRequest) (*adminv1.GetKeysResponse, error) {
+	if err := s.target.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	st := s.target.Keys.Status()
+	out := &adminv1.GetKeysResponse{Encrypt: st.Encrypt, Generations: uint32(st.Generations), Recovery: recoveryKey(st.Recovery), Pending: recoveryKey(st.Pending),
+		Created: stamp(st.Created), Verified: stamp(st.Verified)}
+	var members []member
+	for _, n := range s.target.Node.Catalog().Nodes() {
+		if string(n.ID) == s.node.Name || n.State.Member() && !r.GetThisNode() {
+			members = append(members, member{Identity: pki.Identity{Role: pki.RoleTarget, Name: string(n.ID)}})
+		}
+	}
+	out.Nodes = askEach(members, func(m member) *adminv1.NodeKeys {
+		if m.Name != s.node.Name {
+			return s.keysOfNode(ctx, m.Name)
+		}
+		u := s.target.Store.KeyUsage(st.Current)
+		return &adminv1.NodeKeys{Node: m.Name, Answered: true, Problem: errorText(st.Problem), Hint: redoubt.Hint(st.Problem),
+			CurrentBytes: uint64(u.Current), OlderBytes: uint64(u.Older), UnencryptedBytes: uint64(u.Unencrypted)}
+	})
+	return out, nil
+}
+
+func recoveryKey(w keyring.Wrapped) *adminv1.RecoveryKey {
+	if w.Public == "" {
+		return nil
+	}
+	return &adminv1.RecoveryKey{Fingerprint: w.Fingerprint(), PublicKey: w.Public, Wrapped: w.File}
+}
+
+func (s *siteKeys) keysOfNode(ctx context.Context, node string) *adminv1.NodeKeys {
+	ctx, cancel := context.WithTimeout(ctx, nodeKeysTimeout)
+	defer cancel()
+	var r *adminv1.GetKeysResponse
+	c, err := s.peers.any(redoubt.NodeID(node))
+	if err == nil {
+		defer c.Close()
+		r, err = c.GetKeys(ctx, &adminv1.GetKeysRequest{ThisNode: true})
+	}
+	if len(r.GetNodes()) != 1 {
+		return &adminv1.NodeKeys{Node: node, Problem: "no answer: " + errorText(err), Hint: "check that the node is running, and has been upgraded"}
+	}
+	return r.Nodes[0]
+}
+
+// InitKeys gives the site its recovery key, and turns encryption on.
+func (s *siteKeys) InitKeys(ctx context.Context, r *adminv1.InitKeysRequest) (*adminv1.InitKeysResponse, error) {
+	recovery, err := recipientOf(r.GetRecovery())
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.InitKeysResponse{}, s.target.Keys.Init(ctx, recovery, !r.GetNoEncrypt())
+}
+
+// VerifyRecoveryKey decrypts stored data with the site key that the caller has unwrapped.
+func (s *siteKeys) VerifyRecoveryKey(ctx context.Context, r *adminv1.VerifyRecoveryKeyRequest) (*adminv1.VerifyRecoveryKeyResponse, error) {
+	siteKey, err := keyOf(r.GetSiteKey(), "site_key")
+	if err != nil {
+		return nil, err
+	}
+	out := &adminv1.VerifyRecoveryKeyResponse{Fingerprint: secret.Recipient{Public: r.GetPublicKey()}.Fingerprint()}
+	out.Rotated, err = s.target.Keys.Verify(ctx, siteKey, r.GetPublicKey(), func(keys secret.GroupKeys) error {
+		n, err := s.target.Store.Decrypts(keys)
+		out.DecryptedShards = uint32(n)
+		return err
+	})
+	return out, err
+}
+
+// RotateKeys starts a rotation. A certificate alone is not enough, or its thief could replace the
+// owners' recovery key. Whoever can use a node's local socket can read its key file anyway.
+func (s *siteKeys) RotateKeys(ctx context.Context, r *adminv1.RotateKeysRequest) (*adminv1.RotateKeysResponse, error) {
+	next, err := recipientOf(r.GetRecovery())
+	if err != nil {
+		return nil, err
+	}
+	if p, _ := admin.PeerFrom(ctx); r.GetLost() && p.Local {
+		return &adminv1.RotateKeysResponse{}, s.target.Keys.Rotate(ctx, nil, next)
+	}
+	if r.GetLost() || len(r.GetSiteKey()) == 0 {
+		return nil, &redoubt.Error{Op: "replace the recovery key", Err: fmt.Errorf("a certificate is not enough without the current recovery key: %w", redoubt.ErrDenied),
+			Hint: "give the current key with --key; if it is lost, log in to a node as root and run: redoubt key rotate --lost"}
+	}
+	siteKey, err := keyOf(r.GetSiteKey(), "site_key")
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.RotateKeysResponse{}, s.target.Keys.Rotate(ctx, &siteKey, next)
+}
+
+func recipientOf(k *adminv1.NewRecoveryKey) (r secret.Recipient, err error) {
+	if k != nil {
+		r.Public = k.GetPublicKey()
+		r.Proof, err = keyOf(k.GetProof(), "proof")
+	}
+	return r, err
+}
+
+func keyOf(b []byte, field string) (k secret.Key, _ error) {
+	if len(b) != len(k) {
+		return k, &redoubt.Error{Op: "read field", Object: field, Err: fmt.Errorf("a key must have %d bytes: %w", len(k), redoubt.ErrInvalid)}
+	}
+	return secret.Key(b), nil
+}
+
+// missingKeys reports that this node cannot read or store encrypted data.
+func (t *Target) missingKeys() []*adminv1.HealthReason {
+	if t.Keys == nil {
+		return nil
+	}
+	err := t.Keys.Status().Problem
+	if err == nil {
+		return nil
+	}
+	return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: "key-missing", Text: err.Error(), Hint: redoubt.Hint(err)}}
+}
+
+// keyFindings reminds of a recovery key that may never have been saved. Health reports missing keys.
+func (t *Target) keyFindings(context.Context) doctor.Findings {
+	if t.Keys == nil {
+		return nil
+	}
+	switch st := t.Keys.Status(); {
+	case st.Pending.Public != "":
+		return doctor.Found(doctor.Encryption, doctor.Warning, "a key rotation is waiting until its new recovery key is verified", "run redoubt key verify --key FILE")
+	case st.Exists && st.Verified.IsZero():
+		return doctor.Found(doctor.Encryption, doctor.Warning, "nobody has shown that the recovery key was saved", "run redoubt key verify --key FILE")
+	case !st.Encrypt:
+		return doctor.Found(doctor.Encryption, doctor.Note, "stored data is not encrypted", "run redoubt key init")
+	}
+	return doctor.Passed(doctor.Encryption, "new data is encrypted, and the recovery key was verified")
+}
