@@ -36,6 +36,15 @@ func (n *Node) Replace(ctx context.Context, old, with redoubt.NodeID) error {
 // that still has shards, if the live ones can rebuild them. ErrState if it
 // must stay.
 func (n *Node) Remove(ctx context.Context, id redoubt.NodeID, force bool) error {
+	if err := n.mayRemove(ctx, id, force); err != nil {
+		return err
+	}
+	_, err := n.Propose(ctx, catalog.RemoveNode{ID: id, Force: force})
+	return err
+}
+
+// mayRemove makes the checks of a removal that depend on which nodes are running.
+func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force bool) error {
 	const op = "remove node"
 	if err := n.keepsMajority(ctx, op, id); err != nil {
 		return err
@@ -50,8 +59,7 @@ func (n *Node) Remove(ctx context.Context, id redoubt.NodeID, force bool) error 
 				"start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards")
 		}
 	}
-	_, err := n.Propose(ctx, catalog.RemoveNode{ID: id, Force: force})
-	return err
+	return nil
 }
 
 // keepsMajority refuses to remove a voter if most of the others are not there:

@@ -46,6 +46,9 @@ type Options struct {
 	// the node must not go on: the log's disk hangs or lies, an entry of a newer version
 	// arrived, or another node has this ID. The program should end.
 	OnFatal func(error)
+	// OnRefusal may be nil. It is called when this node, as the leader, refuses a command of another
+	// node for the sake of retention locks.
+	OnRefusal func(caller redoubt.NodeID, command string, err error)
 }
 
 // Timeouts bound how long the cluster waits for what.

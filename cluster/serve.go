@@ -49,21 +49,29 @@ func (n *Node) serve() {
 		}
 		return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(out)), index), out...), nil
 	}
-	command := func(method string, f func(ctx context.Context, body []byte) ([]byte, error)) {
+	command := func(method string, f func(ctx context.Context, caller redoubt.NodeID, body []byte) ([]byte, error)) {
 		n.handle(method, func(ctx context.Context, peer pki.Identity, body []byte) ([]byte, error) {
 			if err := n.Belongs(ctx, peer.Name); err != nil {
 				return nil, err
 			}
-			return f(ctx, body)
+			return f(ctx, redoubt.NodeID(peer.Name), body)
 		})
 	}
-	command(methodPropose, func(ctx context.Context, body []byte) ([]byte, error) {
-		if _, err := catalog.DecodeEnvelope(body); err != nil {
+	command(methodPropose, func(ctx context.Context, caller redoubt.NodeID, body []byte) ([]byte, error) {
+		v, err := catalog.DecodeEnvelope(body)
+		if err != nil {
 			return nil, err // what this node cannot read must not reach the log
 		}
-		return lead(ctx, func(ctx context.Context) (uint64, []byte, error) { return n.applyHere(ctx, body) })
+		return lead(ctx, func(ctx context.Context) (uint64, []byte, error) {
+			if err := n.vet(ctx, caller, v.Cmd); err != nil {
+				return 0, nil, err
+			}
+			return n.applyHere(ctx, body)
+		})
 	})
-	command(methodBarrier, func(ctx context.Context, _ []byte) ([]byte, error) { return lead(ctx, n.barrierHere) })
+	command(methodBarrier, func(ctx context.Context, _ redoubt.NodeID, _ []byte) ([]byte, error) {
+		return lead(ctx, n.barrierHere)
+	})
 	handle(methodPing, func(context.Context, []byte) ([]byte, error) { return n.pong(), nil })
 	handle(methodKnown, n.known)
 	n.handle(methodAnnounce, n.announce)

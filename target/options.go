@@ -64,6 +64,11 @@ type Options struct {
 	// Allotted returns what site policies give a group in place of Policy; nil, and a nil result: nothing.
 	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
 
+	// OnLockViolation may be nil. It is called when this node keeps data of a locked group that the
+	// catalog wants freed, at most once an hour for each group. The group is empty if this node's own
+	// record of locks is damaged.
+	OnLockViolation func(redoubt.GroupID, error)
+
 	Tick time.Duration // of repair, contact exchange and probing of nodes that are down; default 500 ms
 }
 
@@ -89,6 +94,9 @@ func (o *Options) defaults() error {
 	}
 	if o.SharesLink == nil {
 		o.SharesLink = func(string) bool { return false }
+	}
+	if o.OnLockViolation == nil {
+		o.OnLockViolation = func(redoubt.GroupID, error) {}
 	}
 	if o.K == 0 {
 		o.K, o.M = 2, 1

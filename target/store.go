@@ -51,6 +51,7 @@ type Store struct {
 	views   *view.Reader
 	thin    *thin.Thinner
 	leases  *thin.Leases
+	locks   *lockGuard
 }
 
 // Open opens the node's store and starts to follow the catalog. The caller
@@ -67,6 +68,7 @@ func Open(o Options) (*Store, error) {
 	}
 	s.connectParts(&o)
 	s.thin = thin.New(s.tasks.ctx, s.thinning())
+	s.guardLocks()
 	s.start()
 	return s, nil
 }
@@ -87,12 +89,13 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 	s.shards = shards.New(shards.Options{Self: o.ID, Log: s.log, Peers: s.peers, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, HeadBytes: o.HeadBytes,
 		Rotten: func(id segment.ID, forget func() error) error { return s.repair.Rotten(id, forget) },
 		Help:   func(ctx context.Context, n int64) (func(), error) { return s.repair.Help(ctx, n) }})
+	keep := func(ctx context.Context, id segment.ID) bool { return s.locks.keeps(ctx, id) }
 	s.repair = repair.New(ctx, repair.Options{Self: o.ID, Log: s.log, Shards: s.shards, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick,
-		Most: o.RepairBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle})
+		Most: o.RepairBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle, Keep: keep})
 	s.scrub = scrub.New(ctx, scrub.Options{Self: o.ID, Dir: o.Dir, FS: o.FS, Log: s.log, Index: s.idx, Catalog: s.catalog, Cluster: s.node, Repair: s.repair,
-		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace})
+		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace, Keep: keep})
 	s.views = view.New(ctx, view.Options{Shards: s.shards, Index: s.idx, Catalog: s.catalog, Logger: o.Logger, CacheBytes: o.CacheBytes, Go: s.tasks.goIfOpen})
-	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace()})
+	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace(), Keep: keep})
 	s.history = history.New(history.Options{Catalog: s.catalog, Cluster: s.node, Shards: s.shards, Index: s.idx, Now: o.Now, Uptime: o.Uptime})
 	return nil
 }
@@ -115,6 +118,17 @@ func (s *Store) connectParts(o *Options) {
 	s.comparer = &comparer{localNode: n, points: s.pointOpener, pace: pace.New(o.CompareBytes), keys: o.Keys, digestDir: filepath.Join(o.Dir, "digests")}
 }
 
+// guardLocks sets up the checks that this node makes before it frees data of locked groups.
+func (s *Store) guardLocks() {
+	memory := &lockMemory{localNode: s.localNode, fs: s.o.FS, path: filepath.Join(s.o.Dir, "locks")}
+	if err := memory.load(); err != nil {
+		s.logger.Error("cannot read this node's record of retention locks", "err", err, "hint", redoubt.Hint(err))
+		s.o.OnLockViolation("", err)
+	}
+	s.locks = &lockGuard{localNode: s.localNode, memory: memory, log: s.log, shards: s.shards, repair: s.repair, thin: s.thin,
+		report: s.o.OnLockViolation, reported: map[redoubt.GroupID]time.Time{}, damaged: map[redoubt.GroupID]error{}}
+}
+
 // start registers the methods that other nodes call, and starts the background tasks.
 func (s *Store) start() {
 	s.shards.Serve()
@@ -131,6 +145,7 @@ func (s *Store) start() {
 	if s.o.RetainEvery > 0 {
 		t.Go(s.thin.Loop)
 	}
+	t.every(s.o.Tick, s.locks.memory.observe)
 	t.Go(s.garbage.Loop)
 	t.Go(s.peers.Probe)
 	t.Go(func() { s.trialLoop(t.ctx) })
@@ -190,7 +205,8 @@ func (s *Store) Retention() *thin.Thinner { return s.thin }
 func (s *Store) thinning() thin.Options {
 	return thin.Options{Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
-		Pace: s.repair.Pace(), Free: func() (uint64, error) { return s.o.Free(s.o.Dir) }, Allotted: s.o.Allotted}
+		Pace: s.repair.Pace(), Free: func() (uint64, error) { return s.o.Free(s.o.Dir) }, Allotted: s.o.Allotted,
+		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}
 }
 
 // followCatalog passes each change of the catalog on: new segments to the index, and new epochs,

@@ -134,19 +134,30 @@ func (r *Registrar) Revoke(ctx context.Context, name string) (out Revocation, er
 	return out, err
 }
 
-// canSpare refuses to revoke a node without which the others would be no majority.
+// canSpare refuses to revoke a node without which the others would be no majority, or could not
+// read all data of a site that has retention locks.
 func (r *Registrar) canSpare(b *book, h Host) error {
 	if !b.member(h) {
 		return nil
 	}
+	usable := func(id redoubt.NodeID) bool {
+		key, revoked := b.site.Revoked[pki.Identity{Role: pki.RoleTarget, Name: string(id)}.String()]
+		return (!revoked || key != "") && r.node.Alive(id)
+	}
 	nodes, left := b.catalog.Nodes(), 0
 	for _, n := range nodes {
-		if key, revoked := b.site.Revoked[pki.Identity{Role: pki.RoleTarget, Name: string(n.ID)}.String()]; (!revoked || key != "") && r.node.Alive(n.ID) {
+		if usable(n.ID) {
 			left++
 		}
 	}
 	if left <= len(nodes)/2 {
 		return refuse("revoke", h.ID().String(), redoubt.ErrState, "first add a node, or start the nodes that are down", "only %d of %d nodes would be left, which is not a quorum", left, len(nodes))
+	}
+	if _, interval := b.catalog.LockClock(); interval > 0 {
+		if lost := b.catalog.LostWithout(redoubt.NodeID(h.Name), usable); lost > 0 {
+			return refuse("revoke", h.ID().String(), redoubt.ErrState, "first start or replace the nodes that are down or revoked, or drain this node",
+				"the site has retention locks, and %d segments could not be read without this node", lost)
+		}
 	}
 	return nil
 }

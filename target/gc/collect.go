@@ -35,7 +35,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Collector. All are required.
+// Options of a Collector. All but Keep are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Log     *segment.Log   // its shards
@@ -44,6 +44,9 @@ type Options struct {
 	Logger  *slog.Logger
 	Tick    time.Duration // between two looks at what the catalog has let go
 	Pace    *pace.Pacer   // of what is written to give space back
+
+	// Keep reports whether a shard must stay although it is dead.
+	Keep func(context.Context, segment.ID) bool
 }
 
 // Collector gives back the space of shards that the catalog names no more. Methods
@@ -192,7 +195,9 @@ func (c *Collector) discard(ctx context.Context, ids []segment.ID) error {
 	if err := c.o.Cluster.Barrier(ctx); err != nil {
 		return err
 	}
-	ids = slices.DeleteFunc(ids, func(id segment.ID) bool { return !Dead(c.o.Catalog, id) })
+	ids = slices.DeleteFunc(ids, func(id segment.ID) bool {
+		return !Dead(c.o.Catalog, id) || c.o.Keep != nil && c.o.Keep(ctx, id)
+	})
 	c.discarded.Add(uint64(len(ids)))
 	return c.o.Log.Discard(ids...)
 }

@@ -2,9 +2,14 @@ package repair
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync"
+	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -18,11 +23,15 @@ type mover struct {
 	r    *Repairer
 	away uint64 // how far the node's own log was tidied, by NodeInfo.Away
 	tidy bool   // since the start
+
+	again time.Time // when the shards that Options.Keep held back are looked at again; zero if there are none
 }
 
 const (
 	moveBatch    = 64 // shards that become known as stored with one proposal
 	moveParallel = 4  // shards that are fetched at once
+
+	keptTicks = 1200 // until shards that were held back are looked at again: ten minutes
 )
 
 func (m *mover) loop() {
@@ -89,6 +98,9 @@ func (m *mover) fetch(in *catalog.Incoming) error {
 	sr := index.Series{Group: in.Group, UUID: in.UUID, Epoch: in.Epoch}
 	sg, i := &in.Segment, int(in.Shard)
 	id := shards.ID(sr, sg, i)
+	if _, locked := r.o.Catalog.Lock(in.Group); locked {
+		return m.fetchChecked(sr, sg, i)
+	}
 	if has, err := r.has(sr, sg, i); err != nil || has {
 		return err
 	}
@@ -111,6 +123,38 @@ func (m *mover) fetch(in *catalog.Incoming) error {
 	return err
 }
 
+// fetchChecked is fetch for a group with a retention lock. It cuts the shard from the whole delta,
+// which it can verify, and so trusts neither the shard's present node nor a copy that is here already.
+func (m *mover) fetchChecked(sr index.Series, sg *catalog.Segment, i int) error {
+	r := m.r
+	if err := r.pace.Wait(r.ctx, int64(sg.ShardSize)); err != nil {
+		return err
+	}
+	d, err := r.Delta(r.ctx, sr, sg)
+	if err != nil {
+		return err
+	}
+	all, own, err := r.o.Shards.Split(d.Encoded(), int(sg.K), int(sg.M))
+	if err != nil {
+		return err
+	}
+	sh := &segment.Shard{ID: shards.ID(sr, sg, i), K: sg.K, M: sg.M, Size: sg.Size, Head: d.Encoded()[:d.HeadLen()], Data: all[i]}
+	if err = r.put(r.ctx, sh); errors.Is(err, redoubt.ErrExists) {
+		if err = r.o.Log.Delete(r.ctx, sh.ID); err == nil {
+			err = r.put(r.ctx, sh)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, b := range own {
+		slab.Put(b)
+	}
+	r.moved.Add(1)
+	r.movedBytes.Add(uint64(sg.ShardSize))
+	return nil
+}
+
 func (m *mover) copyShard(sr index.Series, sg *catalog.Segment, i int, id segment.ID) error {
 	r := m.r
 	head, err := r.o.Shards.Head(r.ctx, sr, sg)
@@ -129,7 +173,8 @@ func (m *mover) copyShard(sr index.Series, sg *catalog.Segment, i int, id segmen
 func (m *mover) letGo() {
 	r := m.r
 	me, _ := r.o.Catalog.Node(r.o.Self)
-	if m.tidy && me.Away == m.away || me.Away == 0 {
+	due := !m.again.IsZero() && time.Now().After(m.again)
+	if m.tidy && me.Away == m.away && !due || me.Away == 0 {
 		return
 	}
 	var gone []segment.ID
@@ -146,6 +191,14 @@ func (m *mover) letGo() {
 		}
 		return
 	}
+	m.again = time.Time{}
+	gone = slices.DeleteFunc(gone, func(id segment.ID) bool {
+		keep := r.o.Keep != nil && r.o.Keep(r.ctx, id)
+		if keep {
+			m.again = time.Now().Add(keptTicks * r.o.Tick)
+		}
+		return keep
+	})
 	for len(gone) > 0 {
 		n := min(len(gone), moveBatch)
 		if err := r.o.Log.Delete(r.ctx, gone[:n]...); err != nil {

@@ -24,7 +24,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Repairer. All but Give are required.
+// Options of a Repairer. All but Give and Keep are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Log     *segment.Log   // its shards
@@ -41,6 +41,8 @@ type Options struct {
 	// Give is told at every Tick which part of Most is allowed at present, and why:
 	// from a sixteenth to 1. Other work that can wait gives way in the same measure.
 	Give func(share float64, why string)
+	// Keep reports whether a shard must stay here although it has moved to another node.
+	Keep func(context.Context, segment.ID) bool
 }
 
 // Repairer rebuilds the shards that this node should have and has not: of the

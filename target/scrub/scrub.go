@@ -31,7 +31,7 @@ type Cluster interface {
 	Barrier(ctx context.Context) error
 }
 
-// Options of a Scrubber. All are required.
+// Options of a Scrubber. All but Keep are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Dir     string         // gets the file FileName
@@ -49,6 +49,9 @@ type Options struct {
 	Bytes int64         // bytes a second that are read at most; below 0: no scrub
 	Every time.Duration // from the beginning of a pass to that of the next
 	Grace time.Duration // how long a shard is kept that no manifest will name
+
+	// Keep reports whether a shard must stay although the catalog has given it up.
+	Keep func(context.Context, segment.ID) bool
 }
 
 // Scrubber reads every shard of the node's log, and every run of its index, at a
@@ -272,7 +275,7 @@ func (c *Scrubber) deleteStale(ctx context.Context) {
 		}
 		fresh = true
 		delete(c.stale, id)
-		if gc.ClaimOf(c.o.Catalog, c.o.Self, id) != gc.Forfeit {
+		if gc.ClaimOf(c.o.Catalog, c.o.Self, id) != gc.Forfeit || c.o.Keep != nil && c.o.Keep(ctx, id) {
 			continue
 		}
 		if err := c.o.Log.Delete(ctx, id); err != nil {

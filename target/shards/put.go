@@ -64,7 +64,15 @@ func (s *Site) Put(ctx context.Context, node redoubt.NodeID, sh *segment.Shard) 
 // not committed is left from a history that a restored catalog has forgotten, and is replaced.
 func (s *Site) putHere(ctx context.Context, sh *segment.Shard) error {
 	err := s.o.Log.Put(ctx, sh)
-	if !errors.Is(err, redoubt.ErrExists) || sh.ID.Ordinal < s.o.Catalog.SegmentCount(sh.ID.Group, sh.ID.Epoch) {
+	if !errors.Is(err, redoubt.ErrExists) {
+		return err
+	}
+	if _, locked := s.o.Catalog.Lock(sh.ID.Group); locked { // the segment may be committed, and this catalog behind
+		if err := s.o.Cluster.Barrier(ctx); err != nil {
+			return err
+		}
+	}
+	if sh.ID.Ordinal < s.o.Catalog.SegmentCount(sh.ID.Group, sh.ID.Epoch) {
 		return err
 	}
 	if err := s.o.Log.Delete(ctx, sh.ID); err != nil {

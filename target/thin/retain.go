@@ -34,8 +34,8 @@ func (th *Thinner) Loop() {
 
 // noteRetain remembers why a group is not thinned, and says it once.
 func (th *Thinner) noteRetain(id redoubt.GroupID, err error) {
-	if errors.Is(err, redoubt.ErrFenced) || th.ctx.Err() != nil {
-		err = nil // something else came first; it is looked at again
+	if superseded(err) || th.ctx.Err() != nil {
+		err = nil
 	}
 	th.mu.Lock()
 	before := th.stuck[id]
@@ -50,11 +50,24 @@ func (th *Thinner) noteRetain(id redoubt.GroupID, err error) {
 	}
 }
 
+// superseded reports whether a pass failed only because something else came first. It is planned again.
+func superseded(err error) bool { return errors.Is(err, redoubt.ErrFenced) }
+
 // Retain carries out the group's policy as far as it is due: it ends the pass
 // under way, if there is one, then makes the next one and carries it out. Only
 // the group's owner may. ErrState: the clock went forward too far, or the group
 // is in a failover.
 func (th *Thinner) Retain(ctx context.Context, id redoubt.GroupID) error {
+	if g, ok := th.o.Catalog.Group(id); ok && g.Owner == th.o.Self {
+		if by := th.pruner(&g); by != th.o.Self {
+			return th.askLeader(ctx, by, id)
+		}
+	}
+	return th.retainHere(ctx, id)
+}
+
+// retainHere is Retain on the node that prunes the group. On other nodes it does nothing.
+func (th *Thinner) retainHere(ctx context.Context, id redoubt.GroupID) error {
 	th.retaining.Lock()
 	defer th.retaining.Unlock()
 	if err := th.runPass(ctx, id); err != nil {
@@ -68,10 +81,10 @@ func (th *Thinner) Retain(ctx context.Context, id redoubt.GroupID) error {
 }
 
 // Begin stores the next pass, if anything can go; it reports whether it did. Only the
-// group's owner does.
+// node that prunes the group does: its owner, or the leader if it has a lock.
 func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) {
 	g, err := th.o.History.CurrentGroup(ctx, id)
-	if err != nil || g.Owner != th.o.Self || g.Baseline == 0 {
+	if err != nil || th.pruner(&g) != th.o.Self || g.Baseline == 0 {
 		return false, err
 	}
 	if err := th.setDefault(ctx, &g); err != nil {
@@ -120,7 +133,7 @@ func (th *Thinner) runPass(ctx context.Context, id redoubt.GroupID) error {
 			return err
 		}
 		r := th.o.Catalog.Retention(id)
-		if r.Plan == nil || g.Owner != th.o.Self {
+		if r.Plan == nil || th.pruner(&g) != th.o.Self {
 			return nil
 		}
 		err = th.step(ctx, &g, &r, comp)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/target/index"
@@ -31,7 +32,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Thinner. All but Policy, Allotted and Batch are required.
+// Options of a Thinner. All but Policy, Allotted, Leader and Batch are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Catalog *catalog.Catalog
@@ -58,6 +59,8 @@ type Options struct {
 
 	// Allotted returns what site policies give a group in place of Policy; nil, and a nil result: nothing.
 	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
+	// Leader returns the cluster's leader, which prunes locked groups, or "" if there is none.
+	Leader func() redoubt.NodeID
 }
 
 // Thinner thins the history of the groups that this node owns, as their policies
@@ -67,7 +70,7 @@ type Thinner struct {
 	o   Options
 	ctx context.Context // ends the work
 
-	retaining sync.Mutex // one pass at a time
+	retaining waitlock.Mutex // one pass at a time
 
 	mu    sync.Mutex
 	stuck map[redoubt.GroupID]error // why a group's history is not thinned
@@ -83,4 +86,5 @@ func New(ctx context.Context, o Options) *Thinner {
 func (th *Thinner) Serve() {
 	th.o.Peers.Handle(methodLeases, th.serveLeases)
 	th.o.Peers.Handle(methodSpace, th.serveSpace)
+	th.o.Peers.Handle(methodRetain, th.serveRetain)
 }

@@ -1,0 +1,175 @@
+package target
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/repair"
+	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/target/shards"
+	"github.com/redoubt-dr/redoubt/target/thin"
+)
+
+// lockGuard decides whether this node may free a shard that the catalog no longer needs here.
+// Garbage collection, the scrub and the mover all ask it. For a group with a retention lock, the
+// node does not rely on the catalog, because a hostile leader can put anything into it:
+//
+//	The catalog says            The node frees the shard if
+//	it was pruned               the replacement has every write that a retained point shows
+//	it has moved                its new node returns the same bytes, and this node is not leaving
+//	it was never committed      its writes are older than the lock's period
+//	the points or lock are gone the lock has ended by this node's own record (lockMemory)
+//
+// A shard that is kept is judged again whenever its caller next looks at it.
+type lockGuard struct {
+	*localNode
+	memory *lockMemory
+	log    *segment.Log
+	shards *shards.Site
+	repair *repair.Repairer
+	thin   *thin.Thinner
+	report func(redoubt.GroupID, error) // see Options.OnLockViolation
+
+	mu       sync.Mutex
+	reported map[redoubt.GroupID]time.Time
+	damaged  map[redoubt.GroupID]error // the last errStillNeeded
+}
+
+var (
+	errStillNeeded = errors.New("the catalog has dropped writes that retained recovery points need, so this node keeps them")
+	errUnproven    = errors.New("it is not proven that the shard can go")
+)
+
+// keeps reports whether the shard must stay.
+func (lg *lockGuard) keeps(ctx context.Context, id segment.ID) bool {
+	if err := lg.memory.contradicts(id); err != nil {
+		lg.violated(id.Group, err)
+		return true
+	}
+	l, locked := lg.catalog.Lock(id.Group)
+	if !locked {
+		return false
+	}
+	g, _ := lg.catalog.Group(id.Group)
+	if g.UUID != id.UUID || id.Epoch < g.Lineage[0].Epoch {
+		return false // of a history that was deleted
+	}
+	err := lg.check(ctx, &g, l.Period, id)
+	switch {
+	case errors.Is(err, errStillNeeded):
+		lg.violated(g.ID, err)
+	case err != nil && !errors.Is(err, errUnproven) && ctx.Err() == nil:
+		lg.complaints.Warn(lg.logger, lg.now(), "keep "+string(g.ID), "cannot check whether a shard of a locked group can be deleted; keeping it for now", "shard", id.String(), "err", err)
+	}
+	return err != nil
+}
+
+// check returns nil if the group's recovery points can do without the shard.
+func (lg *lockGuard) check(ctx context.Context, g *catalog.Group, period time.Duration, id segment.ID) error {
+	b, err := lg.log.ReadHead(id)
+	if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrCorrupt) {
+		return nil // there is nothing to keep
+	} else if err != nil {
+		return err
+	}
+	head, err := ship.ParseHead(b)
+	if err != nil {
+		return nil // this was never a shard of a delta
+	}
+	sg, err := lg.shards.Segment(shards.SeriesOf(g, id.Epoch), id.Ordinal)
+	switch {
+	case err != nil || !sg.Gone() && (sg.First != head.First || sg.Last != head.Last):
+		if lg.now().Sub(time.Unix(0, head.LastTime)) < period {
+			return errUnproven // a catalog from a backup has forgotten segments that were committed
+		}
+		return nil
+	case !sg.Gone() && sg.CRC == id.CRC:
+		return lg.checkMoved(ctx, g, &sg, id)
+	}
+	return lg.checkPruned(ctx, g, &sg, head)
+}
+
+// checkMoved compares this node's copy of a shard with the one that the manifest names.
+func (lg *lockGuard) checkMoved(ctx context.Context, g *catalog.Group, sg *catalog.Segment, id segment.ID) error {
+	// A node that leaves needs no space, and its successor may belong to an intruder.
+	if me, _ := lg.catalog.Node(lg.self); me.State != catalog.NodeActive || int(id.Shard) >= len(sg.Nodes) || sg.Nodes[id.Shard] == lg.self {
+		return errUnproven
+	}
+	theirs, err := lg.shards.ReadForRepair(ctx, shards.SeriesOf(g, id.Epoch), sg, int(id.Shard))
+	if err != nil {
+		return err
+	}
+	mine, err := lg.log.ReadRange(id, 0, sg.ShardSize)
+	if err == nil && !bytes.Equal(mine, theirs) {
+		err = fmt.Errorf("node %s has other content for the shard: %w", sg.Nodes[id.Shard], redoubt.ErrCorrupt)
+	}
+	return err
+}
+
+// checkPruned checks that what is left of a segment has all entries of its former head that are needed.
+func (lg *lockGuard) checkPruned(ctx context.Context, g *catalog.Group, sg *catalog.Segment, head *ship.Delta) error {
+	needed, err := lg.thin.Needed(ctx, g, sg, head)
+	if err != nil || len(needed) == 0 {
+		return err
+	}
+	sr := shards.SeriesOf(g, sg.Epoch)
+	// An entry's time and its place in the delta may differ if the host sent the writes twice.
+	content := func(e *ship.Entry) ship.Entry {
+		return ship.Entry{LSN: e.LSN, Kind: e.Kind, Disk: e.Disk, Extent: e.Extent, CRC: e.CRC}
+	}
+	left := map[ship.Entry]bool{}
+	if !sg.Gone() {
+		if err := lg.repair.Pace().Wait(ctx, int64(sg.Size)); err != nil {
+			return err
+		}
+		d, err := lg.repair.Delta(ctx, sr, sg)
+		if err != nil {
+			return err
+		}
+		if err := d.Each(func(e *ship.Entry, _ []byte) error { left[content(e)] = true; return nil }); err != nil {
+			return err
+		}
+	}
+	for i := range needed {
+		if !left[content(&needed[i])] {
+			return fmt.Errorf("%w (segment %s, LSN %d)", errStillNeeded, shards.SegmentName(sr, sg.Ordinal), needed[i].LSN)
+		}
+	}
+	return nil
+}
+
+// violated reports that the catalog contradicts a lock, at most once an hour for each group.
+func (lg *lockGuard) violated(id redoubt.GroupID, cause error) {
+	lg.mu.Lock()
+	last, known := lg.reported[id]
+	due := !known || time.Since(last) > time.Hour
+	if errors.Is(cause, errStillNeeded) {
+		lg.damaged[id] = cause
+	}
+	if due {
+		lg.reported[id] = time.Now()
+	}
+	lg.mu.Unlock()
+	if !due {
+		return
+	}
+	err := &redoubt.Error{Op: "free the data of the locked group", Object: string(id), Err: cause,
+		Hint: "unless the catalog was restored from a backup, a node may be compromised: copy the nodes' data directories, and check redoubt events"}
+	lg.logger.Error("the catalog contradicts a retention lock", "group", id, "err", cause, "hint", err.Hint)
+	lg.report(id, err)
+}
+
+// DroppedWrites returns an error if this node has found, since it started, that the catalog has
+// dropped writes which retained points of a locked group need.
+func (s *Store) DroppedWrites(id redoubt.GroupID) error {
+	s.locks.mu.Lock()
+	defer s.locks.mu.Unlock()
+	return s.locks.damaged[id]
+}
