@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/archive"
+	"github.com/redoubt-dr/redoubt/internal/archive/recovery"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// bucketFlags say how to reach a bucket. Credentials are never on the command line, where other users could see them.
+type bucketFlags struct{ url, credentials, region, ca string }
+
+func (b *bucketFlags) add(f *pflag.FlagSet) {
+	f.StringVar(&b.url, "bucket", os.Getenv("REDOUBT_BUCKET"), "`URL` of the bucket: https://HOST/BUCKET or https://HOST/BUCKET/PREFIX; also read from REDOUBT_BUCKET")
+	f.StringVar(&b.credentials, "credentials", "", "`FILE` in the format of ~/.aws/credentials (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)")
+	f.StringVar(&b.region, "region", "", "region of the bucket (default: ask the server)")
+	f.StringVar(&b.ca, "ca", "", "`FILE` with the certificate of the server's private certificate authority")
+}
+
+func (b *bucketFlags) config() (c archive.Config, err error) {
+	if c.URL, c.Region = b.url, b.region; b.url == "" {
+		return c, &redoubt.Error{Op: "use the bucket", Err: fmt.Errorf("--bucket is missing: %w", redoubt.ErrInvalid), Hint: "add --bucket https://HOST/BUCKET"}
+	}
+	if b.ca != "" {
+		if c.CA, err = os.ReadFile(b.ca); err != nil {
+			return c, &redoubt.Error{Op: "read the certificate of --ca", Err: err}
+		}
+	}
+	c.Credentials, err = archive.LoadCredentials(b.credentials)
+	return c, err
+}
+
+// archiveKeys returns the keys of the archives in a bucket that the recovery key in a file opens.
+func archiveKeys(ctx context.Context, c archive.Config, keyFile string) ([]secret.Key, error) {
+	id, err := keyring.ReadKeyFile(keyFile)
+	if err != nil {
+		return nil, err
+	}
+	b, err := archive.Connect(c)
+	if err != nil {
+		return nil, err
+	}
+	defer b.Close()
+	return archive.Keys(ctx, b, id)
+}
+
+// bucketCommand is what the commands share that read an archive without a site.
+type bucketCommand struct {
+	*app
+	flags   bucketFlags
+	key, at string
+	bucket  *archive.Bucket
+	id      secret.Identity
+}
+
+// define adds the shared flags to c, and makes it call run with the bucket and the key.
+func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args []string) error) *cobra.Command {
+	b.flags.add(c.Flags())
+	c.Flags().StringVar(&b.key, "key", "", "`FILE` with the site's recovery key")
+	c.RunE = b.runE(func(c *cobra.Command, args []string) error {
+		if b.key == "" {
+			return usage(c, "save the site's recovery key in a file, and name that file with --key", "--key is missing")
+		}
+		config, err := b.flags.config()
+		if err != nil {
+			return err
+		}
+		if b.id, err = keyring.ReadKeyFile(b.key); err != nil {
+			return err
+		}
+		if b.bucket, err = archive.Connect(config); err != nil {
+			return err
+		}
+		defer b.bucket.Close()
+		return run(c, args)
+	})
+	return c
+}
+
+// list returns the points of a group, or of all. With redoubt.ErrCorrupt, it returns those that are intact.
+func (b *bucketCommand) list(ctx context.Context, group string) ([]recovery.Point, error) {
+	if b.showsWaits() {
+		shown := make(chan struct{})
+		slow := time.AfterFunc(waitInterval, func() {
+			defer close(shown)
+			fmt.Fprintf(b.err, "waiting for the list of points from %s\n", b.bucket)
+		})
+		defer func() {
+			if !slow.Stop() {
+				<-shown
+			}
+		}()
+	}
+	points, err := recovery.List(ctx, b.bucket, b.id, redoubt.GroupID(group))
+	if err == nil && len(points) == 0 && group != "" {
+		err = &redoubt.Error{Op: "find archived points of", Object: group, Err: redoubt.ErrNotFound, Hint: "to list all groups, name none with redoubt archive points"}
+	}
+	return points, err
+}
+
+// choose returns the point of a group that --at selects.
+func (b *bucketCommand) choose(ctx context.Context, group string) (recovery.Point, error) {
+	spec, err := timeline.ParsePoint(b.at)
+	if err != nil {
+		return recovery.Point{}, err
+	}
+	points, err := b.list(ctx, group)
+	if errors.Is(err, redoubt.ErrCorrupt) && len(points) > 0 {
+		b.warn([]string{"a point cannot be read and is left out: " + err.Error()})
+	} else if err != nil {
+		return recovery.Point{}, err
+	}
+	p, err := recovery.Choose(points, spec)
+	if err != nil {
+		return p, &redoubt.Error{Op: "choose a point of", Object: group, Err: err, Hint: "give --at a position or time that is listed by redoubt archive points"}
+	}
+	if p.Consistency == "inconsistent" {
+		b.warn([]string{"the point " + p.Position.String() + " is not crash-consistent; prefer another one"})
+	}
+	return p, nil
+}
