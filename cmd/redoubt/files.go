@@ -17,14 +17,7 @@ import (
 
 func filesCommand(a *app) *cobra.Command {
 	var at string
-	ls := &cobra.Command{
-		Use: "ls GROUP [PATH]", Short: "list a directory in a recovery point, or its volumes if PATH is omitted", Args: args("GROUP", "[PATH]"),
-		Example: "  redoubt files ls shop\n  redoubt files ls shop /system:1/etc --at bookmark:before-upgrade",
-		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return a.listFiles(c.Context(), &adminv1.ListFilesRequest{Group: args[0], Point: at, Path: []byte(optional(args, 1))})
-		}),
-	}
-	get := filesGetCommand(a, &at)
+	ls, get := filesListCommand(a, &at), filesGetCommand(a, &at)
 	atFlag(ls.Flags(), &at)
 	atFlag(get.Flags(), &at)
 	c := parent("files", "list and restore files and directories from a recovery point without mounting it", ls, get, fileVersionsCommand(a))
@@ -33,6 +26,16 @@ With LVM, the logical volume follows, as in /system:2/root/etc/fstab.
 ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need libguestfs on the node.
 Symbolic links are not followed. These commands ask a secondary node and require the operator role.`
 	return c
+}
+
+func filesListCommand(a *app, at *string) *cobra.Command {
+	return &cobra.Command{
+		Use: "ls GROUP [PATH]", Short: "list a directory in a recovery point, or its volumes if PATH is omitted", Args: args("GROUP", "[PATH]"),
+		Example: "  redoubt files ls shop\n  redoubt files ls shop /system:1/etc --at bookmark:before-upgrade",
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			return a.listFiles(c.Context(), &adminv1.ListFilesRequest{Group: args[0], Point: *at, Path: []byte(optional(args, 1))})
+		}),
+	}
 }
 
 // listPage calls ListFiles, and shows what the node is waiting for until the listing is ready.

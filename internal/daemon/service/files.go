@@ -23,7 +23,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/guestfs"
 	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/vm"
-	"github.com/redoubt-dr/redoubt/target/view"
 )
 
 // What the file systems of guests may cost a node.
@@ -36,6 +35,7 @@ const (
 // files lists and reads the files of recovery points.
 type files struct {
 	target     *Target
+	archived   *ArchivedPoint // replaces the points of target
 	slots      chan struct{}
 	appliances *appliance.Pool
 }
@@ -49,7 +49,7 @@ type openPoint struct {
 	*files
 	ctx      context.Context
 	group    redoubt.GroupID
-	view     *view.View
+	view     PointDisks
 	time     time.Time
 	noLeader bool
 	warnings []string  // about the point, and about the file system once lookup has opened one
@@ -86,32 +86,48 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 		return err
 	}
 	defer release()
-	ctx, read := cluster.ReadOnly(ctx)
-	id := redoubt.GroupID(r.GetGroup())
-	pos, at, err := s.target.resolve(ctx, id, r.GetPoint())
-	if err != nil {
+	id, name := redoubt.GroupID(r.GetGroup()), path.Clean("/"+string(r.GetPath()))
+	p := &openPoint{files: s, ctx: ctx, group: id, path: name[1:]}
+	if err := p.open(r.GetPoint()); err != nil {
 		return err
 	}
-	v, err := s.target.Store.View(ctx, id, pos)
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	name := path.Clean("/" + string(r.GetPath()))
-	p := &openPoint{files: s, ctx: ctx, group: id, view: v, time: at, noLeader: read.NoLeader(), path: name[1:]}
+	defer func() { _ = p.view.Close() }() // never fails
+	pos := p.view.Position()
 	p.extendDeadline()
 	defer p.releaseAppliance()
-	p.warnings = s.target.pointWarnings(ctx, id, pos)
 	if err = fn(p); err == nil {
 		return nil
 	}
 	hint := fmt.Sprintf("run `redoubt failover test %s --at %s` to open the recovery point as disks that you can mount", id, pos)
+	list := fmt.Sprintf("`redoubt files ls %s`", id)
+	if s.archived != nil {
+		hint, list = fmt.Sprintf("to open the point as disks that you can mount, use `redoubt archive serve %s`", id), fmt.Sprintf("`redoubt archive files ls %s`", id)
+	}
 	if errors.Is(err, redoubt.ErrNotFound) {
-		hint = fmt.Sprintf("a path must begin with a volume name (`redoubt files ls %s` lists the volumes); to find a deleted file, choose an earlier recovery point", id)
+		hint = fmt.Sprintf("a path must begin with a volume name (%s lists the volumes); to find a deleted file, choose an earlier recovery point", list)
 	}
 	// A warning may be the reason why the file is missing or damaged.
 	hint = strings.Join(append(p.warnings, cmp.Or(redoubt.Hint(err), hint)), "; ")
 	return &redoubt.Error{Op: fmt.Sprintf("read %q at recovery point %s of", name, pos), Object: string(id), Err: err, Hint: hint}
+}
+
+// open sets the view of the point that spec selects, and what is known about that point.
+func (p *openPoint) open(spec string) error {
+	if p.archived != nil {
+		p.view, p.time = p.archived.Open(p.ctx), p.archived.Time
+		return nil
+	}
+	ctx, read := cluster.ReadOnly(p.ctx)
+	pos, at, err := p.target.resolve(ctx, p.group, spec)
+	if err != nil {
+		return err
+	}
+	if p.view, err = p.target.Store.View(ctx, p.group, pos); err != nil {
+		return err
+	}
+	p.ctx, p.time, p.noLeader = ctx, at, read.NoLeader()
+	p.warnings = p.target.pointWarnings(ctx, p.group, pos)
+	return nil
 }
 
 func (p *openPoint) extendDeadline() { p.deadline = time.Now().Add(filePatience) }

@@ -46,7 +46,11 @@ func (p *openPoint) applianceRoot(volume, format string, acquire func() error) (
 }
 
 // sharedAppliance acquires the appliance that stays open for further requests about this point.
-func (p *openPoint) sharedAppliance() error {
+func (p *openPoint) sharedAppliance() (err error) {
+	if p.archived != nil {
+		p.appliance, err = p.appliances.Acquire("archived", p.reopen)
+		return err
+	}
 	g, err := p.target.Store.History().Group(p.group)
 	if err != nil {
 		return err
@@ -64,10 +68,12 @@ func (p *openPoint) releaseAppliance() {
 }
 
 // reopen opens the point again for an appliance, which outlives the request.
-func (p *openPoint) reopen(ctx context.Context) (appliance.Point, error) {
+func (p *openPoint) reopen(ctx context.Context) (_ appliance.Point, err error) {
 	ctx, _ = cluster.ReadOnly(ctx)
-	v, err := p.target.Store.View(ctx, p.group, p.view.Position())
-	if err != nil {
+	var v PointDisks
+	if p.archived != nil {
+		v = p.archived.Open(ctx)
+	} else if v, err = p.target.Store.View(ctx, p.group, p.view.Position()); err != nil {
 		return appliance.Point{}, err
 	}
 	own := &openPoint{ctx: ctx, view: v}
