@@ -181,8 +181,9 @@ func (r *Reader) eachData(ctx context.Context, d redoubt.Disk, e redoubt.Extent,
 		if queue = append(queue, l); len(queue) <= windowsAhead {
 			return nil
 		}
-		l, queue = queue[0], slices.Clone(queue[1:])
-		return l.deliver(fn)
+		oldest := queue[0]
+		queue = slices.Delete(queue, 0, 1)
+		return oldest.deliver(fn)
 	})
 	for _, l := range queue {
 		if err == nil {
