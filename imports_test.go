@@ -38,6 +38,7 @@ var importTable = []importRule{
 	{"internal/suspicion", with(libraries, "timeline", "cluster/catalog")},
 	{"internal/detect", with(libraries, "timeline", "cluster", "target", "internal/suspicion")},
 	{"internal/enrol", with(libraries, "cluster")},
+	{"internal/requests", with(libraries, "cluster/catalog", "internal/enrol", "internal/events")},
 	{"internal/keyring", with(libraries, "cluster/catalog")},
 	{"internal/newsite", libraries},
 	{"internal/setup", with(libraries, "internal/newsite", "admin/v1", "cluster", "internal/config", "internal/enrol")},

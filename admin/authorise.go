@@ -31,7 +31,8 @@ func (p Peer) String() string {
 // Authorise says who may call what. The local socket (its mode 0600 is the check) and target
 // (nodes forward to each other) may call everything; operator all but confirming the clock,
 // which is what holds end by, and changing the settings of retention locks; keeper those two,
-// holds and what changes nothing; viewer what changes nothing. So no credential that can delete
+// holds, approving and cancelling requests, and what changes nothing;
+// viewer what changes nothing. So no credential that can delete
 // points can bring a hold nearer to its end, and none that can lock them can raise the limit. A source
 // may call nothing: an intruder on a protected host must not reach its recovery points. It
 // returns an error that wraps redoubt.ErrDenied.
@@ -39,7 +40,10 @@ func Authorise(p Peer, procedure string, readOnly bool) error {
 	confirm := procedure == adminv1connect.AdminServiceConfirmClockProcedure
 	lockSettings := procedure == adminv1connect.AdminServiceSetLockSettingsProcedure
 	hold := procedure == adminv1connect.AdminServiceHoldPointProcedure
+	review := procedure == adminv1connect.AdminServiceApproveRequestProcedure || procedure == adminv1connect.AdminServiceCancelRequestProcedure
 	switch {
+	case p.Role == pki.RoleKeeper && review:
+		return nil
 	case p.Role == pki.RoleOperator && lockSettings:
 		return deny(p, "may not change the settings of retention locks, because they limit what an operator can lock", pki.RoleKeeper)
 	case p.Local, p.Role == pki.RoleTarget, p.Role == pki.RoleOperator && !confirm:
@@ -49,7 +53,7 @@ func Authorise(p Peer, procedure string, readOnly bool) error {
 	case p.Role == pki.RoleOperator:
 		return deny(p, "may not confirm that a clock change is correct (redoubt retention confirm), because that could make holds on recovery points expire early", pki.RoleKeeper)
 	case p.Role == pki.RoleKeeper:
-		return deny(p, "may only view the site, put holds on recovery points, and run redoubt retention confirm and lock-settings", pki.RoleOperator)
+		return deny(p, "may only view the site, put holds on recovery points, approve or cancel requests, and run redoubt retention confirm and lock-settings", pki.RoleOperator)
 	case p.Role == pki.RoleViewer:
 		return deny(p, "is read-only", pki.RoleOperator)
 	}

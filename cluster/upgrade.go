@@ -45,6 +45,11 @@ func (n *Node) requireCommandSet(ctx context.Context, set int) error {
 	return nil
 }
 
+// RequireUpgrade returns an error unless all members have this program's command set.
+func (n *Node) RequireUpgrade(ctx context.Context) error {
+	return n.requireCommandSet(ctx, catalog.NewestCommandSet)
+}
+
 // RecordUpgrade records in the catalog that all members have this program's command set, if they
 // do. It returns at once if that is recorded already, or if this node is not the leader.
 func (n *Node) RecordUpgrade(ctx context.Context) error {

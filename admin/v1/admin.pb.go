@@ -4478,6 +4478,7 @@ type GetRetentionResponse struct {
 	Hint            string                 `protobuf:"bytes,12,opt,name=hint,proto3" json:"hint,omitempty"`
 	BySitePolicy    bool                   `protobuf:"varint,13,opt,name=by_site_policy,json=bySitePolicy,proto3" json:"by_site_policy,omitempty"` // not chosen, and site policies give it in place of the default
 	Lock            *RetentionLock         `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                                        // unset: none
+	Requests        []*HeldRequest         `protobuf:"bytes,30,rep,name=requests,proto3" json:"requests,omitempty"`                                // pending, and about this group
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4606,6 +4607,13 @@ func (x *GetRetentionResponse) GetBySitePolicy() bool {
 func (x *GetRetentionResponse) GetLock() *RetentionLock {
 	if x != nil {
 		return x.Lock
+	}
+	return nil
+}
+
+func (x *GetRetentionResponse) GetRequests() []*HeldRequest {
+	if x != nil {
+		return x.Requests
 	}
 	return nil
 }
@@ -4909,6 +4917,8 @@ func (x *SetRetentionRequest) GetPolicy() string {
 type SetRetentionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Policy        string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4948,6 +4958,20 @@ func (x *SetRetentionResponse) GetPolicy() string {
 		return x.Policy
 	}
 	return ""
+}
+
+func (x *SetRetentionResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *SetRetentionResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type PinPointRequest struct {
@@ -5022,6 +5046,7 @@ type PinPointResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pin           *Pin                   `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
 	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"` // that the point may be inconsistent
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"`          // set if the deletion waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5066,6 +5091,13 @@ func (x *PinPointResponse) GetPin() *Pin {
 func (x *PinPointResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *PinPointResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
 	}
 	return nil
 }
@@ -5124,6 +5156,8 @@ func (x *UnpinPointRequest) GetName() string {
 
 type UnpinPointResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5156,6 +5190,20 @@ func (x *UnpinPointResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use UnpinPointResponse.ProtoReflect.Descriptor instead.
 func (*UnpinPointResponse) Descriptor() ([]byte, []int) {
 	return file_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *UnpinPointResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *UnpinPointResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type HoldPointRequest struct {
@@ -8248,7 +8296,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -8709,7 +8757,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x02by\x18\x06 \x01(\tR\x02by\"Y\n" +
 	"\x13GetRetentionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12,\n" +
-	"\x12list_locked_points\x18\x14 \x01(\bR\x10listLockedPoints\"\x80\x04\n" +
+	"\x12list_locked_points\x18\x14 \x01(\bR\x10listLockedPoints\"\xbb\x04\n" +
 	"\x14GetRetentionResponse\x12\x16\n" +
 	"\x06policy\x18\x01 \x01(\tR\x06policy\x12\x16\n" +
 	"\x06chosen\x18\x02 \x01(\bR\x06chosen\x120\n" +
@@ -8726,7 +8774,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\astopped\x18\v \x01(\tR\astopped\x12\x12\n" +
 	"\x04hint\x18\f \x01(\tR\x04hint\x12$\n" +
 	"\x0eby_site_policy\x18\r \x01(\bR\fbySitePolicy\x123\n" +
-	"\x04lock\x18\x14 \x01(\v2\x1f.redoubt.admin.v1.RetentionLockR\x04lock\"D\n" +
+	"\x04lock\x18\x14 \x01(\v2\x1f.redoubt.admin.v1.RetentionLockR\x04lock\x129\n" +
+	"\brequests\x18\x1e \x03(\v2\x1d.redoubt.admin.v1.HeldRequestR\brequests\"D\n" +
 	"\x14PlanRetentionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06policy\x18\x02 \x01(\tR\x06policy\"\xa9\x01\n" +
@@ -8752,21 +8801,26 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x13short_reach_seconds\x18\v \x01(\x01R\x11shortReachSeconds\"C\n" +
 	"\x13SetRetentionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
-	"\x06policy\x18\x02 \x01(\tR\x06policy\".\n" +
+	"\x06policy\x18\x02 \x01(\tR\x06policy\"}\n" +
 	"\x14SetRetentionResponse\x12\x16\n" +
-	"\x06policy\x18\x01 \x01(\tR\x06policy\"\xa0\x01\n" +
+	"\x06policy\x18\x01 \x01(\tR\x06policy\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\"\xa0\x01\n" +
 	"\x0fPinPointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
 	"\x05point\x18\x03 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"W\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x8a\x01\n" +
 	"\x10PinPointResponse\x12'\n" +
 	"\x03pin\x18\x01 \x01(\v2\x15.redoubt.admin.v1.PinR\x03pin\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"=\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\"=\n" +
 	"\x11UnpinPointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\x14\n" +
-	"\x12UnpinPointResponse\"\xa1\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"c\n" +
+	"\x12UnpinPointResponse\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\"\xa1\x01\n" +
 	"\x10HoldPointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -8997,7 +9051,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\x94e\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\x88i\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9042,7 +9096,12 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"UnpinPoint\x12#.redoubt.admin.v1.UnpinPointRequest\x1a$.redoubt.admin.v1.UnpinPointResponse\x12T\n" +
 	"\tHoldPoint\x12\".redoubt.admin.v1.HoldPointRequest\x1a#.redoubt.admin.v1.HoldPointResponse\x12]\n" +
-	"\fConfirmClock\x12%.redoubt.admin.v1.ConfirmClockRequest\x1a&.redoubt.admin.v1.ConfirmClockResponse\x12]\n" +
+	"\fConfirmClock\x12%.redoubt.admin.v1.ConfirmClockRequest\x1a&.redoubt.admin.v1.ConfirmClockResponse\x12e\n" +
+	"\rGetSafeguards\x12&.redoubt.admin.v1.GetSafeguardsRequest\x1a'.redoubt.admin.v1.GetSafeguardsResponse\"\x03\x90\x02\x01\x12`\n" +
+	"\rSetSafeguards\x12&.redoubt.admin.v1.SetSafeguardsRequest\x1a'.redoubt.admin.v1.SetSafeguardsResponse\x12b\n" +
+	"\fListRequests\x12%.redoubt.admin.v1.ListRequestsRequest\x1a&.redoubt.admin.v1.ListRequestsResponse\"\x03\x90\x02\x01\x12c\n" +
+	"\x0eApproveRequest\x12'.redoubt.admin.v1.ApproveRequestRequest\x1a(.redoubt.admin.v1.ApproveRequestResponse\x12`\n" +
+	"\rCancelRequest\x12&.redoubt.admin.v1.CancelRequestRequest\x1a'.redoubt.admin.v1.CancelRequestResponse\x12]\n" +
 	"\fTestFailover\x12%.redoubt.admin.v1.TestFailoverRequest\x1a&.redoubt.admin.v1.TestFailoverResponse\x12Z\n" +
 	"\vCleanupTest\x12$.redoubt.admin.v1.CleanupTestRequest\x1a%.redoubt.admin.v1.CleanupTestResponse\x12l\n" +
 	"\x11UnplannedFailover\x12*.redoubt.admin.v1.UnplannedFailoverRequest\x1a+.redoubt.admin.v1.UnplannedFailoverResponse\x12r\n" +
@@ -9301,214 +9360,225 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(BookmarkKind)(0),                   // 124: redoubt.admin.v1.BookmarkKind
 	(*durationpb.Duration)(nil),         // 125: google.protobuf.Duration
 	(*HookStep)(nil),                    // 126: redoubt.admin.v1.HookStep
-	(*GetLagHistoryRequest)(nil),        // 127: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 128: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 129: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 130: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 131: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 132: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 133: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 134: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 135: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 136: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 137: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 138: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 139: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 140: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 141: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 142: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 143: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 144: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 145: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 146: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 147: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 148: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 149: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 150: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 151: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 152: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 153: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 154: redoubt.admin.v1.SetLockSettingsRequest
-	(*ResynchroniseRequest)(nil),        // 155: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 156: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 157: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 158: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 159: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 160: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 161: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 162: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 163: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 164: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 165: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 166: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 167: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 168: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 169: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 170: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 171: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 172: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 173: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 174: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 175: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 176: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 177: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 178: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 179: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 180: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 181: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 182: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 183: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 184: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 185: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 186: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 187: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 188: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 189: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 190: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 191: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 192: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 193: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 194: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 195: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 196: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 197: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 198: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 199: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 200: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 201: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 202: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 203: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 204: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 205: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 206: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 207: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 208: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 209: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 210: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 211: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 212: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 213: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 214: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 215: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 216: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 217: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 218: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 219: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 220: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 221: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 222: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 223: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 224: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 225: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 226: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 227: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 228: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 229: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 230: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 231: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 232: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 233: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 234: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 235: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 236: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 237: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 238: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 239: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 240: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 241: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 242: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 243: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 244: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 245: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 246: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 247: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 248: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 249: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 250: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 251: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 252: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 253: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 254: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 255: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 256: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 257: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 258: redoubt.admin.v1.LockSettings
-	(*ResynchroniseResponse)(nil),       // 259: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 260: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 261: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 262: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 263: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 264: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 265: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 266: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 267: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 268: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 269: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 270: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 271: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 272: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 273: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 274: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 275: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 276: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 277: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 278: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 279: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 280: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 281: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 282: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 283: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 284: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 285: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 286: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 287: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 288: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 289: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 290: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 291: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 292: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 293: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 294: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 295: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 296: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 297: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 298: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 299: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 300: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 301: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 302: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 303: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 304: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 305: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 306: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 307: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 308: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 309: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 310: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 311: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 312: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 313: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 314: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 315: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 316: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 317: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 318: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 319: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 320: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 321: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 322: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 323: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 324: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 325: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 326: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 327: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 328: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 329: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 330: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 331: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 332: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 333: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 334: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*HeldRequest)(nil),                 // 127: redoubt.admin.v1.HeldRequest
+	(*GetLagHistoryRequest)(nil),        // 128: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 129: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 130: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 131: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 132: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 133: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 134: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 135: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 136: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 137: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 138: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 139: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 140: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 141: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 142: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 143: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 144: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 145: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 146: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 147: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 148: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 149: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 150: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 151: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 152: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 153: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 154: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 155: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 156: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 157: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 158: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 159: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 160: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 161: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 162: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 163: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 164: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 165: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 166: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 167: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 168: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 169: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 170: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 171: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 172: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 173: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 174: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 175: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 176: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 177: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 178: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 179: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 180: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 181: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 182: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 183: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 184: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 185: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 186: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 187: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 188: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 189: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 190: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 191: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 192: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 193: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 194: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 195: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 196: redoubt.admin.v1.SetMachineRequest
+	(*ListMachinesRequest)(nil),         // 197: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 198: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 199: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 200: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 201: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 202: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 203: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 204: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 205: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 206: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 207: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 208: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 209: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 210: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 211: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 212: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 213: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 214: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 215: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 216: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 217: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 218: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 219: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 220: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 221: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 222: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 223: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 224: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 225: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 226: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 227: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 228: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 229: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 230: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 231: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 232: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 233: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 234: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 235: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 236: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 237: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 238: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 239: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 240: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 241: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 242: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 243: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 244: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 245: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 246: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 247: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 248: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 249: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 250: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 251: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 252: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 253: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 254: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 255: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 256: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 257: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 258: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 259: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 260: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 261: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 262: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 263: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 264: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 265: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 266: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 267: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 268: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 269: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 270: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 271: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 272: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 273: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 274: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 275: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 276: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 277: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 278: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 279: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 280: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 281: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 282: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 283: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 284: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 285: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 286: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 287: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 288: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 289: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 290: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 291: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 292: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 293: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 294: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 295: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 296: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 297: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 298: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 299: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 300: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 301: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 302: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 303: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 304: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 305: redoubt.admin.v1.SetMachineResponse
+	(*ListMachinesResponse)(nil),        // 306: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 307: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 308: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 309: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 310: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 311: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 312: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 313: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 314: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 315: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 316: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 317: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 318: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 319: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 320: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 321: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 322: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 323: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 324: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 325: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 326: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 327: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 328: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 329: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 330: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 331: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 332: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 333: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 334: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 335: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 336: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 337: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 338: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 339: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 340: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 341: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 342: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 343: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 344: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 345: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	101, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -9615,344 +9685,358 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	41,  // 101: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
 	40,  // 102: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
 	118, // 103: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	101, // 104: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	101, // 105: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	101, // 106: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 107: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 108: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 109: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	101, // 110: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	3,   // 111: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 112: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 113: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	3,   // 114: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 115: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 116: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	101, // 117: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	59,  // 118: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 119: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	101, // 120: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 121: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	101, // 122: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	60,  // 123: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	108, // 124: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 125: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	63,  // 126: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	64,  // 127: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	65,  // 128: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 129: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	101, // 130: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 131: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	59,  // 132: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 133: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 134: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 135: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	106, // 136: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	3,   // 137: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 138: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 139: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 140: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 141: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	99,  // 142: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 143: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 144: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	84,  // 145: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	25,  // 146: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 147: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 148: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 149: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	97,  // 150: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 151: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	101, // 152: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 153: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	101, // 154: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	101, // 155: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	101, // 156: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	101, // 157: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	98,  // 158: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	99,  // 159: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	101, // 160: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 161: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 162: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 163: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 164: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 165: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	127, // 166: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	128, // 167: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	129, // 168: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	130, // 169: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	131, // 170: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	132, // 171: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	133, // 172: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	134, // 173: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	135, // 174: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	136, // 175: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	137, // 176: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	138, // 177: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	139, // 178: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	140, // 179: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	141, // 180: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	57,  // 181: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 182: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	142, // 183: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	143, // 184: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	144, // 185: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	145, // 186: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	146, // 187: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	147, // 188: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 189: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	148, // 190: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	149, // 191: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	150, // 192: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 193: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 194: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 195: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	151, // 196: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	152, // 197: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	153, // 198: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	154, // 199: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 200: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 201: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 202: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 203: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	66,  // 204: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 205: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 206: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 207: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 208: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 209: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 210: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 211: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 212: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	155, // 213: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	156, // 214: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	157, // 215: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	158, // 216: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	159, // 217: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	160, // 218: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	161, // 219: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	162, // 220: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	163, // 221: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	164, // 222: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	165, // 223: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	166, // 224: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	167, // 225: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	168, // 226: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	169, // 227: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	170, // 228: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	171, // 229: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	172, // 230: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 231: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	173, // 232: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 233: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	174, // 234: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	85,  // 235: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	175, // 236: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	176, // 237: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	177, // 238: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	178, // 239: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	179, // 240: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	180, // 241: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	181, // 242: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	182, // 243: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	183, // 244: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	184, // 245: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	185, // 246: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	186, // 247: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	187, // 248: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	188, // 249: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	189, // 250: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	190, // 251: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	191, // 252: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	192, // 253: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	193, // 254: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	194, // 255: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	195, // 256: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	196, // 257: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	197, // 258: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	198, // 259: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	199, // 260: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	200, // 261: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	201, // 262: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	202, // 263: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	203, // 264: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	202, // 265: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	202, // 266: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	204, // 267: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	205, // 268: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	206, // 269: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	207, // 270: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	208, // 271: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	209, // 272: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	210, // 273: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 274: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 275: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 276: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 277: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	211, // 278: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	212, // 279: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	213, // 280: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	214, // 281: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	215, // 282: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	216, // 283: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	217, // 284: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	218, // 285: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	219, // 286: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	220, // 287: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	221, // 288: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	222, // 289: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	223, // 290: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	224, // 291: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	225, // 292: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	226, // 293: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	227, // 294: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	228, // 295: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	229, // 296: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	230, // 297: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	231, // 298: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	232, // 299: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 300: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 301: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 302: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	233, // 303: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	234, // 304: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	235, // 305: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	236, // 306: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	237, // 307: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	238, // 308: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	239, // 309: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 310: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	240, // 311: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	241, // 312: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	242, // 313: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	243, // 314: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	244, // 315: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	245, // 316: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	246, // 317: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 318: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 319: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	247, // 320: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	248, // 321: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	249, // 322: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	250, // 323: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	251, // 324: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	252, // 325: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 326: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	253, // 327: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	254, // 328: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	255, // 329: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 330: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 331: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 332: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	256, // 333: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	257, // 334: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	258, // 335: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	258, // 336: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 337: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 338: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 339: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 340: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	67,  // 341: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 342: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 343: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 344: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 345: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 346: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 347: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 348: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 349: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	259, // 350: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	260, // 351: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	261, // 352: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	262, // 353: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	263, // 354: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	264, // 355: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	265, // 356: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	266, // 357: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	267, // 358: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	268, // 359: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	269, // 360: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	270, // 361: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	271, // 362: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	272, // 363: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	273, // 364: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	274, // 365: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	275, // 366: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	276, // 367: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 368: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	277, // 369: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 370: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	278, // 371: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 372: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	279, // 373: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	280, // 374: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	281, // 375: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	282, // 376: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	283, // 377: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	284, // 378: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	285, // 379: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	286, // 380: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	287, // 381: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	288, // 382: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	289, // 383: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	290, // 384: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	291, // 385: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	292, // 386: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	293, // 387: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	294, // 388: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	295, // 389: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	296, // 390: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	297, // 391: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	298, // 392: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	299, // 393: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	300, // 394: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	301, // 395: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	302, // 396: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	303, // 397: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	304, // 398: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	305, // 399: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	305, // 400: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	305, // 401: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	305, // 402: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	305, // 403: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	306, // 404: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	307, // 405: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	308, // 406: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	309, // 407: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	310, // 408: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	311, // 409: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	312, // 410: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 411: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 412: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 413: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 414: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	313, // 415: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	314, // 416: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	315, // 417: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	316, // 418: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	317, // 419: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	318, // 420: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	319, // 421: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	320, // 422: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	321, // 423: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	322, // 424: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	323, // 425: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	324, // 426: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	325, // 427: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	326, // 428: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	327, // 429: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	328, // 430: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	329, // 431: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	330, // 432: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	331, // 433: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	332, // 434: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	333, // 435: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	334, // 436: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	300, // [300:437] is the sub-list for method output_type
-	163, // [163:300] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	127, // 104: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	101, // 105: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	101, // 106: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	101, // 107: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 108: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 109: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 110: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	101, // 111: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	127, // 112: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 113: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	101, // 114: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 115: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	127, // 116: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	127, // 117: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 118: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	101, // 119: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 120: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	101, // 121: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	59,  // 122: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 123: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	101, // 124: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 125: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	101, // 126: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	60,  // 127: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	108, // 128: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 129: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	63,  // 130: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	64,  // 131: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	65,  // 132: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 133: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	101, // 134: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 135: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	59,  // 136: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 137: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 138: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 139: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	106, // 140: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	3,   // 141: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 142: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	59,  // 143: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 144: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	0,   // 145: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	99,  // 146: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 147: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 148: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	84,  // 149: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	25,  // 150: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 151: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 152: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 153: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	97,  // 154: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 155: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	101, // 156: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 157: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	101, // 158: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	101, // 159: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	101, // 160: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	101, // 161: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	98,  // 162: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	99,  // 163: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	101, // 164: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 165: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 166: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 167: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 168: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 169: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	128, // 170: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	129, // 171: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	130, // 172: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	131, // 173: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	132, // 174: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	133, // 175: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	134, // 176: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	135, // 177: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	136, // 178: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	137, // 179: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	138, // 180: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	139, // 181: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	140, // 182: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	141, // 183: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	142, // 184: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	57,  // 185: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	95,  // 186: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	143, // 187: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	144, // 188: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	145, // 189: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	146, // 190: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	147, // 191: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	148, // 192: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 193: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	149, // 194: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	150, // 195: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	151, // 196: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 197: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 198: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 199: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	152, // 200: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	153, // 201: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	154, // 202: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	155, // 203: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 204: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 205: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 206: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 207: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	156, // 208: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	157, // 209: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	158, // 210: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	159, // 211: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	160, // 212: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	66,  // 213: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 214: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 215: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 216: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 217: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 218: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 219: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 220: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 221: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	161, // 222: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	162, // 223: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	163, // 224: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	164, // 225: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	165, // 226: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	166, // 227: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	167, // 228: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	168, // 229: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	169, // 230: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	170, // 231: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	171, // 232: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	172, // 233: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	173, // 234: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	174, // 235: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	175, // 236: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	176, // 237: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	177, // 238: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	178, // 239: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 240: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	179, // 241: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	82,  // 242: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	180, // 243: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	85,  // 244: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	181, // 245: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	182, // 246: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	183, // 247: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	184, // 248: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	185, // 249: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	186, // 250: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	187, // 251: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	188, // 252: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	189, // 253: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	190, // 254: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	191, // 255: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	192, // 256: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	193, // 257: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	194, // 258: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	195, // 259: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	196, // 260: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	197, // 261: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	198, // 262: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	199, // 263: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	200, // 264: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	201, // 265: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	202, // 266: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	203, // 267: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	204, // 268: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	205, // 269: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	206, // 270: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	207, // 271: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	208, // 272: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	209, // 273: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	208, // 274: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	208, // 275: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	210, // 276: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	211, // 277: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	212, // 278: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	213, // 279: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	214, // 280: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	215, // 281: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	216, // 282: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 283: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 284: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 285: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 286: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	217, // 287: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	218, // 288: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	219, // 289: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	220, // 290: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	221, // 291: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	222, // 292: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	223, // 293: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	224, // 294: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	225, // 295: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	226, // 296: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	227, // 297: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	228, // 298: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	229, // 299: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	230, // 300: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	231, // 301: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	232, // 302: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	233, // 303: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	234, // 304: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	235, // 305: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	236, // 306: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	237, // 307: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	238, // 308: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 309: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 310: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 311: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	239, // 312: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	240, // 313: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	241, // 314: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	242, // 315: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	243, // 316: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	244, // 317: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	245, // 318: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 319: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	246, // 320: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	247, // 321: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	248, // 322: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	249, // 323: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	250, // 324: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	251, // 325: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	252, // 326: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	58,  // 327: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 328: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	253, // 329: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	254, // 330: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	255, // 331: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	256, // 332: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	257, // 333: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	258, // 334: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 335: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	259, // 336: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	260, // 337: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	261, // 338: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 339: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 340: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 341: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	262, // 342: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	263, // 343: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	264, // 344: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	264, // 345: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 346: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 347: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 348: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 349: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	265, // 350: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	266, // 351: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	267, // 352: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	268, // 353: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	269, // 354: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	67,  // 355: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 356: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 357: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 358: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 359: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 360: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 361: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 362: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 363: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	270, // 364: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	271, // 365: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	272, // 366: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	273, // 367: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	274, // 368: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	275, // 369: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	276, // 370: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	277, // 371: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	278, // 372: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	279, // 373: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	280, // 374: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	281, // 375: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	282, // 376: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	283, // 377: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	284, // 378: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	285, // 379: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	286, // 380: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	287, // 381: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 382: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	288, // 383: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 384: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	289, // 385: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	86,  // 386: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	290, // 387: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	291, // 388: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	292, // 389: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	293, // 390: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	294, // 391: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	295, // 392: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	296, // 393: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	297, // 394: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	298, // 395: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	299, // 396: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	300, // 397: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	301, // 398: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	302, // 399: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	303, // 400: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	304, // 401: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	305, // 402: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	306, // 403: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	307, // 404: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	308, // 405: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	309, // 406: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	310, // 407: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	311, // 408: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	312, // 409: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	313, // 410: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	314, // 411: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	315, // 412: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	316, // 413: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	316, // 414: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	316, // 415: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	316, // 416: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	316, // 417: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	317, // 418: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	318, // 419: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	319, // 420: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	320, // 421: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	321, // 422: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	322, // 423: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	323, // 424: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 425: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 426: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 427: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 428: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	324, // 429: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	325, // 430: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	326, // 431: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	327, // 432: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	328, // 433: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	329, // 434: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	330, // 435: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	331, // 436: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	332, // 437: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	333, // 438: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	334, // 439: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	335, // 440: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	336, // 441: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	337, // 442: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	338, // 443: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	339, // 444: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	340, // 445: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	341, // 446: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	342, // 447: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	343, // 448: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	344, // 449: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	345, // 450: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	309, // [309:451] is the sub-list for method output_type
+	167, // [167:309] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -9960,6 +10044,7 @@ func file_admin_v1_admin_proto_init() {
 	if File_admin_v1_admin_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	file_admin_v1_disks_proto_init()
 	file_admin_v1_groups_proto_init()
 	file_admin_v1_machine_proto_init()

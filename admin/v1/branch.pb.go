@@ -414,6 +414,8 @@ func (x *DropBranchRequest) GetId() string {
 type DropBranchResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Dropped       *Branch                `protobuf:"bytes,1,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -451,6 +453,20 @@ func (*DropBranchResponse) Descriptor() ([]byte, []int) {
 func (x *DropBranchResponse) GetDropped() *Branch {
 	if x != nil {
 		return x.Dropped
+	}
+	return nil
+}
+
+func (x *DropBranchResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *DropBranchResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -665,7 +681,7 @@ var File_admin_v1_branch_proto protoreflect.FileDescriptor
 
 const file_admin_v1_branch_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/branch.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"+\n" +
+	"\x15admin/v1/branch.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"+\n" +
 	"\x13ListBranchesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"o\n" +
 	"\x14ListBranchesResponse\x124\n" +
@@ -696,9 +712,11 @@ const file_admin_v1_branch_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"9\n" +
 	"\x11DropBranchRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"H\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\x97\x01\n" +
 	"\x12DropBranchResponse\x122\n" +
-	"\adropped\x18\x01 \x01(\v2\x18.redoubt.admin.v1.BranchR\adropped\";\n" +
+	"\adropped\x18\x01 \x01(\v2\x18.redoubt.admin.v1.BranchR\adropped\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\";\n" +
 	"\x13StreamBranchRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"_\n" +
@@ -740,6 +758,7 @@ var file_admin_v1_branch_proto_goTypes = []any{
 	(*StreamBranchResponse)(nil),  // 8: redoubt.admin.v1.StreamBranchResponse
 	(*BranchWrite)(nil),           // 9: redoubt.admin.v1.BranchWrite
 	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*HeldRequest)(nil),           // 11: redoubt.admin.v1.HeldRequest
 }
 var file_admin_v1_branch_proto_depIdxs = []int32{
 	2,  // 0: redoubt.admin.v1.ListBranchesResponse.branches:type_name -> redoubt.admin.v1.Branch
@@ -748,12 +767,13 @@ var file_admin_v1_branch_proto_depIdxs = []int32{
 	4,  // 3: redoubt.admin.v1.Branch.disks:type_name -> redoubt.admin.v1.BranchDisk
 	3,  // 4: redoubt.admin.v1.Branch.base:type_name -> redoubt.admin.v1.BranchBase
 	2,  // 5: redoubt.admin.v1.DropBranchResponse.dropped:type_name -> redoubt.admin.v1.Branch
-	9,  // 6: redoubt.admin.v1.StreamBranchResponse.writes:type_name -> redoubt.admin.v1.BranchWrite
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 6: redoubt.admin.v1.DropBranchResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	9,  // 7: redoubt.admin.v1.StreamBranchResponse.writes:type_name -> redoubt.admin.v1.BranchWrite
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_branch_proto_init() }
@@ -761,6 +781,7 @@ func file_admin_v1_branch_proto_init() {
 	if File_admin_v1_branch_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -523,6 +523,7 @@ type PutPolicyResponse struct {
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	Changes       []*PolicyChange        `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -581,6 +582,13 @@ func (x *PutPolicyResponse) GetChanges() []*PolicyChange {
 func (x *PutPolicyResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *PutPolicyResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
 	}
 	return nil
 }
@@ -984,6 +992,8 @@ func (x *DeletePolicyRequest) GetShorten() bool {
 type DeletePolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*PolicyChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1021,6 +1031,20 @@ func (*DeletePolicyResponse) Descriptor() ([]byte, []int) {
 func (x *DeletePolicyResponse) GetChanges() []*PolicyChange {
 	if x != nil {
 		return x.Changes
+	}
+	return nil
+}
+
+func (x *DeletePolicyResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *DeletePolicyResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1216,6 +1240,8 @@ func (x *AcceptPolicyRequest) GetDryRun() bool {
 type AcceptPolicyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*PolicyChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1253,6 +1279,20 @@ func (*AcceptPolicyResponse) Descriptor() ([]byte, []int) {
 func (x *AcceptPolicyResponse) GetChanges() []*PolicyChange {
 	if x != nil {
 		return x.Changes
+	}
+	return nil
+}
+
+func (x *AcceptPolicyResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *AcceptPolicyResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1338,6 +1378,7 @@ type LabelHostResponse struct {
 	Labels        map[string]string      `protobuf:"bytes,1,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // afterwards
 	Changes       []*PolicyChange        `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
 	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1393,11 +1434,18 @@ func (x *LabelHostResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *LabelHostResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
 var File_admin_v1_policy_proto protoreflect.FileDescriptor
 
 const file_admin_v1_policy_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/policy.proto\x12\x10redoubt.admin.v1\x1a\x13admin/v1/plan.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x01\n" +
+	"\x15admin/v1/policy.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x13admin/v1/plan.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x01\n" +
 	"\fPolicyChange\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x10\n" +
@@ -1445,12 +1493,13 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"\x10PutPolicyRequest\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\fR\x04text\x12\x1a\n" +
 	"\breplaces\x18\x02 \x01(\x04R\breplaces\x12\x18\n" +
-	"\ashorten\x18\x03 \x01(\bR\ashorten\"\x97\x01\n" +
+	"\ashorten\x18\x03 \x01(\bR\ashorten\"\xca\x01\n" +
 	"\x11PutPolicyResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x128\n" +
 	"\achanges\x18\x03 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"*\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\"*\n" +
 	"\x14PreviewPolicyRequest\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\fR\x04text\"\xb6\x01\n" +
 	"\x15PreviewPolicyResponse\x12\x12\n" +
@@ -1477,9 +1526,11 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"\x13DeletePolicyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x18\n" +
-	"\ashorten\x18\x03 \x01(\bR\ashorten\"P\n" +
+	"\ashorten\x18\x03 \x01(\bR\ashorten\"\x9f\x01\n" +
 	"\x14DeletePolicyResponse\x128\n" +
-	"\achanges\x18\x01 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\",\n" +
+	"\achanges\x18\x01 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\",\n" +
 	"\x14ExplainPolicyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x87\x04\n" +
 	"\x15ExplainPolicyResponse\x12\x14\n" +
@@ -1499,9 +1550,11 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"F\n" +
 	"\x13AcceptPolicyRequest\x12\x16\n" +
 	"\x06groups\x18\x01 \x03(\tR\x06groups\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"P\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\x9f\x01\n" +
 	"\x14AcceptPolicyResponse\x128\n" +
-	"\achanges\x18\x01 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\"\xe8\x01\n" +
+	"\achanges\x18\x01 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\"\xe8\x01\n" +
 	"\x10LabelHostRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\x03set\x18\x02 \x03(\v2+.redoubt.admin.v1.LabelHostRequest.SetEntryR\x03set\x12\x16\n" +
@@ -1510,11 +1563,12 @@ const file_admin_v1_policy_proto_rawDesc = "" +
 	"\ashorten\x18\x05 \x01(\bR\ashorten\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x02\n" +
 	"\x11LabelHostResponse\x12G\n" +
 	"\x06labels\x18\x01 \x03(\v2/.redoubt.admin.v1.LabelHostResponse.LabelsEntryR\x06labels\x128\n" +
 	"\achanges\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.PolicyChangeR\achanges\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x1a9\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
@@ -1561,32 +1615,37 @@ var file_admin_v1_policy_proto_goTypes = []any{
 	nil,                           // 25: redoubt.admin.v1.LabelHostRequest.SetEntry
 	nil,                           // 26: redoubt.admin.v1.LabelHostResponse.LabelsEntry
 	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
-	(*PlanFault)(nil),             // 28: redoubt.admin.v1.PlanFault
+	(*HeldRequest)(nil),           // 28: redoubt.admin.v1.HeldRequest
+	(*PlanFault)(nil),             // 29: redoubt.admin.v1.PlanFault
 }
 var file_admin_v1_policy_proto_depIdxs = []int32{
 	21, // 0: redoubt.admin.v1.SitePolicy.host_labels:type_name -> redoubt.admin.v1.SitePolicy.HostLabelsEntry
 	22, // 1: redoubt.admin.v1.SitePolicy.group_labels:type_name -> redoubt.admin.v1.SitePolicy.GroupLabelsEntry
 	27, // 2: redoubt.admin.v1.PolicyVersion.at:type_name -> google.protobuf.Timestamp
 	0,  // 3: redoubt.admin.v1.PutPolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
-	28, // 4: redoubt.admin.v1.PreviewPolicyResponse.faults:type_name -> redoubt.admin.v1.PlanFault
-	0,  // 5: redoubt.admin.v1.PreviewPolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
-	3,  // 6: redoubt.admin.v1.GetPolicyResponse.versions:type_name -> redoubt.admin.v1.PolicyVersion
-	2,  // 7: redoubt.admin.v1.ListPoliciesResponse.policies:type_name -> redoubt.admin.v1.SitePolicy
-	1,  // 8: redoubt.admin.v1.ListPoliciesResponse.exceptions:type_name -> redoubt.admin.v1.PolicySetting
-	0,  // 9: redoubt.admin.v1.DeletePolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
-	23, // 10: redoubt.admin.v1.ExplainPolicyResponse.group_labels:type_name -> redoubt.admin.v1.ExplainPolicyResponse.GroupLabelsEntry
-	24, // 11: redoubt.admin.v1.ExplainPolicyResponse.host_labels:type_name -> redoubt.admin.v1.ExplainPolicyResponse.HostLabelsEntry
-	4,  // 12: redoubt.admin.v1.ExplainPolicyResponse.verdicts:type_name -> redoubt.admin.v1.PolicyVerdict
-	1,  // 13: redoubt.admin.v1.ExplainPolicyResponse.settings:type_name -> redoubt.admin.v1.PolicySetting
-	0,  // 14: redoubt.admin.v1.AcceptPolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
-	25, // 15: redoubt.admin.v1.LabelHostRequest.set:type_name -> redoubt.admin.v1.LabelHostRequest.SetEntry
-	26, // 16: redoubt.admin.v1.LabelHostResponse.labels:type_name -> redoubt.admin.v1.LabelHostResponse.LabelsEntry
-	0,  // 17: redoubt.admin.v1.LabelHostResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	28, // 4: redoubt.admin.v1.PutPolicyResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	29, // 5: redoubt.admin.v1.PreviewPolicyResponse.faults:type_name -> redoubt.admin.v1.PlanFault
+	0,  // 6: redoubt.admin.v1.PreviewPolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
+	3,  // 7: redoubt.admin.v1.GetPolicyResponse.versions:type_name -> redoubt.admin.v1.PolicyVersion
+	2,  // 8: redoubt.admin.v1.ListPoliciesResponse.policies:type_name -> redoubt.admin.v1.SitePolicy
+	1,  // 9: redoubt.admin.v1.ListPoliciesResponse.exceptions:type_name -> redoubt.admin.v1.PolicySetting
+	0,  // 10: redoubt.admin.v1.DeletePolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
+	28, // 11: redoubt.admin.v1.DeletePolicyResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	23, // 12: redoubt.admin.v1.ExplainPolicyResponse.group_labels:type_name -> redoubt.admin.v1.ExplainPolicyResponse.GroupLabelsEntry
+	24, // 13: redoubt.admin.v1.ExplainPolicyResponse.host_labels:type_name -> redoubt.admin.v1.ExplainPolicyResponse.HostLabelsEntry
+	4,  // 14: redoubt.admin.v1.ExplainPolicyResponse.verdicts:type_name -> redoubt.admin.v1.PolicyVerdict
+	1,  // 15: redoubt.admin.v1.ExplainPolicyResponse.settings:type_name -> redoubt.admin.v1.PolicySetting
+	0,  // 16: redoubt.admin.v1.AcceptPolicyResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
+	28, // 17: redoubt.admin.v1.AcceptPolicyResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	25, // 18: redoubt.admin.v1.LabelHostRequest.set:type_name -> redoubt.admin.v1.LabelHostRequest.SetEntry
+	26, // 19: redoubt.admin.v1.LabelHostResponse.labels:type_name -> redoubt.admin.v1.LabelHostResponse.LabelsEntry
+	0,  // 20: redoubt.admin.v1.LabelHostResponse.changes:type_name -> redoubt.admin.v1.PolicyChange
+	28, // 21: redoubt.admin.v1.LabelHostResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_policy_proto_init() }
@@ -1594,6 +1653,7 @@ func file_admin_v1_policy_proto_init() {
 	if File_admin_v1_policy_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	file_admin_v1_plan_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -292,6 +292,8 @@ type UnprotectGroupResponse struct {
 	Outcome         *GroupOutcome          `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	DeletedSegments uint64                 `protobuf:"varint,2,opt,name=deleted_segments,json=deletedSegments,proto3" json:"deleted_segments,omitempty"`
 	DeletedBytes    uint64                 `protobuf:"varint,3,opt,name=deleted_bytes,json=deletedBytes,proto3" json:"deleted_bytes,omitempty"` // of shards, on all nodes; they go as the nodes get to it
+	Held            *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"`                                     // set if the deletion waits
+	Warnings        []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -345,6 +347,20 @@ func (x *UnprotectGroupResponse) GetDeletedBytes() uint64 {
 		return x.DeletedBytes
 	}
 	return 0
+}
+
+func (x *UnprotectGroupResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *UnprotectGroupResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type ProtectGroupRequest struct {
@@ -481,6 +497,8 @@ func (x *ForgetGroupRequest) GetGroup() string {
 
 type ForgetGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the deletion waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,6 +531,20 @@ func (x *ForgetGroupResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ForgetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ForgetGroupResponse) Descriptor() ([]byte, []int) {
 	return file_admin_v1_states_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ForgetGroupResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *ForgetGroupResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // GroupOutcome is a group after an operation.
@@ -855,7 +887,7 @@ var File_admin_v1_states_proto protoreflect.FileDescriptor
 
 const file_admin_v1_states_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/states.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"A\n" +
+	"\x15admin/v1/states.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"A\n" +
 	"\x11PauseGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa1\x01\n" +
@@ -871,18 +903,22 @@ const file_admin_v1_states_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
 	"\rdelete_points\x18\x03 \x01(\bR\fdeletePoints\x12\x14\n" +
-	"\x05alone\x18\x04 \x01(\bR\x05alone\"\xa2\x01\n" +
+	"\x05alone\x18\x04 \x01(\bR\x05alone\"\xf1\x01\n" +
 	"\x16UnprotectGroupResponse\x128\n" +
 	"\aoutcome\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.GroupOutcomeR\aoutcome\x12)\n" +
 	"\x10deleted_segments\x18\x02 \x01(\x04R\x0fdeletedSegments\x12#\n" +
-	"\rdeleted_bytes\x18\x03 \x01(\x04R\fdeletedBytes\"+\n" +
+	"\rdeleted_bytes\x18\x03 \x01(\x04R\fdeletedBytes\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\"+\n" +
 	"\x13ProtectGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"P\n" +
 	"\x14ProtectGroupResponse\x128\n" +
 	"\aoutcome\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.GroupOutcomeR\aoutcome\"*\n" +
 	"\x12ForgetGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\x15\n" +
-	"\x13ForgetGroupResponse\"R\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"d\n" +
+	"\x13ForgetGroupResponse\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarnings\"R\n" +
 	"\fGroupOutcome\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -938,23 +974,26 @@ var file_admin_v1_states_proto_goTypes = []any{
 	(*Deletion)(nil),               // 12: redoubt.admin.v1.Deletion
 	(*Health)(nil),                 // 13: redoubt.admin.v1.Health
 	(*HealthReason)(nil),           // 14: redoubt.admin.v1.HealthReason
-	(*timestamppb.Timestamp)(nil),  // 15: google.protobuf.Timestamp
+	(*HeldRequest)(nil),            // 15: redoubt.admin.v1.HeldRequest
+	(*timestamppb.Timestamp)(nil),  // 16: google.protobuf.Timestamp
 }
 var file_admin_v1_states_proto_depIdxs = []int32{
 	10, // 0: redoubt.admin.v1.PauseGroupResponse.outcome:type_name -> redoubt.admin.v1.GroupOutcome
 	10, // 1: redoubt.admin.v1.ResumeGroupResponse.outcome:type_name -> redoubt.admin.v1.GroupOutcome
 	10, // 2: redoubt.admin.v1.UnprotectGroupResponse.outcome:type_name -> redoubt.admin.v1.GroupOutcome
-	10, // 3: redoubt.admin.v1.ProtectGroupResponse.outcome:type_name -> redoubt.admin.v1.GroupOutcome
-	15, // 4: redoubt.admin.v1.Standing.since:type_name -> google.protobuf.Timestamp
-	12, // 5: redoubt.admin.v1.Standing.deletion:type_name -> redoubt.admin.v1.Deletion
-	15, // 6: redoubt.admin.v1.Deletion.began:type_name -> google.protobuf.Timestamp
-	14, // 7: redoubt.admin.v1.Health.reasons:type_name -> redoubt.admin.v1.HealthReason
-	14, // 8: redoubt.admin.v1.Health.notices:type_name -> redoubt.admin.v1.HealthReason
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 3: redoubt.admin.v1.UnprotectGroupResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	10, // 4: redoubt.admin.v1.ProtectGroupResponse.outcome:type_name -> redoubt.admin.v1.GroupOutcome
+	15, // 5: redoubt.admin.v1.ForgetGroupResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	16, // 6: redoubt.admin.v1.Standing.since:type_name -> google.protobuf.Timestamp
+	12, // 7: redoubt.admin.v1.Standing.deletion:type_name -> redoubt.admin.v1.Deletion
+	16, // 8: redoubt.admin.v1.Deletion.began:type_name -> google.protobuf.Timestamp
+	14, // 9: redoubt.admin.v1.Health.reasons:type_name -> redoubt.admin.v1.HealthReason
+	14, // 10: redoubt.admin.v1.Health.notices:type_name -> redoubt.admin.v1.HealthReason
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_states_proto_init() }
@@ -962,6 +1001,7 @@ func file_admin_v1_states_proto_init() {
 	if File_admin_v1_states_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	file_admin_v1_states_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

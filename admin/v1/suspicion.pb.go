@@ -408,6 +408,8 @@ func (x *CloseSuspicionRequest) GetFalseAlarm() bool {
 type CloseSuspicionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Suspicion     *Suspicion             `protobuf:"bytes,1,opt,name=suspicion,proto3" json:"suspicion,omitempty"`
+	Held          *HeldRequest           `protobuf:"bytes,30,opt,name=held,proto3" json:"held,omitempty"` // set if the release of the clean point waits
+	Warnings      []string               `protobuf:"bytes,31,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -449,11 +451,25 @@ func (x *CloseSuspicionResponse) GetSuspicion() *Suspicion {
 	return nil
 }
 
+func (x *CloseSuspicionResponse) GetHeld() *HeldRequest {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *CloseSuspicionResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_admin_v1_suspicion_proto protoreflect.FileDescriptor
 
 const file_admin_v1_suspicion_proto_rawDesc = "" +
 	"\n" +
-	"\x18admin/v1/suspicion.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe0\x03\n" +
+	"\x18admin/v1/suspicion.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe0\x03\n" +
 	"\tSuspicion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x14\n" +
@@ -489,9 +505,11 @@ const file_admin_v1_suspicion_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1f\n" +
 	"\vfalse_alarm\x18\x03 \x01(\bR\n" +
-	"falseAlarm\"S\n" +
+	"falseAlarm\"\xa2\x01\n" +
 	"\x16CloseSuspicionResponse\x129\n" +
-	"\tsuspicion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.SuspicionR\tsuspicionB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\tsuspicion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.SuspicionR\tsuspicion\x121\n" +
+	"\x04held\x18\x1e \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\x04held\x12\x1a\n" +
+	"\bwarnings\x18\x1f \x03(\tR\bwarningsB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_suspicion_proto_rawDescOnce sync.Once
@@ -514,6 +532,7 @@ var file_admin_v1_suspicion_proto_goTypes = []any{
 	(*CloseSuspicionRequest)(nil),  // 4: redoubt.admin.v1.CloseSuspicionRequest
 	(*CloseSuspicionResponse)(nil), // 5: redoubt.admin.v1.CloseSuspicionResponse
 	(*timestamppb.Timestamp)(nil),  // 6: google.protobuf.Timestamp
+	(*HeldRequest)(nil),            // 7: redoubt.admin.v1.HeldRequest
 }
 var file_admin_v1_suspicion_proto_depIdxs = []int32{
 	6, // 0: redoubt.admin.v1.Suspicion.detected:type_name -> google.protobuf.Timestamp
@@ -523,11 +542,12 @@ var file_admin_v1_suspicion_proto_depIdxs = []int32{
 	0, // 4: redoubt.admin.v1.ListSuspicionsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
 	3, // 5: redoubt.admin.v1.ListSuspicionsResponse.detection:type_name -> redoubt.admin.v1.Detection
 	0, // 6: redoubt.admin.v1.CloseSuspicionResponse.suspicion:type_name -> redoubt.admin.v1.Suspicion
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	7, // 7: redoubt.admin.v1.CloseSuspicionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_suspicion_proto_init() }
@@ -535,6 +555,7 @@ func file_admin_v1_suspicion_proto_init() {
 	if File_admin_v1_suspicion_proto != nil {
 		return
 	}
+	file_admin_v1_requests_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

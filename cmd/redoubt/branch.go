@@ -45,7 +45,11 @@ points, which expire under the retention policy.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DropBranch, &adminv1.DropBranchRequest{Group: args[0], Id: args[1]},
 				func(w io.Writer, r *adminv1.DropBranchResponse) {
-					fmt.Fprintf(w, "dropped branch %s: %d writes, %s\n", r.GetDropped().GetId(), r.GetDropped().GetRecords(), iec(r.GetDropped().GetBytes()))
+					verb := "dropped"
+					if r.Held != nil {
+						verb = "will drop"
+					}
+					fmt.Fprintf(w, "%s branch %s: %d writes, %s\n", verb, r.GetDropped().GetId(), r.GetDropped().GetRecords(), iec(r.GetDropped().GetBytes()))
 				})
 		}),
 	}

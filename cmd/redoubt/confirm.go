@@ -19,6 +19,7 @@ type lossFunc func(a *app, c *cobra.Command, args []string) ([]string, error)
 
 // destructive lists the commands that ask on a terminal before they delete something.
 var destructive = map[string]lossFunc{
+	"approve":         approvalLoss,
 	"group unprotect": unprotectLoss,
 	"group forget":    forgetLoss,
 	"retention set":   retentionLoss,
@@ -58,6 +59,7 @@ func addConfirmations(a *app, root *cobra.Command) {
 // confirm says what would be lost, and returns an error unless the operator agrees.
 func (a *app) confirm(c *cobra.Command, args []string, loss lossFunc) error {
 	lines, err := loss(a, c, args)
+	note := a.undoNote(c)
 	a.asked = false // nothing has started at the node
 	if err != nil {
 		lines = append(lines, "Cannot determine everything that this command would delete: "+errtext.Describe(err))
@@ -68,7 +70,7 @@ func (a *app) confirm(c *cobra.Command, args []string, loss lossFunc) error {
 	for _, line := range lines {
 		fmt.Fprintln(a.err, oneLine(line))
 	}
-	fmt.Fprint(a.err, "This cannot be undone. Type yes to continue: ")
+	fmt.Fprint(a.err, note+" Type yes to continue: ")
 	if readAnswer(c.Context()) == "yes" {
 		return nil
 	}

@@ -26,6 +26,7 @@ func examples() map[string]string {
 		"retention set":      "redoubt retention plan shop --policy every=1h,1m=7d\nredoubt retention set shop every=1h,1m=7d",
 		"retention lock":     "redoubt retention lock shop 14d --dry-run\nredoubt retention lock shop 14d",
 		"retention hold":     "redoubt retention hold shop audit --until 2027-06-01T00:00:00Z",
+		"safeguards set":     "redoubt safeguards set --delay 7d\nredoubt safeguards set --approvers alice,bob,keeper/carol",
 		"policy put":         "redoubt policy dry-run gold.yaml\nredoubt policy put gold.yaml\nredoubt policy status",
 		"host label":         "redoubt host label host1 env=prod rack-",
 		"plan put":           "redoubt plan put shop.yaml\nredoubt plan dry-run shop\nredoubt plan test shop",

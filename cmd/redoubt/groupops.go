@@ -61,12 +61,15 @@ recovery points stay. "redoubt group protect" starts replication again.
 --delete-points must be run on a node. You can also use it on a group that is already unprotected.
 It is refused
 while the group has a hold or an open test failover. Branches saved on the host become
-unreadable, so export them first. Afterwards another host can use the group's name.`,
+unreadable, so export them first. Afterwards another host can use the group's name. If the site
+delays deletions, the points stay until the request is due; see "redoubt request list".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
 			return askAndShow(c.Context(), a, (*admin.Client).UnprotectGroup, r, func(w io.Writer, o *adminv1.UnprotectGroupResponse) {
 				printOutcome(w, o.Outcome)
-				if r.DeletePoints {
+				if o.Held != nil {
+					fmt.Fprintln(w, "the recovery points stay until the request has run; protecting the group again before then cancels their deletion")
+				} else if r.DeletePoints {
 					fmt.Fprintf(w, "deleting %d segments (%s in total on all nodes); run redoubt status %s to see the progress\n", o.DeletedSegments, iec(o.DeletedBytes), args[0])
 					fmt.Fprintln(w, "any "+unreadableBranches)
 				}
@@ -84,7 +87,11 @@ func forgetCommand(a *app) *cobra.Command {
 		`Run it on a node, after "redoubt group unprotect GROUP --delete-points" has finished on all
 nodes. If a host still protects a group of that name, the group is created again.`, (*admin.Client).ForgetGroup,
 		func(g string) *adminv1.ForgetGroupRequest { return &adminv1.ForgetGroupRequest{Group: g} },
-		func(w io.Writer, _ *adminv1.ForgetGroupResponse) {
+		func(w io.Writer, r *adminv1.ForgetGroupResponse) {
+			if r.Held != nil {
+				fmt.Fprintln(w, "the group will be removed from the catalog after its recovery points have been deleted")
+				return
+			}
 			fmt.Fprintln(w, "removed the group from the catalog")
 		})
 }

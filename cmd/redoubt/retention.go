@@ -42,6 +42,9 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	if r.Stopped != "" {
 		fmt.Fprintf(w, "stopped  %s\nhint     %s\n", r.Stopped, r.Hint)
 	}
+	for _, x := range r.Requests {
+		printNote(w, "request  %s (%s, due %s): %s", x.Id, requestState(x), stamp(x.Due), x.Summary)
+	}
 	fmt.Fprintln(w)
 	printTiers(w, r.Tiers)
 	if len(r.Pins) == 0 {

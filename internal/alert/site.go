@@ -22,8 +22,8 @@ type Cluster interface {
 	IsLeader() bool
 }
 
-// notifyingKinds are the kinds of events whose failures are announced.
-var notifyingKinds = []string{events.KindJob, events.KindPlan, events.KindCheck}
+// notifyingKinds are the kinds of events whose failures are announced. So are new requests.
+var notifyingKinds = []string{events.KindJob, events.KindPlan, events.KindCheck, events.KindRequest}
 
 // RunSite follows the event log and delivers the site's alerts whenever this node is the leader,
 // until ctx is done. It changes nothing while the site has no channel.
@@ -115,6 +115,10 @@ func (t *tracker) observeEvent(e events.Event) {
 		t.observe(subject{e.Object, e.Object, e.ID}, e.Time, problemOf(reasons))
 		return
 	}
+	if e.Kind == events.KindRequest && e.Outcome == events.Started {
+		t.observeRequest(e)
+		return
+	}
 	if in := t.incidents[e.Object]; e.Outcome != events.Failed || e.Kind == events.KindCheck && in != nil && in.announcedCheck() {
 		return
 	}
@@ -125,6 +129,17 @@ func (t *tracker) observeEvent(e events.Event) {
 	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
 	t.observe(s, e.Time, *critical(e.Kind+"-failed", text, oneLine(cmp.Or(e.Hint, "for details, run redoubt events"), maxHint)))
 	// It waits for the hold time like an incident, to share a message with the changes of health that it causes.
+	t.incidents[s.key].Once = true
+}
+
+// observeRequest announces a new request once, even if it is approved or cancelled at once.
+func (t *tracker) observeRequest(e events.Event) {
+	r := events.Reason{Level: admin.HealthWarning, Code: events.CodeRequestPending, Text: e.Text, Hint: e.Hint}
+	if slices.Contains(e.Codes, events.CodeDeletionPending) {
+		r.Level, r.Code = admin.HealthCritical, events.CodeDeletionPending
+	}
+	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
+	t.observe(s, e.Time, problemOf([]events.Reason{r}))
 	t.incidents[s.key].Once = true
 }
 

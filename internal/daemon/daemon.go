@@ -134,6 +134,9 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		return err
 	}
 	undo.add(stopAdmin)
+	if tgt != nil {
+		undo.add(inBackground(svc.RunRequests))
+	}
 	undo.add(inBackground(inventory))
 	stopMetrics, err := serveMetrics(n, svc)
 	if err != nil {
@@ -274,7 +277,7 @@ func serveAdmin(n *node, svc *service.Service, may admin.AuthoriseFunc) (stop fu
 	if err != nil {
 		return nil, err
 	}
-	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: svc.AuditRefusals(may), Logger: n.log, Interceptors: []connect.Interceptor{svc.Auditor(), svc.Router()}})
+	srv := admin.NewServer(admin.ServerOptions{Service: svc, Authorise: svc.AuditRefusals(may), Logger: n.log, Interceptors: []connect.Interceptor{svc.Auditor(), svc.Router(), svc.Gate()}})
 	stopConsole := serveConsole(n, svc, srv)
 	go n.report("admin", func() error { return srv.Serve(local) })
 	remote := n.mux.Listener(netmux.ProtoAdmin)

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/newsite"
+	"github.com/redoubt-dr/redoubt/internal/requests"
 )
 
 // startNewSite commits the settings of a new site, and removes their file. Until then, the node
@@ -43,5 +44,9 @@ func (t *targetRole) newSiteDocuments(c *catalog.Catalog, s *newsite.Settings) (
 	if len(docs) == 0 {
 		return nil, err
 	}
-	return docs, nil
+	if !s.DelayDeletion {
+		return docs, nil
+	}
+	safeguards, err := requests.PutSettings(c, requests.Settings{Delay: requests.DefaultDelay})
+	return append(docs, safeguards...), err
 }

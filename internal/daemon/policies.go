@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/requests"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -14,9 +16,21 @@ import (
 
 // keepPolicies has a master target give site policies out, and carry its part of them out.
 func (t *targetRole) keepPolicies(n *node, retention *timeline.Policy) {
-	t.policies = store.New(store.Options{Cluster: t.node, Retention: retention, Check: t.check, Logger: n.log, Now: time.Now})
+	t.policies = store.New(store.Options{Cluster: t.node, Retention: retention, Delays: requests.Guarded, Check: t.check, Logger: n.log, Now: time.Now})
 	t.policies.Serve(t.hosts)
 	t.undo.add(inBackground(t.policies.Run))
+}
+
+// allotted is store.Allotted, but keeps target.retention from shortening a group's retention by
+// itself while the site delays deletions.
+func allotted(configured *timeline.Policy) func(*catalog.Catalog, *catalog.Group) (*timeline.Policy, error) {
+	return func(c *catalog.Catalog, g *catalog.Group) (*timeline.Policy, error) {
+		p, err := store.Allotted(c, g)
+		if p == nil && err == nil && configured != nil && requests.Guarded(c) {
+			p = new(store.DelayedDefault(c.Retention(g.ID), *configured))
+		}
+		return p, err
+	}
 }
 
 func (t *targetRole) check(ctx context.Context, group redoubt.GroupID, c policy.Check) error {

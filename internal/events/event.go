@@ -44,6 +44,9 @@ const (
 	KindLock = "lock"
 	// KindQuorum says that Node has started, or has lost or regained contact with a leader.
 	KindQuorum = "quorum"
+	// KindRequest is about a call that waits for a delay or for approval. Action is its method, ID
+	// the request, and New its state. The first event has the outcome Started, and the call in Old.
+	KindRequest = "request"
 	// KindAlert is about the delivery of alerts.
 	KindAlert = "alert"
 	// KindArchive is work on the archive. Action is upload, verify, collect, or stop if a group has
@@ -55,13 +58,19 @@ const (
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindQuorum, KindAlert, KindArchive, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindQuorum, KindRequest, KindAlert, KindArchive, KindLog}
 }
 
 // Actions of KindHealth.
 const (
 	ActionChange = "change"
 	ActionRemove = "remove"
+)
+
+// Codes of the first event of a request.
+const (
+	CodeDeletionPending = "deletion-pending" // it deletes many recovery points, or changes the safeguards
+	CodeRequestPending  = "request-pending"  // any other
 )
 
 // Health levels, as package admin spells them.

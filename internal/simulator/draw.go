@@ -112,6 +112,12 @@ var themes = []theme{
 		{3, "", "redoubt NODE group unprotect g; redoubt NODE group unprotect g --delete-points"},
 		{10, "Unprotected", "redoubt NODE group protect g"},
 	}},
+	{"delayed deletion", false, []move{
+		{6, "", "redoubt NODE safeguards set --delay 5s|0s"},
+		{4, "", "redoubt NODE safeguards set --delay 5s; redoubt NODE retention set g every=1m,1m=1h; wait 1s|10s"},
+		{3, atPrimary, "redoubt NODE safeguards set --delay 5s; redoubt NODE retention pin g kept; redoubt NODE retention unpin g kept"},
+		{3, "", "redoubt NODE request cancel --all"},
+	}},
 	{"plans", false, []move{
 		{6, atPrimary, "redoubt NODE plan put plan.yaml; redoubt NODE plan run shop --kind planned|unplanned"},
 		{6, atSecondary, "redoubt NODE plan put plan.yaml; redoubt NODE plan run shop --kind planned --direction failback"},

@@ -193,7 +193,11 @@ func (s *site) startOver(node *host) bool {
 		return false
 	}
 	s.outwaitLock(node)
-	return s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
+	ok := s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
+	if strings.Contains(s.lastOutput, "request cancel") { // Protecting the group too soon would cancel the deletion.
+		time.Sleep(15 * time.Second)
+	}
+	return ok
 }
 
 // restartAsHinted restarts a daemon whose status asks for that, once for each host.

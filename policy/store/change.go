@@ -43,7 +43,11 @@ func (s *Store) change(ctx context.Context, op, object string, o Order, edit fun
 				switch {
 				case from == to:
 				case key == policy.KeyRetention:
-					c, doc := s.retention(&after, &g).grant()
+					r := s.retention(&after, &g)
+					c, doc := r.grant()
+					if c.Shortens && s.delays() {
+						doc = allotmentTable.Replace(after.allotments, g.UUID, new(r.next()))
+					}
 					changes, docs = append(changes, c), append(docs, doc)
 				default:
 					changes = append(changes, Change{Group: string(g.ID), Host: g.Source, Key: key, From: from, To: to, Void: after.void(&g, key)})

@@ -62,6 +62,9 @@ func (s *Store) retention(d *documents, g *catalog.Group) retention {
 	r.has, r.wants = r.inForce.Policy, timeline.DefaultPolicy()
 	if s.o.Retention != nil {
 		r.has, r.wants = *s.o.Retention, *s.o.Retention
+		if r.allotted.Retention == nil && policy.Shortens(r.inForce.Policy, r.has) && !r.inForce.Set && s.delays() {
+			r.has = DelayedDefault(r.inForce, r.has)
+		}
 	}
 	if r.allotted.Retention != nil {
 		r.has = *r.allotted.Retention

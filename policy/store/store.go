@@ -27,10 +27,13 @@ type Cluster interface {
 	Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error
 }
 
-// Options of a Store. All but Retention are required.
+// Options of a Store. All but Retention and Delays are required.
 type Options struct {
 	Cluster   Cluster
 	Retention *timeline.Policy // target.retention of this node; nil: timeline.DefaultPolicy
+	// Delays reports whether the site delays deletions. If so, a change of policies or labels holds a
+	// shorter retention back until it is accepted.
+	Delays func(*catalog.Catalog) bool
 	// Check carries a recovery check out on this node. A bad verdict is no error.
 	Check  func(ctx context.Context, group redoubt.GroupID, c policy.Check) error
 	Logger *slog.Logger

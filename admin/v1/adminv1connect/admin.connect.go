@@ -157,6 +157,21 @@ const (
 	// AdminServiceConfirmClockProcedure is the fully-qualified name of the AdminService's ConfirmClock
 	// RPC.
 	AdminServiceConfirmClockProcedure = "/redoubt.admin.v1.AdminService/ConfirmClock"
+	// AdminServiceGetSafeguardsProcedure is the fully-qualified name of the AdminService's
+	// GetSafeguards RPC.
+	AdminServiceGetSafeguardsProcedure = "/redoubt.admin.v1.AdminService/GetSafeguards"
+	// AdminServiceSetSafeguardsProcedure is the fully-qualified name of the AdminService's
+	// SetSafeguards RPC.
+	AdminServiceSetSafeguardsProcedure = "/redoubt.admin.v1.AdminService/SetSafeguards"
+	// AdminServiceListRequestsProcedure is the fully-qualified name of the AdminService's ListRequests
+	// RPC.
+	AdminServiceListRequestsProcedure = "/redoubt.admin.v1.AdminService/ListRequests"
+	// AdminServiceApproveRequestProcedure is the fully-qualified name of the AdminService's
+	// ApproveRequest RPC.
+	AdminServiceApproveRequestProcedure = "/redoubt.admin.v1.AdminService/ApproveRequest"
+	// AdminServiceCancelRequestProcedure is the fully-qualified name of the AdminService's
+	// CancelRequest RPC.
+	AdminServiceCancelRequestProcedure = "/redoubt.admin.v1.AdminService/CancelRequest"
 	// AdminServiceTestFailoverProcedure is the fully-qualified name of the AdminService's TestFailover
 	// RPC.
 	AdminServiceTestFailoverProcedure = "/redoubt.admin.v1.AdminService/TestFailover"
@@ -484,6 +499,16 @@ type AdminServiceClient interface {
 	// ConfirmClock says that a jump of time is right, so that thinning goes on:
 	// for the role keeper and the local socket (target).
 	ConfirmClock(context.Context, *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error)
+	// GetSafeguards returns the delay of deletions and the approvers (target).
+	GetSafeguards(context.Context, *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error)
+	// SetSafeguards changes them, or stores a request to do so (target).
+	SetSafeguards(context.Context, *v1.SetSafeguardsRequest) (*v1.SetSafeguardsResponse, error)
+	// ListRequests lists the calls that wait for a delay or for approval (target).
+	ListRequests(context.Context, *v1.ListRequestsRequest) (*v1.ListRequestsResponse, error)
+	// ApproveRequest adds the approval of the caller, who must be an approver (target).
+	ApproveRequest(context.Context, *v1.ApproveRequestRequest) (*v1.ApproveRequestResponse, error)
+	// CancelRequest undoes or refuses pending requests (target).
+	CancelRequest(context.Context, *v1.CancelRequestRequest) (*v1.CancelRequestResponse, error)
 	// TestFailover opens a point writable beside production (target).
 	TestFailover(context.Context, *v1.TestFailoverRequest) (*v1.TestFailoverResponse, error)
 	// CleanupTest closes a test failover and throws its writes away (target).
@@ -963,6 +988,38 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceConfirmClockProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ConfirmClock")),
+			connect.WithClientOptions(opts...),
+		),
+		getSafeguards: connect.NewClient[v1.GetSafeguardsRequest, v1.GetSafeguardsResponse](
+			httpClient,
+			baseURL+AdminServiceGetSafeguardsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetSafeguards")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		setSafeguards: connect.NewClient[v1.SetSafeguardsRequest, v1.SetSafeguardsResponse](
+			httpClient,
+			baseURL+AdminServiceSetSafeguardsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("SetSafeguards")),
+			connect.WithClientOptions(opts...),
+		),
+		listRequests: connect.NewClient[v1.ListRequestsRequest, v1.ListRequestsResponse](
+			httpClient,
+			baseURL+AdminServiceListRequestsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListRequests")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		approveRequest: connect.NewClient[v1.ApproveRequestRequest, v1.ApproveRequestResponse](
+			httpClient,
+			baseURL+AdminServiceApproveRequestProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ApproveRequest")),
+			connect.WithClientOptions(opts...),
+		),
+		cancelRequest: connect.NewClient[v1.CancelRequestRequest, v1.CancelRequestResponse](
+			httpClient,
+			baseURL+AdminServiceCancelRequestProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CancelRequest")),
 			connect.WithClientOptions(opts...),
 		),
 		testFailover: connect.NewClient[v1.TestFailoverRequest, v1.TestFailoverResponse](
@@ -1613,6 +1670,11 @@ type adminServiceClient struct {
 	unpinPoint          *connect.Client[v1.UnpinPointRequest, v1.UnpinPointResponse]
 	holdPoint           *connect.Client[v1.HoldPointRequest, v1.HoldPointResponse]
 	confirmClock        *connect.Client[v1.ConfirmClockRequest, v1.ConfirmClockResponse]
+	getSafeguards       *connect.Client[v1.GetSafeguardsRequest, v1.GetSafeguardsResponse]
+	setSafeguards       *connect.Client[v1.SetSafeguardsRequest, v1.SetSafeguardsResponse]
+	listRequests        *connect.Client[v1.ListRequestsRequest, v1.ListRequestsResponse]
+	approveRequest      *connect.Client[v1.ApproveRequestRequest, v1.ApproveRequestResponse]
+	cancelRequest       *connect.Client[v1.CancelRequestRequest, v1.CancelRequestResponse]
 	testFailover        *connect.Client[v1.TestFailoverRequest, v1.TestFailoverResponse]
 	cleanupTest         *connect.Client[v1.CleanupTestRequest, v1.CleanupTestResponse]
 	unplannedFailover   *connect.Client[v1.UnplannedFailoverRequest, v1.UnplannedFailoverResponse]
@@ -2058,6 +2120,51 @@ func (c *adminServiceClient) HoldPoint(ctx context.Context, req *v1.HoldPointReq
 // ConfirmClock calls redoubt.admin.v1.AdminService.ConfirmClock.
 func (c *adminServiceClient) ConfirmClock(ctx context.Context, req *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error) {
 	response, err := c.confirmClock.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetSafeguards calls redoubt.admin.v1.AdminService.GetSafeguards.
+func (c *adminServiceClient) GetSafeguards(ctx context.Context, req *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error) {
+	response, err := c.getSafeguards.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetSafeguards calls redoubt.admin.v1.AdminService.SetSafeguards.
+func (c *adminServiceClient) SetSafeguards(ctx context.Context, req *v1.SetSafeguardsRequest) (*v1.SetSafeguardsResponse, error) {
+	response, err := c.setSafeguards.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListRequests calls redoubt.admin.v1.AdminService.ListRequests.
+func (c *adminServiceClient) ListRequests(ctx context.Context, req *v1.ListRequestsRequest) (*v1.ListRequestsResponse, error) {
+	response, err := c.listRequests.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ApproveRequest calls redoubt.admin.v1.AdminService.ApproveRequest.
+func (c *adminServiceClient) ApproveRequest(ctx context.Context, req *v1.ApproveRequestRequest) (*v1.ApproveRequestResponse, error) {
+	response, err := c.approveRequest.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CancelRequest calls redoubt.admin.v1.AdminService.CancelRequest.
+func (c *adminServiceClient) CancelRequest(ctx context.Context, req *v1.CancelRequestRequest) (*v1.CancelRequestResponse, error) {
+	response, err := c.cancelRequest.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3001,6 +3108,16 @@ type AdminServiceHandler interface {
 	// ConfirmClock says that a jump of time is right, so that thinning goes on:
 	// for the role keeper and the local socket (target).
 	ConfirmClock(context.Context, *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error)
+	// GetSafeguards returns the delay of deletions and the approvers (target).
+	GetSafeguards(context.Context, *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error)
+	// SetSafeguards changes them, or stores a request to do so (target).
+	SetSafeguards(context.Context, *v1.SetSafeguardsRequest) (*v1.SetSafeguardsResponse, error)
+	// ListRequests lists the calls that wait for a delay or for approval (target).
+	ListRequests(context.Context, *v1.ListRequestsRequest) (*v1.ListRequestsResponse, error)
+	// ApproveRequest adds the approval of the caller, who must be an approver (target).
+	ApproveRequest(context.Context, *v1.ApproveRequestRequest) (*v1.ApproveRequestResponse, error)
+	// CancelRequest undoes or refuses pending requests (target).
+	CancelRequest(context.Context, *v1.CancelRequestRequest) (*v1.CancelRequestResponse, error)
 	// TestFailover opens a point writable beside production (target).
 	TestFailover(context.Context, *v1.TestFailoverRequest) (*v1.TestFailoverResponse, error)
 	// CleanupTest closes a test failover and throws its writes away (target).
@@ -3476,6 +3593,38 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceConfirmClockProcedure,
 		svc.ConfirmClock,
 		connect.WithSchema(adminServiceMethods.ByName("ConfirmClock")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetSafeguardsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetSafeguardsProcedure,
+		svc.GetSafeguards,
+		connect.WithSchema(adminServiceMethods.ByName("GetSafeguards")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceSetSafeguardsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceSetSafeguardsProcedure,
+		svc.SetSafeguards,
+		connect.WithSchema(adminServiceMethods.ByName("SetSafeguards")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListRequestsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListRequestsProcedure,
+		svc.ListRequests,
+		connect.WithSchema(adminServiceMethods.ByName("ListRequests")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceApproveRequestHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceApproveRequestProcedure,
+		svc.ApproveRequest,
+		connect.WithSchema(adminServiceMethods.ByName("ApproveRequest")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceCancelRequestHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCancelRequestProcedure,
+		svc.CancelRequest,
+		connect.WithSchema(adminServiceMethods.ByName("CancelRequest")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceTestFailoverHandler := connect.NewUnaryHandlerSimple(
@@ -4164,6 +4313,16 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceHoldPointHandler.ServeHTTP(w, r)
 		case AdminServiceConfirmClockProcedure:
 			adminServiceConfirmClockHandler.ServeHTTP(w, r)
+		case AdminServiceGetSafeguardsProcedure:
+			adminServiceGetSafeguardsHandler.ServeHTTP(w, r)
+		case AdminServiceSetSafeguardsProcedure:
+			adminServiceSetSafeguardsHandler.ServeHTTP(w, r)
+		case AdminServiceListRequestsProcedure:
+			adminServiceListRequestsHandler.ServeHTTP(w, r)
+		case AdminServiceApproveRequestProcedure:
+			adminServiceApproveRequestHandler.ServeHTTP(w, r)
+		case AdminServiceCancelRequestProcedure:
+			adminServiceCancelRequestHandler.ServeHTTP(w, r)
 		case AdminServiceTestFailoverProcedure:
 			adminServiceTestFailoverHandler.ServeHTTP(w, r)
 		case AdminServiceCleanupTestProcedure:
@@ -4527,6 +4686,26 @@ func (UnimplementedAdminServiceHandler) HoldPoint(context.Context, *v1.HoldPoint
 
 func (UnimplementedAdminServiceHandler) ConfirmClock(context.Context, *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ConfirmClock is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetSafeguards(context.Context, *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetSafeguards is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) SetSafeguards(context.Context, *v1.SetSafeguardsRequest) (*v1.SetSafeguardsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetSafeguards is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListRequests(context.Context, *v1.ListRequestsRequest) (*v1.ListRequestsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListRequests is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ApproveRequest(context.Context, *v1.ApproveRequestRequest) (*v1.ApproveRequestResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ApproveRequest is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CancelRequest(context.Context, *v1.CancelRequestRequest) (*v1.CancelRequestResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CancelRequest is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) TestFailover(context.Context, *v1.TestFailoverRequest) (*v1.TestFailoverResponse, error) {

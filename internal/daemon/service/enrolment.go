@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/requests"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -160,6 +161,9 @@ func fromAuthority(a enrol.Authority) *adminv1.Authority {
 // nameInUse returns why an operator's name belongs to a person who may have no certificate of the
 // site, or "" if this node knows of no such person.
 func (s *Service) nameInUse(id pki.Identity) string {
+	if now, _ := requests.GetSettings(s.enrolment.target.Node.Catalog()); slices.Contains(now.Approvers, id.String()) {
+		return "this name belongs to an approver"
+	}
 	if id.Role != pki.RoleOperator {
 		return ""
 	}

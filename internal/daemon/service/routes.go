@@ -115,6 +115,12 @@ var routes = map[string]route{
 	"GetLockSettings": {masterTarget, "show the settings of retention locks", nil},
 	"SetLockSettings": {masterTarget, "change the settings of retention locks", nil},
 
+	"GetSafeguards":  {masterTarget, "show the safeguards", nil},
+	"SetSafeguards":  {masterTarget, opSetSafeguards, nil},
+	"ListRequests":   {masterTarget, "list requests", nil},
+	"ApproveRequest": {masterTarget, "approve request", nil},
+	"CancelRequest":  {masterTarget, "cancel request", nil},
+
 	"TestFailover":           {masterTarget, "start a test failover of", toNode(client.TestFailover)},
 	"CleanupTest":            {masterTarget, "clean up a test failover of", to(client.CleanupTest, toTest)},
 	"PlannedFailover":        {masterTarget, "start the planned failover of", toNode(client.PlannedFailover)},

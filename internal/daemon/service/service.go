@@ -105,6 +105,7 @@ type Service struct {
 	*alerts
 	*files
 	*retention
+	*heldRequests
 	*policies
 	*tests
 	*failovers
@@ -176,6 +177,8 @@ func New(n Node, src Source, t *Target) *Service {
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}
+	s.heldRequests = newHeldRequests(t)
+	st.requests = s.heldRequests
 	s.eventLog = &eventLog{roles: both, life: s.watch.life}
 	if t != nil && t.Registrar != nil {
 		t.Registrar.ReserveNames(s.nameInUse)

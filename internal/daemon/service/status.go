@@ -25,6 +25,7 @@ type status struct {
 	health    *health
 	relays    *relays
 	alerts    *alerts
+	requests  *heldRequests
 }
 
 // GetStatus describes this node and what it knows. Of a group that is named it
@@ -54,6 +55,7 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 	// A failing channel does not affect recovery, so it is no reason of the groups.
 	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
 	out.Node.Health = admin.JoinHealth(out.Node.Health, s.secondary.target.archiveHealth())
+	out.Node.Health.Notices = append(out.Node.Health.Notices, s.requests.requestNotices(r.GetGroup())...)
 	spooled := false
 	if s.node.Relay != nil {
 		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0

@@ -1,0 +1,216 @@
+package service
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"path"
+	"reflect"
+	"sync"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/requests"
+)
+
+// Gate returns the interceptor that holds calls back as the table in safeguards.go says. It comes
+// after Router, which has made sure that this node's catalog is up to date. A call that claims to
+// be forwarded is treated like any other.
+func (s *Service) Gate() connect.Interceptor {
+	return connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
+		return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+			method := path.Base(req.Spec().Procedure)
+			guard := safeguards[method].guard
+			if guard == nil || s.router.target == nil || changesNothing(req.Any()) {
+				return next(ctx, req)
+			}
+			c := &guardedCall{Service: s, site: s.router.target, method: method, request: req.Any().(proto.Message),
+				next: func(ctx context.Context) (connect.AnyResponse, error) { return next(ctx, req) }}
+			var err error
+			if c.rules, err = requests.GetRules(c.catalog()); err != nil {
+				return nil, err
+			}
+			return guard(ctx, c)
+		}
+	})
+}
+
+// A guardedCall is a call that may have to wait.
+type guardedCall struct {
+	*Service
+	site    *Target
+	rules   requests.Rules
+	method  string
+	request proto.Message
+	next    func(context.Context) (connect.AnyResponse, error) // carries the call out
+}
+
+func (c *guardedCall) catalog() *catalog.Catalog { return c.site.Node.Catalog() }
+
+// person returns ROLE/NAME if the caller has proved to be a person, and otherwise "". It ignores
+// whom a forwarding node names.
+func person(ctx context.Context) string {
+	if p, _ := admin.PeerFrom(ctx); p.Role == pki.RoleOperator || p.Role == pki.RoleKeeper {
+		return p.String()
+	}
+	return ""
+}
+
+// author names the caller in a request.
+func (s *heldRequests) author(ctx context.Context) string {
+	p, _ := admin.PeerFrom(ctx)
+	if p.Local {
+		return p.String() + " at " + string(s.site.Node.ID())
+	}
+	return p.String()
+}
+
+// submit stores r as a request to call method with message.
+func (c *guardedCall) submit(ctx context.Context, method string, message proto.Message, r requests.Request) (stored *requests.Request, err error) {
+	if r.Body, err = (proto.MarshalOptions{Deterministic: true}).Marshal(message); err != nil {
+		return nil, err
+	}
+	if g, ok := c.catalog().Group(redoubt.GroupID(groupOf(message))); ok {
+		r.Groups = map[string]string{string(g.ID): g.UUID}
+	}
+	details, secret := describe(message.ProtoReflect())
+	r.Method, r.Object, r.Details, r.By = method, objectOf(method, message), details, c.author(ctx)
+	r.Repeat = r.Repeat || secret // Secrets are not stored.
+	r.NeedsApproval = r.NeedsApproval || len(c.rules.Approvers) > 0
+	r.Digest = digestOf(&r)
+	if who := person(ctx); who != "" {
+		r.Agreed = []string{who}
+	}
+	err = withQuorum(ctx, c.site.Node, "store the request", "", func(ctx context.Context) (err error) {
+		stored, err = c.requestStore.Submit(ctx, r)
+		return err
+	})
+	return stored, err
+}
+
+func digestOf(r *requests.Request) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", r.Method, r.Body, r.Groups, r.Subject))
+	return hex.EncodeToString(sum[:])
+}
+
+func groupOf(request any) string {
+	if r, ok := request.(interface{ GetGroup() string }); ok {
+		return r.GetGroup()
+	}
+	return ""
+}
+
+// postpone stores a deletion, and reports success with a response that names the request.
+func (c *guardedCall) postpone(ctx context.Context, method string, message proto.Message, r requests.Request, out connect.AnyResponse) (connect.AnyResponse, error) {
+	r.Delay = c.rules.Delay
+	stored, err := c.submit(ctx, method, message, r)
+	if err != nil {
+		return nil, err
+	}
+	return c.announce(out, stored), nil
+}
+
+// announce sets the fields "held" and "warnings" of a response. Released clients print the warning.
+func (c *guardedCall) announce(out connect.AnyResponse, r *requests.Request) connect.AnyResponse {
+	m := out.Any().(proto.Message).ProtoReflect()
+	text, hint := c.describeRequest(c.rules, r)
+	if f := m.Descriptor().Fields().ByName("held"); f != nil {
+		m.Set(f, protoreflect.ValueOfMessage(c.heldRequest(c.rules, r).ProtoReflect()))
+	}
+	if f := m.Descriptor().Fields().ByName("warnings"); f != nil {
+		m.Mutable(f).List().Append(protoreflect.ValueOfString(text + "; " + hint))
+	}
+	return out
+}
+
+// supersede carries the call out, and cancels the requests with the key, which would undo it later.
+func (c *guardedCall) supersede(ctx context.Context, key string) (connect.AnyResponse, error) {
+	out, err := c.next(ctx)
+	if err == nil {
+		_, err = c.requestStore.CancelAll(ctx, func(r *requests.Request) bool { return r.Key == key }, c.author(ctx), "a later command changed the same setting")
+	}
+	return out, err
+}
+
+// approved carries the call out if the site has no approvers, or if they have approved this very
+// call. Otherwise it stores a request, and returns an error.
+func (c *guardedCall) approved(ctx context.Context, r requests.Request) (out connect.AnyResponse, err error) {
+	if len(c.rules.Approvers) == 0 {
+		return c.next(ctx)
+	}
+	stored, err := c.submit(ctx, c.method, c.request, r)
+	if err != nil {
+		return nil, err
+	}
+	if stored.Repeat && c.requestStore.Ready(c.rules, stored) {
+		err = c.requestStore.Use(ctx, stored.ID, func(ctx context.Context) (err error) {
+			out, err = c.next(ctx)
+			return err
+		})
+		return out, err
+	}
+	text, hint := c.describeRequest(c.rules, stored)
+	then := "after the approval, the request runs by itself"
+	if stored.Repeat {
+		then = "after the approval, run the same command again"
+	}
+	return nil, &redoubt.Error{Op: "carry out the command", Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: then + "; an approver can " + hint}
+}
+
+// RunRequests carries out the requests that have waited, until ctx is done. It is for nodes.
+func (s *Service) RunRequests(ctx context.Context) {
+	var both sync.WaitGroup
+	both.Go(func() { s.watchDefaultRetention(ctx) })
+	s.requestStore.Run(ctx, executor{s}, s.status.node.Logger)
+	both.Wait()
+}
+
+// executor implements requests.Executor with the table in safeguards.go.
+type executor struct{ s *Service }
+
+func (x executor) Obsolete(r *requests.Request) string {
+	if obsolete := safeguards[r.Method].obsolete; obsolete != nil {
+		return obsolete(x.s, r)
+	}
+	_, why := x.s.sameGroup(r)
+	return why
+}
+
+// sameGroup returns the group of a request that has at most one, or says that it is gone.
+func (s *heldRequests) sameGroup(r *requests.Request) (g catalog.Group, why string) {
+	for name, uuid := range r.Groups {
+		if g, _ = s.site.Node.Catalog().Group(redoubt.GroupID(name)); g.UUID != uuid {
+			return g, "the group no longer exists"
+		}
+	}
+	return g, ""
+}
+
+func (x executor) Blocked(r *requests.Request) bool {
+	row, known := safeguards[r.Method] // A newer node may have stored it.
+	return !known || row.blocked != nil && row.blocked(x.s, r)
+}
+
+func (x executor) Execute(ctx context.Context, r *requests.Request) error {
+	ctx = admin.OnBehalfOf(ctx, r.By)
+	if execute := safeguards[r.Method].execute; execute != nil {
+		return execute(x.s, ctx, r)
+	}
+	handler := reflect.ValueOf(x.s).MethodByName(r.Method)
+	request := reflect.New(handler.Type().In(1).Elem())
+	if err := proto.Unmarshal(r.Body, request.Interface().(proto.Message)); err != nil {
+		return err
+	}
+	if out, err := x.s.router.elsewhere(ctx, r.Method, request.Interface()); out != nil || err != nil {
+		return err
+	}
+	err, _ := handler.Call([]reflect.Value{reflect.ValueOf(ctx), request})[1].Interface().(error)
+	return err
+}

@@ -1,0 +1,177 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/policy"
+	"github.com/redoubt-dr/redoubt/policy/store"
+)
+
+// This file delays the shortening of retention. Whatever a change lengthens takes effect at once.
+
+func guardSetRetention(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	q := c.request.(*adminv1.SetRetentionRequest)
+	id, key := redoubt.GroupID(q.GetGroup()), "retention/"+q.GetGroup()
+	g, _ := c.catalog().Group(id)
+	from := c.catalog().Retention(id).Policy
+	to, err := catalog.ParsePolicy(q.GetPolicy())
+	if !c.rules.On() || err != nil || g.Baseline == 0 || !policy.Shortens(from, to) {
+		return c.supersede(ctx, key)
+	}
+	if both := policy.Lengthen(from, to); !both.Equal(from) {
+		if _, err := c.site.Node.Propose(ctx, catalog.SetPolicy{Group: id, Policy: both}); err != nil {
+			return nil, err
+		}
+	}
+	return c.postpone(ctx, c.method, &adminv1.SetRetentionRequest{Group: q.GetGroup(), Policy: to.String()}, requests.Request{
+		Summary: fmt.Sprintf("shorten the retention of group %s from %s to %s", id, from, to), Urgent: true, Key: key,
+	}, connect.NewResponse(&adminv1.SetRetentionResponse{Policy: to.String()}))
+}
+
+// guardPolicyChange lets the change through. The policy store holds back any shorter retention
+// that follows from it, so what waits is a request to accept that.
+func guardPolicyChange(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	out, err := c.next(ctx)
+	if err != nil || !c.rules.On() {
+		return out, err
+	}
+	if out, err = c.postponeAccept(ctx, out); err != nil {
+		return nil, &redoubt.Error{Op: "schedule the shorter retention", Err: err, Hint: "the rest of the change was stored; to schedule it later, run redoubt policy accept"}
+	}
+	return out, nil
+}
+
+func guardAcceptPolicy(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	if !c.rules.On() {
+		return c.next(ctx)
+	}
+	changes, err := c.site.Policies.Accept(ctx, c.request.(*adminv1.AcceptPolicyRequest).GetGroups(), true)
+	if err != nil {
+		return nil, err
+	}
+	return c.postponeAccept(ctx, connect.NewResponse(&adminv1.AcceptPolicyResponse{Changes: policyChanges(changes)}))
+}
+
+// postponeAccept stores a request for the changes in a response that shorten retention.
+func (c *guardedCall) postponeAccept(ctx context.Context, out connect.AnyResponse) (connect.AnyResponse, error) {
+	r := requests.Request{Groups: map[string]string{}, Subject: map[string]string{}, Urgent: true}
+	byPolicy := map[string][]string{}
+	for _, change := range out.Any().(interface {
+		GetChanges() []*adminv1.PolicyChange
+	}).GetChanges() {
+		if g, ok := c.catalog().Group(redoubt.GroupID(change.Group)); ok && change.Shortens {
+			r.Groups[change.Group], r.Subject[change.Group] = g.UUID, change.To
+			byPolicy[change.To] = append(byPolicy[change.To], change.Group)
+		}
+	}
+	if len(r.Groups) == 0 {
+		return out, nil
+	}
+	var parts []string
+	for _, to := range slices.Sorted(maps.Keys(byPolicy)) {
+		who := "group " + byPolicy[to][0]
+		if n := len(byPolicy[to]); n > 1 {
+			who = fmt.Sprint(n, " groups")
+		}
+		parts = append(parts, "of "+who+" to "+to)
+	}
+	r.Summary = "shorten the retention " + strings.Join(parts, ", and ")
+	return c.postpone(ctx, "AcceptPolicy", &adminv1.AcceptPolicyRequest{Groups: slices.Sorted(maps.Keys(r.Groups))}, r, out)
+}
+
+// shortenings lists what a request allows. A group whose policy has changed since is left alone.
+func shortenings(r *requests.Request) (all []store.Shortening) {
+	for name, uuid := range r.Groups {
+		all = append(all, store.Shortening{Group: redoubt.GroupID(name), UUID: uuid, To: r.Subject[name]})
+	}
+	return all
+}
+
+func nothingToAccept(s *Service, r *requests.Request) string {
+	if s.router.target.Policies.HoldsAny(shortenings(r)) {
+		return ""
+	}
+	return "the policies no longer ask for this retention"
+}
+
+func acceptPolicy(s *Service, ctx context.Context, r *requests.Request) error {
+	return s.router.target.Policies.AcceptExactly(ctx, shortenings(r))
+}
+
+// methodDefaultRetention stands for a change of target.retention, which is no call.
+const methodDefaultRetention = "SetDefaultRetention"
+
+// watchDefaultRetention stores a request if this node's target.retention would shorten the retention
+// of a group. It does so once per start, so that the request can be cancelled. It also cancels the
+// request for an earlier value.
+func (s *Service) watchDefaultRetention(ctx context.Context) {
+	t, key := s.router.target, "default-retention/"+s.status.node.Name
+	configured, err := catalog.ParsePolicy(s.status.node.Config.Target.Retention)
+	r := requests.Request{Method: methodDefaultRetention, Key: key, Object: events.Site, By: "target/" + s.status.node.Name, Urgent: true}
+	if err == nil {
+		r.Subject = map[string]string{"policy": configured.String()}
+		r.Summary = fmt.Sprintf("shorten the default retention to %s, as target.retention says", configured)
+	}
+	r.Digest = digestOf(&r)
+	checked := false
+	for range uptime.Aligned(ctx, 10*time.Second) {
+		c := t.Node.Catalog()
+		rules, err := requests.GetSettings(c)
+		if err != nil || !rules.On() {
+			continue
+		}
+		round, cancel := context.WithTimeout(ctx, 10*time.Second)
+		if !checked && t.Node.Barrier(round) == nil {
+			_, err = s.requestStore.CancelAll(round, func(old *requests.Request) bool { return old.Key == key && old.Digest != r.Digest }, r.By, "target.retention was changed again")
+			checked = err == nil
+		}
+		finished := checked && r.Subject == nil
+		if checked && !finished && len(shortenedByDefault(c, configured)) > 0 {
+			r.Delay, r.NeedsApproval = rules.Delay, len(rules.Approvers) > 0
+			_, err = s.requestStore.Submit(round, r)
+			finished = err == nil
+		}
+		if cancel(); finished {
+			return
+		}
+	}
+}
+
+// shortenedByDefault returns the groups that follow the default, and would lose points under p.
+func shortenedByDefault(c *catalog.Catalog, p catalog.Policy) (ids []redoubt.GroupID) {
+	for _, g := range c.Groups() {
+		if k := c.Retention(g.ID); !k.Set && k.Clock != 0 && policy.Shortens(k.Policy, p) {
+			if allotted, err := store.Allotted(c, &g); allotted == nil && err == nil {
+				ids = append(ids, g.ID)
+			}
+		}
+	}
+	return ids
+}
+
+func applyDefaultRetention(s *Service, ctx context.Context, r *requests.Request) error {
+	p, err := catalog.ParsePolicy(r.Subject["policy"])
+	if err != nil {
+		return err
+	}
+	node := s.router.target.Node
+	for _, id := range shortenedByDefault(node.Catalog(), p) {
+		_, failed := node.Propose(ctx, catalog.SetPolicy{Group: id, Policy: p, Default: true})
+		err = errors.Join(err, failed)
+	}
+	return err
+}

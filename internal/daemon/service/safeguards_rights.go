@@ -1,0 +1,142 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/requests"
+)
+
+// This file has the calls that need approval, but no delay. A call whose response holds a secret
+// has Repeat set, so that only its author gets the response.
+
+// needsApproval is for a method whose calls all need approval. A %s in summary stands for the call's subject.
+func needsApproval(summary string) safeguard {
+	return safeguard{guard: func(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+		return c.approved(ctx, requests.Request{Summary: strings.Replace(summary, "%s", subject(c.request), 1)})
+	}}
+}
+
+// privileged reports whether a role may change something through the admin API.
+func privileged(role pki.Role) bool {
+	return role == pki.RoleOperator || role == pki.RoleKeeper || role == pki.RoleTarget
+}
+
+func guardCreateToken(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	q := c.request.(*adminv1.CreateTokenRequest)
+	role := pki.Role(q.GetRole())
+	if !privileged(role) || role != pki.RoleOperator && atNodeOnly(ctx, "") != nil { // The handler refuses the latter.
+		return c.next(ctx)
+	}
+	summary := "create a token for the role " + q.GetRole() + ", under any name"
+	if q.GetName() != "" {
+		summary = fmt.Sprintf("create a token with which its holder becomes %s/%s", role, q.GetName())
+	}
+	return c.approved(ctx, requests.Request{Summary: summary, Repeat: true})
+}
+
+// guardInvite lets people invite viewers and themselves. The handler refuses all other invitations
+// that come over the network.
+func guardInvite(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	q := c.request.(*adminv1.InviteToConsoleRequest)
+	if !privileged(pki.Role(q.GetRole())) || atNodeOnly(ctx, "") != nil {
+		return c.next(ctx)
+	}
+	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("create a link that signs its holder in to the console as %s/%s", q.GetRole(), q.GetName()), Repeat: true})
+}
+
+func guardApproveHost(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	q := c.request.(*adminv1.ApproveHostRequest)
+	if len(c.rules.Approvers) == 0 {
+		return c.next(ctx)
+	}
+	h, err := c.site.Registrar.Find(q.GetName())
+	if err != nil {
+		return nil, err
+	}
+	q.Name = h.ID().String() // A short name could mean a host of another role a moment later.
+	if !privileged(h.Role) {
+		return c.next(ctx)
+	}
+	summary := fmt.Sprintf("admit %s, which joined from %s with the key %s", h.ID(), h.From, h.Key)
+	if len(q.GetCertificate()) > 0 {
+		summary = fmt.Sprintf("readmit %s with a certificate that was issued by hand", h.ID())
+	}
+	return c.approved(ctx, requests.Request{Summary: summary, Subject: map[string]string{"host": q.Name, "key": string(h.Key)}})
+}
+
+func applicantChanged(s *Service, r *requests.Request) string {
+	if h, err := s.router.target.Registrar.Find(r.Subject["host"]); err != nil || string(h.Key) != r.Subject["key"] {
+		return "the name no longer belongs to that key"
+	}
+	return ""
+}
+
+func guardRotateAuthority(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	q := c.request.(*adminv1.RotateAuthorityRequest)
+	r := requests.Request{Summary: "replace the site's CA with a new one", Repeat: len(q.GetAuthority()) > 0} // That has a private key.
+	if len(q.GetWithout()) > 0 {
+		r.Summary = "continue replacing the site's CA without " + strings.Join(q.GetWithout(), ", ")
+	} else if r.Repeat {
+		next, err := pki.ParseSigner(q.GetAuthority())
+		if err != nil {
+			return nil, err
+		}
+		r.Summary = "replace the site's CA with the one that has the key " + string(pki.KeyOf(next.Certificate))
+	}
+	return c.approved(ctx, r)
+}
+
+// guardForwardEvents lets the first destination through, because it silences nothing.
+func guardForwardEvents(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	now, err := events.GetForwarding(c.catalog())
+	if err == nil && now.To == events.Off {
+		return c.next(ctx)
+	}
+	to := c.request.(*adminv1.ForwardEventsRequest).GetTo()
+	if strings.ContainsAny(to, "@?") || strings.Count(to, "/") > 2 { // See isSecret.
+		to = "an invalid address"
+	}
+	return c.approved(ctx, requests.Request{Summary: fmt.Sprintf("change the forwarding of events from %s to %s", now.To, to)})
+}
+
+// guardPutAlertChannel lets the first channel through, because it replaces none.
+func guardPutAlertChannel(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	if len(c.rules.Approvers) == 0 {
+		return c.next(ctx)
+	}
+	if all, err := c.ListAlerts(ctx, &adminv1.ListAlertsRequest{}); err == nil && len(all.GetChannels()) == 0 {
+		return c.next(ctx)
+	}
+	return c.approved(ctx, requests.Request{Summary: "add or replace an alert channel", Repeat: true})
+}
+
+// guardNewRecoveryKey leaves the key itself out of the request, because the command makes a new
+// one each time that it runs. So the approval lets the author create one key.
+func guardNewRecoveryKey(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	switch q := c.request.(type) {
+	case *adminv1.InitKeysRequest:
+		if q.GetRecovery() == nil {
+			return c.next(ctx)
+		}
+		c.request = &adminv1.InitKeysRequest{NoEncrypt: q.GetNoEncrypt()}
+	case *adminv1.RotateKeysRequest:
+		c.request = &adminv1.RotateKeysRequest{Lost: q.GetLost()}
+	}
+	return c.approved(ctx, requests.Request{Summary: "create a new recovery key, with which its holder can decrypt the site's data", Repeat: true})
+}
+
+func guardSetArchive(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	summary := "change the settings of the archive"
+	if u, err := url.Parse(c.request.(*adminv1.SetArchiveRequest).GetUrl()); err == nil && u.Host != "" {
+		summary = fmt.Sprintf("archive recovery points to %s://%s%s", u.Scheme, u.Host, u.EscapedPath()) // without a password
+	}
+	return c.approved(ctx, requests.Request{Summary: summary, Repeat: true})
+}

@@ -1,0 +1,185 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/console"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+const opSetSafeguards = "change the safeguards"
+
+func safeguardsMessage(s requests.Settings) *adminv1.GetSafeguardsResponse {
+	return &adminv1.GetSafeguardsResponse{Delay: durationpb.New(s.Delay), Approvers: s.Approvers}
+}
+
+// GetSafeguards returns the delay of deletions and the approvers.
+func (s *heldRequests) GetSafeguards(ctx context.Context, _ *adminv1.GetSafeguardsRequest) (*adminv1.GetSafeguardsResponse, error) {
+	if err := s.site.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	now, err := requests.GetSettings(s.site.Node.Catalog())
+	return safeguardsMessage(now), err
+}
+
+// SetSafeguards changes them. A change that has to wait gets here only after it has.
+func (s *heldRequests) SetSafeguards(ctx context.Context, q *adminv1.SetSafeguardsRequest) (*adminv1.SetSafeguardsResponse, error) {
+	var before, after requests.Settings
+	err := s.site.Node.Amend(ctx, func(c *catalog.Catalog) (_ []catalog.Document, err error) {
+		if before, err = requests.GetSettings(c); err != nil {
+			return nil, err
+		}
+		if after, err = s.wantedSafeguards(before, q); err != nil {
+			return nil, err
+		}
+		return requests.PutSettings(c, after)
+	})
+	if err == nil && len(before.Approvers) == 0 && len(after.Approvers) > 0 {
+		err = s.endPrivilegedTokens(ctx)
+	}
+	return &adminv1.SetSafeguardsResponse{Safeguards: safeguardsMessage(after)}, err
+}
+
+// endPrivilegedTokens deletes the unused tokens that would have needed approval.
+func (s *heldRequests) endPrivilegedTokens(ctx context.Context) error {
+	tokens, err := s.site.Registrar.Tokens(ctx)
+	for _, g := range tokens {
+		if privileged(g.Role) && g.Used < g.Uses {
+			err = errors.Join(err, s.site.Registrar.DeleteToken(ctx, g.ID()))
+		}
+	}
+	return err
+}
+
+func badSafeguards(is error, hint, format string, v ...any) error {
+	return &redoubt.Error{Op: opSetSafeguards, Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, v...), is), Hint: hint}
+}
+
+// wantedSafeguards returns the settings that q makes of now.
+func (s *heldRequests) wantedSafeguards(now requests.Settings, q *adminv1.SetSafeguardsRequest) (want requests.Settings, err error) {
+	want = now
+	if q.GetDelay() != nil {
+		want.Delay = q.GetDelay().AsDuration()
+	}
+	switch {
+	case want.Delay < 0 || want.Delay > requests.MaxDelay:
+		return want, badSafeguards(redoubt.ErrInvalid, "to keep recovery points for longer, lock their retention", "the delay must be between 0s and %s", timeline.FormatSpan(requests.MaxDelay))
+	case q.GetNoApprovers() && len(q.GetApprovers()) > 0, q.GetApproversLost() && (!q.GetNoApprovers() || q.GetDelay() != nil):
+		return want, badSafeguards(redoubt.ErrInvalid, "make one change at a time", "these changes cannot be combined")
+	case q.GetNoApprovers():
+		want.Approvers = nil
+	case len(q.GetApprovers()) > 0:
+		want.Approvers, err = s.checkApprovers(q.GetApprovers(), now.Approvers)
+	}
+	return want, err
+}
+
+// checkApprovers returns the names as a sorted list of ROLE/NAME, if they are different people as
+// far as the site can tell. Whoever makes a token can use it, so an identity that another person
+// has invited does not count. Those in known have been checked before.
+func (s *heldRequests) checkApprovers(names, known []string) (approvers []string, _ error) {
+	if len(names) < 2 || len(names) > requests.MaxApprovers {
+		return nil, badSafeguards(redoubt.ErrInvalid, "name at least two people; with three, approval still works while one is away", "a site needs 2 to %d approvers", requests.MaxApprovers)
+	}
+	rules, err := requests.GetRules(s.site.Node.Catalog())
+	if err != nil {
+		return nil, err
+	}
+	seen := map[string]bool{}
+	for _, name := range names {
+		p := console.Person{Role: pki.RoleOperator, Name: name}
+		if role, rest, ok := strings.Cut(name, "/"); ok {
+			p = console.Person{Role: pki.Role(role), Name: rest}
+		}
+		enrolAgain := fmt.Sprintf("as root on a node, give that person a token of their own: redoubt token create --role %s --name %s", p.Role, p.Name)
+		inviter, err := s.site.Registrar.InvitingPerson(pki.Identity{Role: p.Role, Name: p.Name})
+		switch {
+		case err != nil:
+			return nil, err
+		case p.Role != pki.RoleOperator && p.Role != pki.RoleKeeper, p.Name == "", len(p.Name) > 100, p.Name != strings.TrimSpace(p.Name):
+			return nil, badSafeguards(redoubt.ErrInvalid, "write NAME for an operator, or keeper/NAME", "%.120q is not the name of an operator or a keeper", name)
+		case seen[strings.ToLower(p.Name)]:
+			return nil, badSafeguards(redoubt.ErrInvalid, "name each person once", "the name %s is on the list twice", p.Name)
+		case rules.Revoked(p.String()):
+			return nil, badSafeguards(redoubt.ErrState, enrolAgain, "%s is revoked", p)
+		case inviter != "" && !slices.Contains(known, p.String()):
+			return nil, badSafeguards(redoubt.ErrState, enrolAgain, "%s joined with a token that %s created, so it may not be a separate person", p, inviter)
+		}
+		seen[strings.ToLower(p.Name)], approvers = true, append(approvers, p.String())
+	}
+	slices.Sort(approvers)
+	return approvers, nil
+}
+
+func guardSetSafeguards(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	const key = "safeguards"
+	q, now := c.request.(*adminv1.SetSafeguardsRequest), c.rules.Settings
+	want, err := c.wantedSafeguards(now, q)
+	if err != nil {
+		return nil, err
+	}
+	if !now.On() && want.On() { // An older node would let every call through.
+		if err := c.site.Node.RequireUpgrade(ctx); err != nil {
+			return nil, &redoubt.Error{Op: opSetSafeguards, Err: err, Hint: "upgrade and start all nodes first"}
+		}
+	}
+	r := requests.Request{Key: key, Urgent: true, Summary: describeChange(now, want), Subject: map[string]string{"version": fmt.Sprint(requests.SettingsVersion(c.catalog()))}}
+	hasPoints := slices.ContainsFunc(c.catalog().Groups(), func(g catalog.Group) bool { return g.Baseline != 0 })
+	if want.Delay < now.Delay && hasPoints {
+		r.Delay = now.Delay
+	}
+	switch peer, _ := admin.PeerFrom(ctx); {
+	case r.Summary == "":
+		return c.supersede(ctx, key)
+	case q.GetApproversLost() && !peer.Local:
+		return nil, badSafeguards(redoubt.ErrDenied, "run the command as root on a node of the secondary site", "approval cannot be skipped over the network")
+	case q.GetApproversLost():
+		r.Summary += ", without approval"
+		r.Delay, r.SkipsApproval = max(now.Delay, requests.DefaultDelay), true
+	case len(now.Approvers) == 0 && len(want.Approvers) > 0: // Two of them must show that they exist.
+		r.NeedsApproval, r.Approvers = true, want.Approvers
+	case len(now.Approvers) == 0 && r.Delay == 0:
+		return c.supersede(ctx, key)
+	}
+	stored, err := c.submit(ctx, c.method, q, r)
+	if err != nil {
+		return nil, err
+	}
+	return c.announce(connect.NewResponse(&adminv1.SetSafeguardsResponse{Safeguards: safeguardsMessage(now)}), stored), nil
+}
+
+// describeChange returns "" if there is none.
+func describeChange(from, to requests.Settings) string {
+	var parts []string
+	if from.Delay != to.Delay {
+		parts = append(parts, fmt.Sprintf("change the delay of deletions from %s to %s", timeline.FormatSpan(from.Delay), timeline.FormatSpan(to.Delay)))
+	}
+	switch {
+	case slices.Equal(from.Approvers, to.Approvers):
+	case len(to.Approvers) == 0:
+		parts = append(parts, "stop requiring a second person")
+	default:
+		parts = append(parts, "make "+strings.Join(to.Approvers, ", ")+" the approvers")
+	}
+	return strings.Join(parts, " and ")
+}
+
+func safeguardsChanged(s *Service, r *requests.Request) string {
+	if fmt.Sprint(requests.SettingsVersion(s.router.target.Node.Catalog())) != r.Subject["version"] {
+		return "the safeguards were changed meanwhile"
+	}
+	return ""
+}
