@@ -94,6 +94,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		sinks.reverse, compared.disks = src.host, src.host.Comparisons()
 	}
 	n.takeOver(src, in)
+	n.openEvents()
 	var tgt *targetRole
 	if cfg.Target != nil {
 		if tgt, err = openTarget(n); err != nil {

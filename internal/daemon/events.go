@@ -25,7 +25,12 @@ func keepEventLog(n *node, svc *service.Service, tgt *targetRole) (stop func() e
 	return undo.run
 }
 
-// recordEvents sets n.events, and delivers what it records to the log of the secondary site.
+// openEvents sets n.events. What it records waits in its spool until recordEvents is called.
+func (n *node) openEvents() {
+	n.events = events.NewRecorder(events.RecorderOptions{Node: n.cfg.Name, FS: vfs.OS, Path: filepath.Join(n.cfg.DataDir, "events.spool"), Logger: n.log})
+}
+
+// recordEvents delivers what n.events records to the log of the secondary site.
 func (n *node) recordEvents(src *sourceRole, tgt *targetRole) (stop func() error) {
 	var undo cleanup
 	var deliver events.DeliverFunc
@@ -43,7 +48,6 @@ func (n *node) recordEvents(src *sourceRole, tgt *targetRole) (stop func() error
 		undo.add(site.Pool.Close)
 		deliver = events.DeliverThrough(site.Call)
 	}
-	n.events = events.NewRecorder(events.RecorderOptions{Node: n.cfg.Name, FS: vfs.OS, Path: filepath.Join(n.cfg.DataDir, "events.spool"), Logger: n.log})
 	undo.add(inBackground(func(ctx context.Context) { n.events.Run(ctx, deliver) }))
 	return undo.run
 }

@@ -177,7 +177,7 @@ func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus
 	if k.Plan != nil {
 		out.SegmentsLeft = k.Plan.Left()
 	}
-	out.Stopped, out.Lock = errorText(stuck), lockStatus(s.target.Node.Catalog(), id)
+	out.Stopped, out.Lock = errorText(cmp.Or(s.target.Store.DroppedWrites(id), stuck)), lockStatus(s.target.Node.Catalog(), id)
 	return out
 }
 

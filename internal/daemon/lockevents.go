@@ -1,0 +1,22 @@
+package daemon
+
+import (
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/events"
+)
+
+// recordRefusal records that the leader has refused another node's catalog command.
+func (n *node) recordRefusal(caller redoubt.NodeID, command string, err error) {
+	n.events.Record(events.Event{Kind: events.KindAction, Person: pki.Identity{Role: pki.RoleTarget, Name: string(caller)}.String(),
+		Action: command, Object: events.Site, Outcome: events.Denied, Text: err.Error(), Hint: redoubt.Hint(err)})
+}
+
+// recordLockViolation records that this node keeps data of a locked group against the catalog.
+func (n *node) recordLockViolation(group redoubt.GroupID, err error) {
+	e := events.Event{Kind: events.KindAction, Action: "FreeLockedData", Object: "group/" + string(group), Outcome: events.Denied, Text: err.Error(), Hint: redoubt.Hint(err)}
+	if group == "" {
+		e.Action, e.Object, e.Outcome = "ReadLockRecord", "node/"+n.cfg.Name, events.Failed
+	}
+	n.events.Record(e)
+}
