@@ -17,7 +17,8 @@ import (
 // if the command deletes nothing with these flags and arguments.
 type lossFunc func(a *app, c *cobra.Command, args []string) ([]string, error)
 
-// destructive lists the commands that ask on a terminal before they delete something.
+// destructive lists the commands that ask on a terminal before they delete something, or
+// do something else that cannot be undone.
 var destructive = map[string]lossFunc{
 	"approve":         approvalLoss,
 	"group unprotect": unprotectLoss,
@@ -74,7 +75,7 @@ func (a *app) confirm(c *cobra.Command, args []string, loss lossFunc) error {
 	if readAnswer(c.Context()) == "yes" {
 		return nil
 	}
-	return &redoubt.Error{Op: "run", Object: c.CommandPath(), Err: fmt.Errorf("the deletion was not confirmed: %w", redoubt.ErrState), Hint: "nothing was changed; use --yes to skip the confirmation"}
+	return &redoubt.Error{Op: "run", Object: c.CommandPath(), Err: fmt.Errorf("the command was not confirmed: %w", redoubt.ErrState), Hint: "nothing was changed; use --yes to skip the confirmation"}
 }
 
 // readAnswer reads a line from the terminal. After Ctrl-C it returns "".

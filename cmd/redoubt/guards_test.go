@@ -32,7 +32,12 @@ func (s *site) SetRetention(_ context.Context, r *adminv1.SetRetentionRequest) (
 }
 
 func (s *site) AcceptPolicy(_ context.Context, r *adminv1.AcceptPolicyRequest) (*adminv1.AcceptPolicyResponse, error) {
-	return &adminv1.AcceptPolicyResponse{Changes: []*adminv1.PolicyChange{{Group: r.Groups[0], From: "every=1h", To: "every=1m", Shortens: true}}}, nil
+	return &adminv1.AcceptPolicyResponse{Changes: []*adminv1.PolicyChange{{Group: r.Groups[0], From: "every=1h", To: "every=1m", Shortens: true},
+		{Group: r.Groups[0], Key: "retention_lock", To: "14d"}}}, nil
+}
+
+func (s *site) LockRetention(context.Context, *adminv1.LockRetentionRequest) (*adminv1.LockRetentionResponse, error) {
+	return &adminv1.LockRetentionResponse{Cost: &adminv1.LockCost{StoredBytes: 1 << 30, GrowthBytesPerDay: 1, NeedsBytes: 3 << 30, ExtraBytes: 2 << 30}}, nil
 }
 
 const hostileText = "a\x1b[2J\u009b\u202e\rb\nforged é"

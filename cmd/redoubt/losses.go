@@ -125,6 +125,13 @@ func retentionLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	return a.shorteningLoss(c.Context(), []*adminv1.PolicyChange{{Group: args[0], From: kept.Policy, To: args[1], Shortens: true}})
 }
 
+// policyLoss describes the changes of site policies that lock groups or shorten their retention.
+func (a *app) policyLoss(ctx context.Context, changes []*adminv1.PolicyChange) ([]string, error) {
+	locks := a.policyLockCosts(ctx, changes)
+	lines, err := a.shorteningLoss(ctx, changes)
+	return append(locks, lines...), err
+}
+
 // shorteningLoss describes the changes that shorten a group's retention.
 func (a *app) shorteningLoss(ctx context.Context, changes []*adminv1.PolicyChange) (lines []string, _ error) {
 	changes = slices.DeleteFunc(changes, func(c *adminv1.PolicyChange) bool { return !c.Shortens })
@@ -174,7 +181,7 @@ func policyPutLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.shorteningLoss(c.Context(), r.Changes)
+	return a.policyLoss(c.Context(), r.Changes)
 }
 
 func policyDeleteLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
@@ -185,7 +192,7 @@ func policyDeleteLoss(a *app, c *cobra.Command, args []string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	return a.shorteningLoss(c.Context(), r.Changes)
+	return a.policyLoss(c.Context(), r.Changes)
 }
 
 func policyAcceptLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
@@ -196,7 +203,7 @@ func policyAcceptLoss(a *app, c *cobra.Command, args []string) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	return a.shorteningLoss(c.Context(), r.Changes)
+	return a.policyLoss(c.Context(), r.Changes)
 }
 
 func hostLabelLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
@@ -208,7 +215,7 @@ func hostLabelLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.shorteningLoss(c.Context(), r.Changes)
+	return a.policyLoss(c.Context(), r.Changes)
 }
 
 func spoolLoss(a *app, c *cobra.Command, args []string) (lines []string, _ error) {

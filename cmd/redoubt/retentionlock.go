@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -48,6 +51,28 @@ func lockLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	return strings.Split(text.String()+"Once the lock is firm, no one can free the space of locked points, even if the nodes are full.", "\n"), nil
 }
 
+// policyLockCosts describes the locks that changes of site policies set or extend.
+func (a *app) policyLockCosts(ctx context.Context, changes []*adminv1.PolicyChange) (lines []string) {
+	for _, change := range changes {
+		period, _ := timeline.ParseSpan(change.To) // empty means no lock
+		before, _ := timeline.ParseSpan(change.From)
+		if change.Key != policy.KeyRetentionLock || period <= before {
+			continue
+		}
+		if len(lines) == maxGroupsCounted {
+			return append(lines, "This also locks more groups; --dry-run lists them.")
+		}
+		r, err := ask(ctx, a, (*admin.Client).LockRetention, &adminv1.LockRetentionRequest{Group: change.Group, Period: change.To, DryRun: true})
+		if err != nil {
+			lines = append(lines, fmt.Sprintf("This asks to lock %s for %s, but: %s", change.Group, change.To, errtext.Describe(err)))
+			continue
+		}
+		lines = append(lines, fmt.Sprintf("This locks %s for %s. It takes %s now and will need about %s more; the nodes have %s free.",
+			change.Group, change.To, iec(r.Cost.GetStoredBytes()), iec(r.Cost.GetNeedsBytes()), iec(r.Cost.GetFreeBytes())))
+	}
+	return lines
+}
+
 func lockSpan(d *durationpb.Duration) string { return timeline.FormatSpan(d.AsDuration()) }
 
 func printLock(w io.Writer, l *adminv1.RetentionLock) {
@@ -64,7 +89,7 @@ func printLock(w io.Writer, l *adminv1.RetentionLock) {
 		printNote(w, "         can be withdrawn for another %s, and is firm after that", span(l.GraceLeft.AsDuration()))
 	}
 	if l.Points > 0 {
-		printNote(w, "         %s locked points, from %s to %s", number(l.Points), stamp(l.Oldest), stamp(l.Newest))
+		printNote(w, "         locked points: %s, from %s to %s", number(l.Points), stamp(l.Oldest), stamp(l.Newest))
 	}
 	if l.Points > 0 && l.DeletableIn != nil {
 		printNote(w, "         the group is unprotected, so its last points are unlocked in %s", span(l.DeletableIn.AsDuration()))
