@@ -58,6 +58,7 @@ func (a *app) noteNoLeader(yes bool) {
 func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	if r.Latest == nil {
 		fmt.Fprintln(w, "no recovery point yet")
+		printArchivedPoints(w, r.Archived)
 		return
 	}
 	printNote(w, "recovery points range from %s (%s) to %s (%s)", position(r.Earliest.GetPosition()), stamp(r.Earliest.GetTime()), position(r.Latest.Position), stamp(r.Latest.Time))
@@ -100,6 +101,7 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	}
 	printGaps(w, r.Gaps)
 	printOverlaySpans(w, r.OverlaySpans)
+	printArchivedPoints(w, r.Archived)
 	fmt.Fprintln(w)
 	printTiers(w, r.Tiers)
 	if r.Truncated {

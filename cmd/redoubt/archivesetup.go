@@ -1,0 +1,106 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/archive"
+	"github.com/redoubt-dr/redoubt/internal/config"
+)
+
+// archiveSetup holds the flags of archive setup.
+type archiveSetup struct {
+	bucket                          bucketFlags
+	key, maxKeep, verifyEvery, rate string
+}
+
+func archiveSetupCommand(a *app) *cobra.Command {
+	var s archiveSetup
+	c := &cobra.Command{
+		Use: "setup", Short: "make a bucket with Object Lock the site's archive, or change its credentials or limits", Args: args(),
+		Long: `The node tests that the server enforces Object Lock, and stores the credentials encrypted. Every node must be
+able to reach the bucket. The site needs a recovery key, which is all that opens the archive if the site is lost.
+
+Run the command again with the same URL to replace the credentials. Options that you omit keep their values.`,
+		Example: "  redoubt archive setup --bucket https://s3.example.org/vault --credentials s3.ini",
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			r, err := s.request(c)
+			if err != nil {
+				return err
+			}
+			return askAndShow(c.Context(), a, (*admin.Client).SetArchive, r, func(w io.Writer, r *adminv1.SetArchiveResponse) {
+				fmt.Fprintln(w, "the server enforces Object Lock, and the archive is set up")
+				printArchive(w, r.Archive)
+				fmt.Fprintln(w, "to choose what is archived, add a key such as \"archive: {every: 1d, keep: 90d}\" to a policy")
+			})
+		}),
+	}
+	f := c.Flags()
+	s.bucket.add(f)
+	f.StringVar(&s.key, "key", "", "continue the archive of an earlier site, whose recovery key is in this `FILE`; the recovery key is not sent to the node")
+	f.StringVar(&s.maxKeep, "max-keep", "", "longest `PERIOD` for which a policy or an operator may lock a point (at first 400d)")
+	f.StringVar(&s.verifyEvery, "verify-every", "", "`PERIOD` in which each group's newest point is read back, a share each day; 0s means never (at first 30d)")
+	f.StringVar(&s.rate, "rate", "", "`SIZE` of the data that each node may archive or verify in a second (at first 64MiB)")
+	return c
+}
+
+func (s *archiveSetup) request(c *cobra.Command) (*adminv1.SetArchiveRequest, error) {
+	bucket, err := s.bucket.config()
+	if err != nil {
+		return nil, err
+	}
+	r := &adminv1.SetArchiveRequest{Url: bucket.URL, Region: bucket.Region, Ca: bucket.CA,
+		AccessKey: bucket.Credentials.AccessKey, SecretKey: bucket.Credentials.SecretKey, SessionToken: bucket.Credentials.SessionToken}
+	if r.MaxKeep, err = optionalSpan(s.maxKeep); err != nil {
+		return nil, err
+	}
+	if r.VerifyEvery, err = optionalSpan(s.verifyEvery); err != nil {
+		return nil, err
+	}
+	if s.rate != "" {
+		rate, err := config.ParseSize(s.rate)
+		if err != nil || rate == 0 {
+			return nil, usage(c, "write a size such as 20MiB", "--rate %q is not valid", s.rate)
+		}
+		r.Rate = uint64(rate)
+	}
+	if s.key != "" {
+		r.ArchiveKey, err = newestArchiveKey(c.Context(), bucket, s.key)
+	}
+	return r, err
+}
+
+// newestArchiveKey returns the key of the archive that a recovery key opens. Of several, it chooses
+// the one that was written last.
+func newestArchiveKey(ctx context.Context, c archive.Config, keyFile string) ([]byte, error) {
+	keys, err := archiveKeys(ctx, c, keyFile)
+	if err != nil {
+		return nil, err
+	}
+	b, err := archive.Connect(c)
+	if err != nil {
+		return nil, err
+	}
+	defer b.Close()
+	chosen, written := keys[0], time.Time{}
+	for _, key := range keys {
+		points, err := archive.New(b, key).Points(ctx, "")
+		if err != nil && !errors.Is(err, redoubt.ErrCorrupt) {
+			return nil, err
+		}
+		for _, p := range points {
+			if p.Archived.After(written) {
+				chosen, written = key, p.Archived
+			}
+		}
+	}
+	return chosen[:], nil
+}
