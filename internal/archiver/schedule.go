@@ -60,9 +60,20 @@ type taskResult struct {
 	err error // the task could not record its outcome
 }
 
+func newScheduler(a *Archiver) *scheduler {
+	return &scheduler{Archiver: a, running: map[taskKey]context.CancelFunc{}, done: make(chan taskResult)}
+}
+
+// ended forgets a task, and returns its error.
+func (s *scheduler) ended(r taskResult) error {
+	s.running[r.taskKey]()
+	delete(s.running, r.taskKey)
+	return r.err
+}
+
 // Run carries out this node's tasks until ctx is done.
 func (a *Archiver) Run(ctx context.Context) {
-	s := &scheduler{Archiver: a, running: map[taskKey]context.CancelFunc{}, done: make(chan taskResult)}
+	s := newScheduler(a)
 	defer s.stop()
 	timer := time.NewTimer(uptime.UntilTick(tick))
 	defer timer.Stop()
@@ -74,9 +85,7 @@ func (a *Archiver) Run(ctx context.Context) {
 		case <-timer.C:
 			timer.Reset(uptime.UntilTick(tick))
 		case r := <-s.done:
-			s.running[r.taskKey]()
-			delete(s.running, r.taskKey)
-			err = r.err // The task is still due, but it waits for the next tick.
+			err = s.ended(r) // After an error the task is still due, but it waits for the next tick.
 		}
 		if err == nil {
 			err = s.round(ctx)
@@ -93,7 +102,7 @@ func (s *scheduler) stop() {
 		cancel()
 	}
 	for len(s.running) > 0 {
-		delete(s.running, (<-s.done).taskKey)
+		_ = s.ended(<-s.done) // it was cancelled
 	}
 	if s.conn != nil {
 		s.conn.bucket.Close()
