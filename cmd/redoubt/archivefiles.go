@@ -35,7 +35,9 @@ ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need root, and l
 			go func() { _ = server.Serve(l) }()   // it ends only with Close
 			defer func() { _ = server.Close() }() // closing pipes cannot fail
 			a.socket, a.dialer = "archive", l.dial
-			return run(c, args)
+			err = run(c, args)
+			a.asked = false // no daemon continues after an interruption
+			return err
 		}))
 	}
 	return c

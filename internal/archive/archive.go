@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -134,12 +135,18 @@ func (b *Bucket) originals(ctx context.Context, prefix string, key secret.Key) (
 	return all, others, err
 }
 
-// authentic calls try for each version until one is not damaged.
+// authentic calls try for each version until one succeeds. Junk can fail in many ways, for example
+// by needing a key of the server, so only an interruption ends the search.
 func (o original) authentic(try func(listed) error) error {
+	var refusal error
 	for _, v := range o.versions {
-		if err := try(v); !errors.Is(err, redoubt.ErrCorrupt) {
+		err := try(v)
+		if err == nil || interrupted(err) {
 			return err
 		}
+		if !errors.Is(err, redoubt.ErrCorrupt) {
+			refusal = cmp.Or(refusal, err)
+		}
 	}
-	return damaged("%s has no authentic version", o.name)
+	return cmp.Or(refusal, damaged("%s has no authentic version", o.name))
 }

@@ -78,15 +78,15 @@ func (b *Bucket) do(ctx context.Context, op, permission string, request func() e
 		err := request()
 		switch {
 		case ctx.Err() != nil: // minio-go ends a cancelled listing without an error
-			return context.Cause(ctx)
+			return ctx.Err()
 		case err == nil:
 			return nil
 		case attempt >= b.attempts || !temporary(err):
 			return b.explain(op, permission, err)
 		}
 		d := delay.Next()
-		if err := uptime.Sleep(ctx, d/2+rand.N(d/2)); err != nil {
-			return err
+		if uptime.Sleep(ctx, d/2+rand.N(d/2)) != nil {
+			return ctx.Err()
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/maphash"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -37,27 +38,24 @@ type collector struct {
 // keep returns true. keep may be nil. It is safe while other processes write or collect.
 func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected, error) {
 	c := &collector{a: a, needed: map[uint64]bool{}, seed: maphash.MakeSeed()}
-	manifests, err := a.listManifests(ctx, "")
+	points, err := a.Points(ctx, "")
 	if c.problem = err; err != nil && !errors.Is(err, errDamaged) {
 		return Collected{}, err
 	}
-	anyLocked := false
-	for _, m := range manifests {
-		// A point that is about to expire may be collected by another node meanwhile.
-		locked := m.Until.After(a.bucket.now().Add(maxSkew))
-		if !m.Until.After(a.bucket.now()) && (m.Partial || keep == nil || !keep(m.Point)) {
+	now, anyLocked := a.bucket.now(), false
+	for _, p := range points {
+		if !p.Until.After(now) && (keep == nil || !keep(p)) {
 			continue
 		}
-		if !m.Partial {
-			c.Points++
-		}
-		anyLocked = anyLocked || m.Until.After(a.bucket.now())
-		if err := c.mark(ctx, m, locked && !m.Partial); err != nil {
+		c.Points++
+		anyLocked = anyLocked || p.Until.After(now)
+		// Another node may collect a point that is about to expire, so its objects do not count as missing.
+		if err := c.mark(ctx, p.manifest, p.Until.After(now.Add(maxSkew))); err != nil {
 			return Collected{}, err
 		}
 	}
 	// Manifests go first, so that no listed point lacks its data.
-	prefixes := []string{a.pointPrefix(""), a.packPrefix(), probePrefix}
+	prefixes := []string{a.pointPrefix(""), a.checkpointPrefix(""), a.packPrefix(), probePrefix}
 	if anyLocked || c.Points == 0 { // otherwise, only expired key files open the points that were kept
 		prefixes = append(prefixes, keyPrefix+a.id)
 	}
@@ -105,6 +103,9 @@ func (c *collector) mark(ctx context.Context, m *manifest, locked bool) error {
 func (c *collector) sweep(ctx context.Context, prefix string) error {
 	var candidates []listed
 	err := c.a.bucket.list(ctx, prefix, func(v listed) (err error) {
+		if strings.HasSuffix(v.Name, "/") { // some servers list their directories
+			return nil
+		}
 		c.StoredBytes += uint64(v.size)
 		hash := maphash.Comparable(c.seed, v.object)
 		if _, ok := c.needed[hash]; ok {
@@ -133,8 +134,8 @@ func (c *collector) remove(ctx context.Context, candidates []listed) error {
 	for i, v := range candidates {
 		requests.Go(func() (err error) {
 			// One version that cannot be deleted, such as junk under a legal hold, must not keep the others.
-			if removed[i], err = c.a.bucket.removeExpired(ctx, v); !errors.Is(err, redoubt.ErrUnavailable) {
-				refusals[i], err = err, ctx.Err()
+			if removed[i], err = c.a.bucket.removeExpired(ctx, v); !interrupted(err) {
+				refusals[i], err = err, nil
 			}
 			return err
 		})

@@ -15,7 +15,8 @@
 // manifest, and shares every subtree whose fingerprint at the source is unchanged. A node with few
 // changes is stored as a patch to its last complete version, which keeps scattered writes cheap.
 // Nodes refer to packs by number, because a version ID is known only after the upload. The pack
-// table, which points also share, maps numbers to versions.
+// table, which points also share, maps numbers to versions. A long upload writes checkpoints: these
+// are manifests that are not listed, but from which the next attempt starts.
 //
 // # Locks and collection
 //

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -33,6 +34,11 @@ func damaged(format string, args ...any) error {
 // unsafe reports that the bucket would not protect an archive.
 func (b *Bucket) unsafe(problem, hint string) error {
 	return &redoubt.Error{Op: "use the bucket", Object: b.url, Err: redoubt.NewRemoteError(problem, redoubt.ErrState), Hint: hint}
+}
+
+// interrupted reports whether a request failed for a reason that says nothing about its object.
+func interrupted(err error) bool {
+	return errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func untrusted(err error) bool {

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"errors"
@@ -38,9 +39,7 @@ func Keys(ctx context.Context, b *Bucket, id secret.Identity) ([]secret.Key, err
 			}
 			return err
 		})
-		if errors.Is(err, errDamaged) {
-			damage = err
-		} else if err != nil {
+		if damage = cmp.Or(damage, err); interrupted(err) {
 			return nil, err
 		}
 	}
@@ -49,7 +48,7 @@ func Keys(ctx context.Context, b *Bucket, id secret.Identity) ([]secret.Key, err
 	case len(keys) > 0:
 		return keys, nil
 	case damage != nil:
-		failure.Err, failure.Hint = damage, "try another recovery key of the site, if it was rotated"
+		failure.Err, failure.Hint = damage, cmp.Or(redoubt.Hint(damage), "try another recovery key of the site, if it was rotated")
 	case others:
 		failure.Err = fmt.Errorf("the recovery key with the fingerprint %s does not open it: %w", id.Recipient().Fingerprint(), secret.ErrWrongKey)
 		failure.Hint = "use the recovery key of the site that wrote the archive; if the key was rotated, try the newer and the older one"
@@ -100,7 +99,7 @@ func (a *Archive) storeKey(ctx context.Context, r secret.Recipient, until time.T
 		return err
 	}
 	for _, p := range points {
-		if end := untilOf(p.name); end.After(until) {
+		if end := p.until(); end.After(until) {
 			until = end
 		}
 	}
@@ -118,6 +117,7 @@ func (a *Archive) lockKeyFile(ctx context.Context, r secret.Recipient, until tim
 		return err
 	}
 	for _, f := range files {
+		var found object
 		err := f.authentic(func(v listed) error {
 			file, err := a.bucket.get(ctx, v.object, 0, v.size)
 			if err != nil {
@@ -126,9 +126,16 @@ func (a *Archive) lockKeyFile(ctx context.Context, r secret.Recipient, until tim
 			if body, sum := splitKeyFile(file); !hmac.Equal(sum, keyFileSum(a.key, v.Name, body)) {
 				return errDamaged
 			}
-			return a.bucket.extend(ctx, v.object, until)
+			found = v.object
+			return nil
 		})
-		if !errors.Is(err, errDamaged) {
+		if interrupted(err) {
+			return err
+		}
+		if err != nil {
+			continue
+		}
+		if err := a.bucket.extend(ctx, found, until); !errors.Is(err, errMissing) {
 			return err
 		}
 	}

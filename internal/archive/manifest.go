@@ -39,13 +39,12 @@ type Point struct {
 	manifest *manifest
 }
 
-// A manifest is the root of a point.
+// A manifest is the root of a point, or of a checkpoint of its upload.
 type manifest struct {
 	Point
 	Format   int                    `json:"format"`
-	Sequence uint64                 `json:"sequence"`          // greater than that of the group's earlier manifests
-	Partial  bool                   `json:"partial,omitempty"` // a checkpoint of an upload, and not a point
-	Locked   time.Time              `json:"locked"`            // all packs and pages are locked at least until then
+	Sequence uint64                 `json:"sequence"` // greater than that of the group's earlier manifests
+	Locked   time.Time              `json:"locked"`   // all packs and pages are locked at least until then
 	Roots    map[redoubt.DiskID]ref `json:"roots"`
 	Pages    []page                 `json:"pages"`
 	NextPack uint32                 `json:"next_pack"`
@@ -55,21 +54,34 @@ type manifest struct {
 
 const formatVersion = 1
 
-// pointPrefix returns the prefix of a group's manifests, or of all if group is empty.
+// pointPrefix returns the prefix of a group's points, or of all points if group is empty.
 func (a *Archive) pointPrefix(group redoubt.GroupID) string {
-	if group == "" {
-		return a.id + "/points/"
-	}
-	return a.id + "/points/" + tag(a.nameKey, "group "+string(group)) + "-"
+	return a.id + "/points/" + a.groupTag(group)
 }
 
-// untilOf returns the end of the lock that the name of a manifest states.
-func untilOf(name string) time.Time {
-	_, rest, _ := strings.Cut(path.Base(name), "-")
-	text, _, _ := strings.Cut(rest, "-")
-	seconds, _ := strconv.ParseInt(text, 10, 64) // the name is authenticated
-	return time.Unix(seconds, 0)
+// checkpointPrefix is like pointPrefix for checkpoints.
+func (a *Archive) checkpointPrefix(group redoubt.GroupID) string {
+	return a.id + "/checkpoints/" + a.groupTag(group)
 }
+
+func (a *Archive) groupTag(group redoubt.GroupID) string {
+	if group == "" {
+		return ""
+	}
+	return tag(a.nameKey, "group "+string(group)) + "-"
+}
+
+// number returns a field of a manifest's name, which is GROUP-SEQUENCE-UNTIL-ID-TAG.
+func (o original) number(field int) (n uint64) {
+	if fields := strings.Split(path.Base(o.name), "-"); field < len(fields) {
+		n, _ = strconv.ParseUint(fields[field], 10, 63) // the name is authenticated
+	}
+	return n
+}
+
+func (o original) sequence() uint64 { return o.number(1) }
+
+func (o original) until() time.Time { return time.Unix(int64(o.number(2)), 0) }
 
 // putJSON stores an object that consists of one blob, and returns its size.
 func (a *Archive) putJSON(ctx context.Context, name string, value any, until time.Time) (object, int64, error) {
@@ -94,9 +106,9 @@ func (a *Archive) getJSON(ctx context.Context, o object, size int64) ([]byte, er
 	return a.openBlob(a.objectKey(o.Name), uint32(len(header)), blob)
 }
 
-func (a *Archive) putManifest(ctx context.Context, m *manifest) (err error) {
+func (a *Archive) putManifest(ctx context.Context, prefix string, m *manifest) (err error) {
 	m.Format, m.ID, m.Archived, m.manifest = formatVersion, randomHex(16), time.Now().UTC(), m
-	name := fmt.Sprintf("%s%d-%s-", a.pointPrefix(m.Group), m.Until.Unix(), m.ID)
+	name := fmt.Sprintf("%s%d-%d-%s-", prefix, m.Sequence, m.Until.Unix(), m.ID)
 	m.object, _, err = a.putJSON(ctx, name+tag(a.nameKey, name), m, m.Until)
 	return err
 }
@@ -122,35 +134,37 @@ func decodeManifest(text []byte) (*manifest, error) {
 	return m, nil
 }
 
-// listManifests returns a group's manifests, or those of all groups. If some that should still be
-// locked are unreadable, it returns the others together with an error that wraps errDamaged.
-func (a *Archive) listManifests(ctx context.Context, group redoubt.GroupID) ([]*manifest, error) {
-	names, _, err := a.bucket.originals(ctx, a.pointPrefix(group), a.nameKey)
-	if err != nil {
-		return nil, err
+// loadManifest reads a manifest. It returns nil if the manifest has expired and only junk is left.
+func (a *Archive) loadManifest(ctx context.Context, name original) (m *manifest, _ error) {
+	err := name.authentic(func(v listed) (err error) {
+		m, err = a.manifests.Load(v.object, func() (*manifest, int64, error) { return a.getManifest(ctx, v) })
+		return err
+	})
+	if !interrupted(err) && name.until().Before(time.Now()) {
+		return m, nil
 	}
-	all, damage := make([]*manifest, len(names)), make([]error, len(names))
-	reads, ctx := errgroup.WithContext(ctx)
-	reads.SetLimit(parallelRequests)
-	for i, name := range names {
-		reads.Go(func() error {
-			err := name.authentic(func(v listed) (err error) {
-				all[i], err = a.manifests.Load(v.object, func() (*manifest, int64, error) { return a.getManifest(ctx, v) })
-				return err
-			})
-			if !errors.Is(err, errDamaged) {
-				return err
-			}
-			if untilOf(name.name).After(time.Now()) { // otherwise, it was collected and only junk is left
-				damage[i] = err
-			}
-			return nil
-		})
+	return m, err
+}
+
+// newestManifest returns the group's newest point or checkpoint that is not damaged, or an empty
+// manifest, and the greatest sequence number.
+func (a *Archive) newestManifest(ctx context.Context, group redoubt.GroupID) (_ *manifest, sequence uint64, _ error) {
+	var names []original
+	for _, prefix := range []string{a.pointPrefix(group), a.checkpointPrefix(group)} {
+		found, _, err := a.bucket.originals(ctx, prefix, a.nameKey)
+		if err != nil {
+			return nil, 0, err
+		}
+		names = append(names, found...)
 	}
-	if err := reads.Wait(); err != nil {
-		return nil, err
+	slices.SortFunc(names, func(a, b original) int { return cmp.Compare(b.sequence(), a.sequence()) })
+	for _, name := range names {
+		sequence = max(sequence, name.sequence())
+		if m, err := a.loadManifest(ctx, name); m != nil || err != nil && !errors.Is(err, errDamaged) {
+			return m, sequence, err
+		}
 	}
-	return slices.DeleteFunc(all, func(m *manifest) bool { return m == nil }), cmp.Or(damage...)
+	return &manifest{}, sequence, nil
 }
 
 func (a *Archive) getManifest(ctx context.Context, v listed) (*manifest, int64, error) {
@@ -167,17 +181,37 @@ func (a *Archive) getManifest(ctx context.Context, v listed) (*manifest, int64, 
 }
 
 // Points returns the points of a group, or of all groups if it is empty, oldest first. If some
-// manifests are damaged, it returns the other points together with redoubt.ErrCorrupt.
+// manifests cannot be read, it returns the other points together with redoubt.ErrCorrupt.
 func (a *Archive) Points(ctx context.Context, group redoubt.GroupID) ([]Point, error) {
-	manifests, err := a.listManifests(ctx, group)
+	names, _, err := a.bucket.originals(ctx, a.pointPrefix(group), a.nameKey)
+	if err != nil {
+		return nil, err
+	}
+	manifests, problems := make([]*manifest, len(names)), make([]error, len(names))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(parallelRequests)
+	for i, name := range names {
+		reads.Go(func() error {
+			if manifests[i], problems[i] = a.loadManifest(ctx, name); interrupted(problems[i]) {
+				return problems[i]
+			}
+			return nil
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
 	var points []Point
 	for _, m := range manifests {
-		if !m.Partial {
+		if m != nil {
 			points = append(points, m.Point)
 		}
 	}
 	slices.SortFunc(points, Point.Compare)
-	return points, err
+	if err := cmp.Or(problems...); err != nil {
+		return points, &redoubt.Error{Op: "list archived points", Err: redoubt.NewRemoteError(err.Error(), err, errDamaged)}
+	}
+	return points, nil
 }
 
 // Compare orders points by their time, and copies of the same point by when they were archived.

@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
+
+// checkpointLock is how long an interrupted upload can surely be resumed.
+const checkpointLock = 7 * 24 * time.Hour
 
 // A Source is the disks of a recovery point, such as a view.View.
 type Source interface {
@@ -69,21 +71,15 @@ func (a *Archive) write(ctx context.Context, r Request) (Point, error) {
 		return Point{}, err
 	}
 	r.Until = wholeSecond(r.Until)
-	earlier, err := a.listManifests(ctx, r.Group)
-	if err != nil && !errors.Is(err, errDamaged) {
+	parent, sequence, err := a.newestManifest(ctx, r.Group)
+	if err != nil {
 		return Point{}, err
 	}
 	if err := a.bucket.checkClock(); err != nil {
 		return Point{}, err
 	}
-	parent := &manifest{}
-	if len(earlier) > 0 {
-		parent = slices.MaxFunc(earlier, func(a, b *manifest) int {
-			return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), a.Archived.Compare(b.Archived))
-		})
-	}
-	w := &writer{Request: r, parent: parent, sequence: parent.Sequence}
-	if !r.Full && len(earlier) > 0 {
+	w := &writer{Request: r, parent: parent, sequence: sequence}
+	if !r.Full && len(parent.Pages) > 0 {
 		if p, err := w.run(ctx, a); !errors.Is(err, errDamaged) {
 			return p, err
 		}
@@ -106,11 +102,14 @@ func (r Request) validate() error {
 	return err
 }
 
-func (w *writer) run(ctx context.Context, a *Archive) (Point, error) {
+func (w *writer) run(ctx context.Context, a *Archive) (_ Point, err error) {
 	w.packer = packer{a: a, until: wholeSecond(w.Until.Add(w.Generation)), table: a.newStore(w.parent.Pages, 16<<20), next: w.parent.NextPack}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	w.uploads.SetLimit(parallelUploads)
 	defer func() {
+		if err != nil && w.ctx.Err() != nil {
+			err = context.Cause(w.ctx) // a failed upload, rather than the cancellation that followed
+		}
 		w.fail(context.Canceled)
 		_ = w.uploads.Wait() // they are still running only after another error
 	}()
@@ -147,7 +146,7 @@ func (w *writer) run(ctx context.Context, a *Archive) (Point, error) {
 		}
 	}
 	m := w.manifest(w.until)
-	err := a.putManifest(w.ctx, m)
+	err = a.putManifest(w.ctx, a.pointPrefix(w.Group), m)
 	return m.Point, err
 }
 
@@ -165,7 +164,7 @@ func (w *writer) manifest(locked time.Time) *manifest {
 		Sequence: w.sequence, Locked: locked, Roots: maps.Clone(w.roots), Pages: w.table.pages, NextPack: w.next}
 }
 
-// checkpoint writes a partial manifest if enough was uploaded since the last one. Its trees mix new
+// checkpoint writes a manifest if enough was uploaded since the last one. Its trees mix new
 // and old ranges, each with its own fingerprint, so any later point can start from them. level is
 // that of the lowest node that is being updated, and must be too high to have a fingerprint.
 func (w *writer) checkpoint(level int) error {
@@ -183,6 +182,8 @@ func (w *writer) checkpoint(level int) error {
 	}
 	w.checkpointed = w.uploaded.Load()
 	m := w.manifest(w.lockedUntil())
-	m.Partial = true
-	return w.a.putManifest(w.ctx, m)
+	if limit := wholeSecond(time.Now().Add(checkpointLock)); limit.Before(m.Until) {
+		m.Until = limit
+	}
+	return w.a.putManifest(w.ctx, w.a.checkpointPrefix(w.Group), m)
 }
