@@ -89,6 +89,7 @@ var importTable = []importRule{
 	{"internal/rates", with(libraries, "admin")},
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},
 	{"internal/archive", with(libraries, "target/cache")},
+	{"internal/archive/recovery", with(libraries, "admin/v1", "timeline", "journal", "blockdev", "internal/archive", "internal/imagefile", "internal/vm")},
 	{"internal/diskrescue", with(libraries, "internal/keyring", "admin", "timeline", "cluster", "target/rescue", "internal/imagefile")},
 	{"console", with(libraries, "internal/filetree", "admin", "internal/config")},
 	{"crashtest", []string{".", "internal/base/vfs", "journal", "blockdev"}},

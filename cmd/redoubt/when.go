@@ -63,6 +63,9 @@ func timeOf(value string) *timestamppb.Timestamp {
 // resolveTimes rewrites the flags that take a time, and an argument named POINT.
 func (a *app) resolveTimes(c *cobra.Command, args []string) error {
 	r := timeResolver{app: a, now: time.Now(), group: groupOf(c, args), changesFailover: c.Name() == "change"}
+	if c.Flags().Lookup("bucket") != nil {
+		r.group = "" // the group is in an archive, so there is no daemon to ask about it
+	}
 	var err error
 	if i := slices.Index(operands(c), "POINT"); i >= 0 && i < len(args) {
 		args[i], err = r.resolve(c.Context(), groupPoint, "POINT", args[i])

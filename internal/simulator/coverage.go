@@ -25,6 +25,7 @@ var readOnlyCommands = []string{
 	"request list", "request show", "safeguards show",
 	"archive status", "alert list", "alert incidents", "alert deliveries",
 	"vm check", "vm definition", "vm list", "vm screenshot", "vm status",
+	"archive points", "archive restore", "archive serve", "archive files ls", "archive files get", "archive verify",
 	"catalog dump", "catalog verify", "index dump", "index verify", "journal dump", "journal verify",
 	"segment dump", "segment verify", "spool dump", "spool verify",
 }

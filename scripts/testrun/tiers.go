@@ -79,9 +79,10 @@ var tiers = []*group{
 				TestTheJournalIsReplayedAsByE2fsck`,
 			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
-			"internal/s3test": `TestFaultsReachTheClient`,
-			"internal/push":   `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
-			"journal":         `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
+			"internal/archive": `TestWithServer`,
+			"internal/s3test":  `TestFaultsReachTheClient`,
+			"internal/push":    `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
+			"journal":          `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
@@ -107,7 +108,7 @@ var tiers = []*group{
 				TestDeletedPointsAreGone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
 				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
-				TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
+				TestBothSitesLostRunbook TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
 				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal
 				TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled
