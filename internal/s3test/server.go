@@ -102,16 +102,18 @@ func removeSockets(ports []int) {
 	}
 }
 
-// awaitWrites returns when the server stores objects, which is later than it first answers.
+// awaitWrites returns when the server stores objects promptly. It accepts its first object at once,
+// but holds the second one back until it has run for 15 seconds.
 func (s *Server) awaitWrites(ctx context.Context) (err error) {
 	const bucket = "s3test-ready"
-	for made := false; ; {
-		if !made {
+	for step := 0; ; {
+		if step == 0 {
 			err = s.Client.MakeBucket(ctx, bucket, minio.MakeBucketOptions{})
-			made = err == nil
+		} else {
+			_, err = s.Client.PutObject(ctx, bucket, "ready", strings.NewReader("ready"), 5, minio.PutObjectOptions{})
 		}
-		if made {
-			if _, err = s.Client.PutObject(ctx, bucket, "ready", strings.NewReader("ready"), 5, minio.PutObjectOptions{}); err == nil {
+		if err == nil {
+			if step++; step == 3 {
 				return nil
 			}
 		}
