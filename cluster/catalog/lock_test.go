@@ -164,7 +164,7 @@ func TestLockIgnoresTimestamps(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newMachine(t, 3)
 			m.protected("g")
-			m.must(SetPolicy{Group: "g", Policy: Policy{Every: time.Second, Tiers: []Tier{{time.Minute, 20 * time.Minute}}}})
+			m.must(SetPolicy{Group: "g", Policy: Policy{Every: time.Second, Tiers: []Tier{{Step: time.Minute, For: 20 * time.Minute}}}})
 			m.must(SetLock{Group: "g", Period: 30 * time.Hour})
 			if got := m.s.locks.of["g"].Policy(); got != "1m=20m,1h=30h" {
 				t.Fatalf("the lock is %s", got)
