@@ -88,6 +88,11 @@ func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args
 	return c
 }
 
+func (b *bucketCommand) atFlag(f *pflag.FlagSet) {
+	b.at = "latest"
+	timeFlag(f, &b.at, groupPoint, "at", `archived point to use: latest, latest-app, the newest one before a time such as "yesterday 14:00", EPOCH:LSN or bookmark:NAME`)
+}
+
 // list returns the points of a group, or of all. With redoubt.ErrCorrupt, it returns those that are intact.
 func (b *bucketCommand) list(ctx context.Context, group string) ([]recovery.Point, error) {
 	if b.showsWaits() {

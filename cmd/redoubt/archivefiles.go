@@ -21,7 +21,7 @@ ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need root, and l
 	for _, child := range []*cobra.Command{filesListCommand(a, &at), filesGetCommand(a, &at)} {
 		b, run := &bucketCommand{app: a}, child.RunE
 		child.Example = ""
-		atFlag(child.Flags(), &b.at)
+		b.atFlag(child.Flags())
 		c.AddCommand(b.define(child, func(c *cobra.Command, args []string) error {
 			p, err := b.choose(c.Context(), args[0])
 			if err != nil {

@@ -90,7 +90,7 @@ func archiveVerifyCommand(a *app) *cobra.Command {
 		Use: "verify [GROUP]", Short: "download archived points and check their content and locks, without a site", Args: args("[GROUP]"),
 		Long: "Checks the newest point of each group, unless --at or --all is given. The exit code is 7 if a point is damaged or not locked.",
 	}
-	atFlag(c.Flags(), &b.at)
+	b.atFlag(c.Flags())
 	c.Flags().BoolVar(&all, "all", false, "check every point; data that points share is downloaded for each of them")
 	return b.define(c, func(c *cobra.Command, args []string) error {
 		if c.Flags().Changed("at") {

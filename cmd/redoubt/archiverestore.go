@@ -25,7 +25,7 @@ Every block is checked against its hash, and an image gets its name only when it
 		Example: "  redoubt archive restore shop --to restored --bucket https://s3.example.org/vault --key recovery.key",
 	}
 	f := c.Flags()
-	atFlag(f, &b.at)
+	b.atFlag(f)
 	f.StringVar(&o.Dir, "to", "", "`DIR` to write; it is created if necessary")
 	f.StringSliceVar(&o.Disks, "disk", nil, "restore only the disk with this `NAME`; may be repeated")
 	f.StringToStringVar(&o.Devices, "device", nil, "write a disk onto a block device instead, as `DISK=PATH`; needs --force, and may be repeated")
@@ -77,7 +77,7 @@ func archiveServeCommand(a *app) *cobra.Command {
 Those writes are stored unencrypted, and are DISCARDED when the command ends; to keep a disk, restore it.`,
 		Example: "  redoubt archive serve shop --listen unix:shop.sock --bucket https://s3.example.org/vault --key recovery.key",
 	}
-	atFlag(c.Flags(), &b.at)
+	b.atFlag(c.Flags())
 	c.Flags().StringVar(&listen, "listen", "", "socket to listen on, as `unix:PATH`; only this user can connect")
 	c.Flags().StringVar(&scratch, "scratch", "", "accept writes, and keep them in `DIR` until the command ends")
 	return b.define(c, func(c *cobra.Command, args []string) error {

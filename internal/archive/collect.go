@@ -131,13 +131,19 @@ func (c *collector) remove(ctx context.Context, candidates []listed) error {
 	removed, refusals := make([]bool, len(candidates)), make([]error, len(candidates))
 	requests, ctx := errgroup.WithContext(ctx)
 	requests.SetLimit(parallelRequests)
-	for i, v := range candidates {
-		requests.Go(func() (err error) {
-			// One version that cannot be deleted, such as junk under a legal hold, must not keep the others.
-			if removed[i], err = c.a.bucket.removeExpired(ctx, v); !interrupted(err) {
-				refusals[i], err = err, nil
+	// The versions of one name are deleted in turn, because servers lock the name for each request.
+	for first, v := range candidates {
+		if first > 0 && candidates[first-1].Name == v.Name {
+			continue
+		}
+		requests.Go(func() error {
+			for i := first; i < len(candidates) && candidates[i].Name == v.Name; i++ {
+				// One version that cannot be deleted, such as junk under a legal hold, must not keep the others.
+				if removed[i], refusals[i] = c.a.bucket.removeExpired(ctx, candidates[i]); interrupted(refusals[i]) {
+					return refusals[i]
+				}
 			}
-			return err
+			return nil
 		})
 	}
 	err := requests.Wait()

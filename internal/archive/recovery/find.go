@@ -46,6 +46,9 @@ func List(ctx context.Context, b *archive.Bucket, id secret.Identity, group redo
 
 // Choose returns the newest of a group's points that matches spec.
 func Choose(points []Point, spec timeline.PointSpec) (Point, error) {
+	if spec.Clean {
+		return Point{}, fmt.Errorf("%s needs the site's records of suspected encryption, which are not archived: %w", spec, redoubt.ErrInvalid)
+	}
 	for _, p := range slices.Backward(points) {
 		var match bool
 		switch {
@@ -59,8 +62,8 @@ func Choose(points []Point, spec timeline.PointSpec) (Point, error) {
 			match = p.Bookmark == spec.Bookmark
 		case spec.App:
 			match = p.Consistency == "app"
-		default: // other forms, such as latest-clean, need the site's records
-			match = spec == timeline.PointSpec{Crash: spec.Crash}
+		default:
+			match = true
 		}
 		if match {
 			return p, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"os"
 	"time"
 
 	"connectrpc.com/connect"
@@ -29,11 +30,15 @@ type ArchivedPoint struct {
 }
 
 // NewArchivedFiles answers the requests for the files of one archived point, as a node does for its
-// own points. The command line runs it in its own process: it checks no caller's identity.
+// own points. It checks no caller's identity, so it must be reachable only from this process.
 func NewArchivedFiles(p ArchivedPoint, logger *slog.Logger) (_ http.Handler, stop func()) {
 	f := newFiles(nil, logger)
 	f.archived = &p
-	return admin.NewHandler(archivedFiles{files: f}, func(admin.Peer, string, bool) error { return nil }, logger), f.appliances.Close
+	handler := admin.NewHandler(archivedFiles{files: f}, func(admin.Peer, string, bool) error { return nil }, logger)
+	self := admin.Peer{Local: true, UID: os.Getuid(), PID: os.Getpid()}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handler.ServeHTTP(w, r.WithContext(admin.WithPeer(r.Context(), self)))
+	}), f.appliances.Close
 }
 
 type archivedFiles struct {
