@@ -39,7 +39,7 @@ func TestLastNodeGivesItsDataBack(t *testing.T) {
 	data := filepath.Join(n.Dir, "data")
 	for _, d := range b.disks {
 		file := filepath.Join(b.dir, d.Name+".rescued")
-		_, err := b.site.Run(b.ctx, "rescue", data, "--group", groupName, "--disk", d.Name, "--at", old.String(), "--to", file)
+		_, err := b.site.Run(b.ctx, "rescue", data, "--key", b.site.RecoveryKey(), "--group", groupName, "--disk", d.Name, "--at", old.String(), "--to", file)
 		b.must(err)
 		b.must(b.state.Seek(old))
 		b.must(b.state.Judge(d.ID, file))

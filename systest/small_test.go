@@ -188,7 +188,7 @@ func TestOneNodeFailsOverAndBack(t *testing.T) {
 
 	b.must(t1.Stop(time.Minute))
 	file := filepath.Join(b.dir, "rescued")
-	_, err = b.site.Run(b.ctx, "rescue", filepath.Join(t1.Dir, "data"), "--group", groupName, "--disk", "a", "--at", early.String(), "--to", file)
+	_, err = b.site.Run(b.ctx, "rescue", filepath.Join(t1.Dir, "data"), "--identity", filepath.Join(t1.Dir, "id"), "--group", groupName, "--disk", "a", "--at", early.String(), "--to", file)
 	b.must(err)
 	b.must(b.state.Seek(early))
 	b.must(b.state.Judge(1, file))

@@ -25,7 +25,8 @@ type kept struct {
 // prepare makes a site in dir, or finds the one that was made there before.
 func prepare(ctx context.Context, o options, dir string, segments, size uint64) (*site.Site, *history, error) {
 	name := filepath.Join(dir, "rto.json")
-	so := site.Options{BinDir: o.bin, Dir: dir, Group: string(group), Disks: []site.Disk{{Name: diskName, Path: filepath.Join(dir, "none")}}}
+	// The generated history is unencrypted, and the nodes would rewrite it during the measurement.
+	so := site.Options{BinDir: o.bin, Dir: dir, Unencrypted: true, Group: string(group), Disks: []site.Disk{{Name: diskName, Path: filepath.Join(dir, "none")}}}
 	b, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		s, err := site.New(ctx, so)

@@ -12,5 +12,5 @@
 //
 // The ext4 image holds the first GiB of a folder in the order of names (-tree, -tree-mib).
 // With -bin other programs are measured: compare them by turns, processor time before
-// rates.
+// rates. The sites encrypt; -encryption measures what that costs.
 package main

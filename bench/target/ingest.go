@@ -35,7 +35,7 @@ func ingest(ctx context.Context, o options, dir string, j job, round int) (c cos
 	for i, image := range j.images[1:] {
 		others = append(others, fmt.Sprintf("{name: %s%d, disks: [{name: disk, path: %q}]}", group, i+1, image))
 	}
-	s, err := site.New(ctx, site.Options{BinDir: o.bin, Dir: work, Group: group, Others: others, Disks: []site.Disk{{Name: "disk", Path: j.images[0]}}})
+	s, err := site.New(ctx, site.Options{BinDir: o.bin, Dir: work, Unencrypted: o.unencrypted, Group: group, Others: others, Disks: []site.Disk{{Name: "disk", Path: j.images[0]}}})
 	if err != nil {
 		return c, nil, err
 	}

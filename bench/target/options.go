@@ -22,6 +22,9 @@ type options struct {
 	back     bool     // read back, too
 	tree     string   // real files for the file system
 	treeMib  int64    // MiB of them
+
+	encryption  bool // compare encrypted with unencrypted sites, instead of with nbdcopy
+	unencrypted bool
 }
 
 func main() {
@@ -52,6 +55,7 @@ func parse(args []string) (options, error) {
 	fs.Int64Var(&o.treeMib, "tree-mib", 1024, "MiB of these files, the first in the order of their names")
 	fs.IntVar(&o.reads, "reads", 1, "how often each round's point is read back in each way")
 	fs.BoolVar(&o.back, "back", true, "read a point back, too")
+	fs.BoolVar(&o.encryption, "encryption", false, "compare encrypted with unencrypted sites, instead of with nbdcopy")
 	if err := fs.Parse(args); err != nil {
 		return o, err
 	}

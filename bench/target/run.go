@@ -40,6 +40,9 @@ func run(ctx context.Context, o options, w io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
+	if o.encryption {
+		return compareEncryption(ctx, o, dir, jobs, w)
+	}
 	var missed []string
 	miss := func(what string, ratio, goal float64) {
 		if ratio < goal {

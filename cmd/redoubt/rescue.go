@@ -1,7 +1,7 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,8 +14,10 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/diskrescue"
 	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/target/rescue"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -33,8 +35,8 @@ const maxMissing = 1000
 
 // rescueFrom is the command's flags.
 type rescueFrom struct {
-	group, disk, at, to string
-	partial, force      bool
+	group, disk, at, to, key string
+	partial, force           bool
 }
 
 func rescueCommand(a *app) *cobra.Command {
@@ -46,21 +48,22 @@ disk taken from a failed server. No cluster is needed, and redoubtd must not be 
 They are only read; a temporary index is created next to the image file.
 
 Give as many directories as the group has data shards (redundancy.data). Without --group, --disk and --to, the
-command lists the available disks.`,
+command lists the available disks. Encrypted data needs the recovery key or the key file of any node.`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: a.runE(func(c *cobra.Command, dirs []string) error { return x.run(c.Context(), a, dirs) }),
+		RunE: a.runE(func(c *cobra.Command, dirs []string) error { return x.run(c, a, dirs) }),
 	}
 	f := c.Flags()
 	f.StringVar(&x.group, "group", "", "group that the disk belongs to")
 	f.StringVar(&x.disk, "disk", "", "name of the disk to restore")
 	atFlag(f, &x.at)
 	f.StringVar(&x.to, "to", "", "image file to write")
+	f.StringVar(&x.key, "key", "", "`FILE` with the recovery key or a node's key; - means standard input (default: storage.key in --identity)")
 	f.BoolVar(&x.partial, "partial", false, "fill missing data with zeros, list the missing ranges and exit with 7, instead of writing no file")
 	f.BoolVar(&x.force, "force", false, "replace the image file if it exists")
 	return c
 }
 
-func (x *rescueFrom) run(ctx context.Context, a *app, dirs []string) error {
+func (x *rescueFrom) run(c *cobra.Command, a *app, dirs []string) error {
 	nodes, err := diskrescue.Read(dirs)
 	if err != nil {
 		return err
@@ -85,18 +88,36 @@ func (x *rescueFrom) run(ctx context.Context, a *app, dirs []string) error {
 	request := diskrescue.Request{Group: redoubt.GroupID(x.group), Disk: x.disk, At: spec, TempDir: filepath.Dir(x.to),
 		Logger: slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelError})),
 		Warn:   func(why error) { a.warn([]string{why.Error() + "; " + redoubt.Hint(why)}) }}
+	if request.Keys, err = x.unlock(c, a, &nodes.Ring); err != nil {
+		return err
+	}
 	if x.partial {
 		request.Missing = out.lose
 	}
 	image, err := imagefile.Write(x.to, imagefile.Options{Sparse: true, Hash: true, Replace: x.force}, func(im *imagefile.File) error {
 		im.Progress = a.showBytes()
-		return nodes.Copy(ctx, request, im)
+		return nodes.Copy(c.Context(), request, im)
 	})
 	if err != nil {
 		return err
 	}
 	out.exported = newExported(x.to, x.group, x.disk, image, start)
 	return out.print(a)
+}
+
+// unlock returns the keys of the data, or nil if it is not encrypted.
+func (x *rescueFrom) unlock(c *cobra.Command, a *app, ring *keyring.Offline) (secret.GroupKeys, error) {
+	if !ring.Encrypted() {
+		return nil, nil
+	}
+	id, err := readKey(c, cmp.Or(x.key, filepath.Join(a.identity, keyring.FileName)))
+	if err != nil && x.key == "" {
+		return nil, &redoubt.Error{Op: "rescue disk", Object: x.group + "/" + x.disk, Err: fmt.Errorf("the data is encrypted, and this computer has no key (%v): %w", err, redoubt.ErrDenied),
+			Hint: "give the recovery key, or the file " + keyring.FileName + " of any node, with --key FILE"}
+	} else if err != nil {
+		return nil, err
+	}
+	return ring.Unlock(id)
 }
 
 // lose notes a range that cannot be read.

@@ -122,7 +122,7 @@ func (m *memberSetup) report(ctx context.Context, runs bool) error {
 			names = append(names, w.Name)
 			doc["waiting_groups"] = names
 		}
-		return m.printJSON(doc)
+		return m.printResult(doc)
 	}
 	switch {
 	case !m.Role.RunsDaemon():

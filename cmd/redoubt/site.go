@@ -30,8 +30,9 @@ func siteInit(a *app) *cobra.Command {
 		Long: `Creates the site's CA and this node's certificate and configuration, enables and starts
 redoubtd, and prints the join commands for two more nodes and the first host. One node is enough
 to start, but has no redundancy. Run it again to complete an interrupted setup or to get new
-tokens.`,
-		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+tokens. The site encrypts its data, and only the first run prints its recovery key.`,
+		RunE: a.runE(func(c *cobra.Command, _ []string) (err error) {
+			defer func() { m.showRecoveryKey(err) }()
 			if err := m.prepare(c, enrol.Token{Role: pki.RoleTarget}); err != nil {
 				return err
 			}
@@ -53,6 +54,26 @@ tokens.`,
 	return c
 }
 
+// printResult prints the JSON of a setup, with the recovery key of a new site.
+func (m *memberSetup) printResult(doc map[string]any) error {
+	if m.RecoveryKey != nil {
+		doc["recovery_key"] = m.RecoveryKey.Text()
+	}
+	return m.printJSON(doc)
+}
+
+// showRecoveryKey prints a new site's recovery key even if the setup has failed, because a second
+// run cannot.
+func (m *memberSetup) showRecoveryKey(failed error) {
+	switch {
+	case m.RecoveryKey == nil:
+	case failed != nil:
+		fmt.Fprintln(m.err, recoveryPage(*m.RecoveryKey))
+	case !m.json:
+		fmt.Fprint(m.out, "\n", recoveryPage(*m.RecoveryKey))
+	}
+}
+
 // invite prints tokens for two more nodes and for the first host.
 func (m *memberSetup) invite(ctx context.Context) error {
 	token := func(role pki.Role, uses uint32) (text string, err error) {
@@ -72,7 +93,7 @@ func (m *memberSetup) invite(ctx context.Context) error {
 		return err
 	}
 	if m.json {
-		return m.printJSON(map[string]string{"name": m.Name, "advertise": m.Advertise, "node_token": node, "host_token": host})
+		return m.printResult(map[string]any{"name": m.Name, "advertise": m.Advertise, "node_token": node, "host_token": host})
 	}
 	fmt.Fprintf(m.out, `%s runs the secondary site at %s.
 

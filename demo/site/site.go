@@ -52,6 +52,8 @@ type Options struct {
 	Hosts []Host
 	// Loopback is the address of the nodes that have no Host; empty: NewLoopback.
 	Loopback string
+	// Unencrypted leaves encryption at rest off, as on an upgraded site.
+	Unencrypted bool
 }
 
 // Host is a place with a network of its own.
@@ -101,6 +103,9 @@ func New(ctx context.Context, o Options) (*Site, error) {
 		return nil, err
 	}
 	if err := s.certificates(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.encrypt(ctx); err != nil {
 		return nil, err
 	}
 	return s, s.configs()

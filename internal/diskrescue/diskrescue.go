@@ -14,7 +14,9 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/target/rescue"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -23,6 +25,7 @@ import (
 type Nodes struct {
 	Newest  *cluster.Copy // the newest of their catalogs
 	Folders []rescue.Folder
+	Ring    keyring.Offline
 }
 
 // Read reads the catalog in each data directory.
@@ -35,6 +38,7 @@ func Read(dirs []string) (n Nodes, _ error) {
 		if n.Newest == nil || c.Catalog.Index() > n.Newest.Catalog.Index() {
 			n.Newest = c
 		}
+		n.Ring.Add(c.Catalog, filepath.Join(dir, "cluster"))
 		n.Folders = append(n.Folders, rescue.Folder{ID: c.ID, Dir: filepath.Join(dir, "target")})
 	}
 	return n, nil
@@ -45,7 +49,8 @@ type Request struct {
 	Group   redoubt.GroupID
 	Disk    string
 	At      timeline.PointSpec
-	TempDir string // holds a copy of the index until Copy returns
+	TempDir string           // holds a copy of the index until Copy returns
+	Keys    secret.GroupKeys // from Nodes.Ring, if the data is encrypted
 	Logger  *slog.Logger
 	Warn    func(error)          // receives the reason why the point may be inconsistent
 	Missing func(redoubt.Extent) // receives each unreadable range; if nil, such a range is an error
@@ -58,7 +63,7 @@ func (n Nodes) Copy(ctx context.Context, r Request, im *imagefile.File) (err err
 		return err
 	}
 	defer func() { _ = os.RemoveAll(scratch) }() // a leftover does not affect the image
-	site, err := rescue.Open(rescue.Options{Catalog: n.Newest.Catalog, Folders: n.Folders, Scratch: filepath.Join(scratch, "copy"), Logger: r.Logger})
+	site, err := rescue.Open(rescue.Options{Catalog: n.Newest.Catalog, Folders: n.Folders, Scratch: filepath.Join(scratch, "copy"), Logger: r.Logger, Keys: r.Keys})
 	if err != nil {
 		return err
 	}

@@ -13,11 +13,13 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/newsite"
 )
 
 // CreateSite creates the identity of a site's first node, unless an earlier run did. It uses
-// the CA in the file authority, or a new one if that is empty.
+// the CA in the file authority, or a new one if that is empty. It sets RecoveryKey if the site is new.
 func (m *Member) CreateSite(authority string) error {
 	cred, err := m.credentials()
 	switch {
@@ -40,7 +42,18 @@ func (m *Member) CreateSite(authority string) error {
 	if err != nil {
 		return err
 	}
-	return m.newcomer().Found(signer)
+	// The settings come first, so that no interruption leaves a new site without them.
+	key, err := secret.NewIdentity()
+	if err == nil {
+		err = newsite.Write(m.Identity, newsite.Settings{Recovery: key.Recipient(), DelayDeletion: true})
+	}
+	if err == nil {
+		err = m.newcomer().Found(signer)
+	}
+	if err == nil {
+		m.RecoveryKey = &key
+	}
+	return err
 }
 
 // Join leaves a valid certificate of the token's site in the Identity directory. It calls
@@ -55,6 +68,9 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 		}
 		if err = m.newcomer().Join(ctx, token, waiting); err == nil {
 			cred, err = pki.Load(m.Identity)
+		}
+		if err == nil { // an abandoned "site init" must not change the site that was joined
+			err = newsite.Remove(m.Identity)
 		}
 	case err == nil && cred.Identity().Role != token.Role:
 		err = otherRole(token.Role, "the certificate in "+m.Identity+" belongs to "+cred.Identity().String())

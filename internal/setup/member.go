@@ -22,6 +22,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
@@ -39,6 +40,9 @@ type Member struct {
 	Instance                Instance // the daemon that it becomes; set by Prepare
 
 	AllowRemoteProtect bool // the configuration key libvirt.allow_remote_protect
+
+	// RecoveryKey is that of a site that CreateSite has just created. It is stored nowhere.
+	RecoveryKey *secret.Identity
 
 	// UsageError returns the error for a mistake on the command line.
 	UsageError func(hint, format string, v ...any) error

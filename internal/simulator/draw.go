@@ -133,6 +133,7 @@ var themes = []theme{
 		{1, "", "redoubt NODE node drain t1|t2|t3 --no-wait"},
 		{1, "", "redoubt NODE node remove t1|t2|t3 --no-wait"},
 		{1, "", "rescue"},
+		{2, "", "rotate-keys NODE; wait 8s"},
 		{1, "Protected", "go-alone NODE; recover"},
 	}},
 	{"daemons off", false, []move{

@@ -113,6 +113,7 @@ func (s *site) build(withRelay, small bool) {
 			s.addHost(name, pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}, {name: t2, address: "t2:7700"}, {name: t3, address: "t3:7700"}]}`)
 		}
 	}
+	s.encryptSite()
 	targets := founders
 	if withRelay {
 		s.addHost(relayName, pki.RoleRelay, "relay: {targets: ["+founders+"]}")

@@ -41,6 +41,8 @@ func (s *site) do(words []string) {
 		}
 	case "go-alone": // HOST
 		s.each(args[0], s.goAlone)
+	case "rotate-keys": // HOST
+		s.each(args[0], s.rotateKeys)
 	case "rescue":
 		s.rescue()
 	case "wait": // DURATION
@@ -196,7 +198,7 @@ func (s *site) goAlone(last *host) {
 func (s *site) rescue() {
 	nodes := s.named("secondary")
 	s.stop(nodes...)
-	args := []string{"rescue", "--force", "--group", group, "--disk", "data", "--to", "rescued.img"}
+	args := []string{"rescue", "--force", "--key", recoveryKeyFile, "--group", group, "--disk", "data", "--to", "rescued.img"}
 	for _, h := range nodes {
 		args = append(args, h.path("data"))
 	}

@@ -9,11 +9,12 @@ remove | 0)
 purge)
 	for etc in /etc/redoubt /etc/redoubt-source /etc/redoubt-target; do
 		id=$etc/identity
-		for f in "$etc/redoubtd.yaml" "$id/node.key" "$id/node.crt" "$id/ca.crt" "$id/retired.crt" "$id/site.json" "$id/joining.key" "$id"/authority-*.key; do
+		for f in "$etc/redoubtd.yaml" "$id/node.key" "$id/node.crt" "$id/ca.crt" "$id/retired.crt" "$id/site.json" "$id/joining.key" "$id/new-site" "$id"/authority-*.key; do
 			[ -e "$f" ] || continue
 			echo "redoubt: deleting $f"
 			rm "$f"
 		done
+		[ ! -e "$id/storage.key" ] || echo "redoubt: $id/storage.key is kept, because it decrypts the recovery points"
 		rmdir "$id" "$etc" 2>/dev/null || true # scripts of the administrator stay
 	done
 	;;

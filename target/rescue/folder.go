@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -34,8 +35,8 @@ type folder struct {
 	rpc    *rpc.Server
 }
 
-func openFolder(ctx context.Context, f Folder, c *catalog.Catalog, pool *rpc.Pool, log *slog.Logger) (*folder, error) {
-	l, err := segment.Open(filepath.Join(f.Dir, shardDir), segment.Options{FS: vfs.OS, Logger: log, ReadOnly: true})
+func openFolder(ctx context.Context, f Folder, c *catalog.Catalog, keys secret.GroupKeys, pool *rpc.Pool, log *slog.Logger) (*folder, error) {
+	l, err := segment.Open(filepath.Join(f.Dir, shardDir), segment.Options{FS: vfs.OS, Logger: log, ReadOnly: true, Keys: keys})
 	if err != nil {
 		return nil, err
 	}

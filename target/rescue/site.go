@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/target/index"
@@ -20,12 +21,13 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// Options of a Site. All are required.
+// Options of a Site. All but Keys are required.
 type Options struct {
 	Catalog *catalog.Catalog // the newest copy that there is
 	Folders []Folder         // at least one
 	Scratch string           // a folder for what is worked with; it is not there yet
 	Logger  *slog.Logger
+	Keys    secret.GroupKeys // needed if the shards are encrypted
 }
 
 // Site is what is left of a secondary site. Nothing is written into its folders.
@@ -50,7 +52,7 @@ func Open(o Options) (_ *Site, err error) {
 		}
 	}()
 	for _, f := range o.Folders {
-		open, err := openFolder(ctx, f, o.Catalog, s.pool, o.Logger)
+		open, err := openFolder(ctx, f, o.Catalog, o.Keys, s.pool, o.Logger)
 		if err != nil {
 			return nil, err
 		}
