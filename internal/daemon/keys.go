@@ -4,24 +4,19 @@ import (
 	"cmp"
 	"context"
 	"path/filepath"
-	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/internal/newsite"
 )
 
-// openKeys opens the node's key ring. dir holds the node's catalog.
-func (t *targetRole) openKeys(n *node, dir string) error {
+// openKeys opens the node's key ring.
+func (t *targetRole) openKeys(n *node) error {
 	settings, err := newsite.Read(n.cfg.Identity)
 	if err != nil {
 		return err
 	}
-	now := n.machine.Now
-	if now == nil {
-		now = time.Now
-	}
 	t.keys, err = keyring.Open(keyring.Options{Cluster: t.node, KeyFile: cmp.Or(n.cfg.Target.KeyFile, filepath.Join(n.cfg.Identity, keyring.FileName)),
-		Dir: dir, Expected: settings != nil, Now: now, Logger: n.log})
+		Dir: n.cfg.DataDir, Expected: settings != nil, Now: n.machine.Now, Logger: n.log})
 	if err != nil {
 		return err
 	}

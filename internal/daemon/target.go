@@ -98,7 +98,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	}
 	t.undo.add(t.node.Close)
 	t.takeLines(n)
-	if err := t.openKeys(n, dir); err != nil {
+	if err := t.openKeys(n); err != nil {
 		return t, err
 	}
 	var policy *catalog.Policy

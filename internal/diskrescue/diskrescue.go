@@ -38,7 +38,7 @@ func Read(dirs []string) (n Nodes, _ error) {
 		if n.Newest == nil || c.Catalog.Index() > n.Newest.Catalog.Index() {
 			n.Newest = c
 		}
-		n.Ring.Add(c.Catalog, filepath.Join(dir, "cluster"))
+		n.Ring.Add(c.Catalog, dir)
 		n.Folders = append(n.Folders, rescue.Folder{ID: c.ID, Dir: filepath.Join(dir, "target")})
 	}
 	return n, nil

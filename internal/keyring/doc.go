@@ -13,7 +13,8 @@
 // Losing a key would lose data, and any node can overwrite a document. Each node therefore keeps
 // its own copy of the ring, and replaces it only by a ring that still has all of its keys and does
 // not turn encryption off. If the document breaks this rule, the node writes its copy back. The
-// copy also supplies the keys while the node starts, or has no quorum.
+// copy also supplies the keys while the node starts, or has no quorum, and after its catalog
+// was restored from a backup that predates a rotation.
 //
 // Rotation has two steps, so that no crash leaves the site with a recovery key that nobody has
 // saved. Rotate adds a pending recovery key beside the current one. When Verify proves that its

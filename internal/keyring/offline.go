@@ -14,14 +14,15 @@ import (
 // Offline is the versions of a ring that stopped nodes have left.
 type Offline struct{ rings []*stored }
 
-// Add collects the ring from a node's catalog, and the copy in the directory of that catalog.
+// Add collects the ring from a node's catalog, and the copy in its data directory.
 // Either may be missing or damaged, because one readable version is enough.
 func (f *Offline) Add(c *catalog.Catalog, dir string) {
 	if s, _ := ringTable.Get(c, ringName); s != nil {
 		f.rings = append(f.rings, s)
 	}
-	if s := new(stored); copyFormat.Read(vfs.OS, filepath.Join(dir, copyName), s) == nil {
-		f.rings = append(f.rings, s)
+	var saved nodeCopy
+	if copyFormat.Read(vfs.OS, filepath.Join(dir, copyName), &saved) == nil && saved.Ring != nil {
+		f.rings = append(f.rings, saved.Ring)
 	}
 }
 

@@ -36,7 +36,7 @@ type Cluster interface {
 type Options struct {
 	Cluster  Cluster
 	KeyFile  string // the node's identity; created if it is missing
-	Dir      string // the directory of the node's catalog, which gets its copy of the ring
+	Dir      string // the node's data directory, which gets its copy of the ring
 	Expected bool   // the site is new and is about to get its ring, so nothing may be stored before
 	Now      func() time.Time
 	Logger   *slog.Logger
@@ -63,6 +63,7 @@ type state struct {
 	accepted bool    // held is doc
 
 	kept    *stored // the node's copy
+	cluster string  // that kept came from
 	unsaved bool    // kept has yet to be written
 	held    *opened // nil if the node cannot open any ring
 }
@@ -72,11 +73,14 @@ type state struct {
 func Open(o Options) (*Ring, error) {
 	r := &Ring{o: o, catalog: o.Cluster.Catalog()}
 	path := filepath.Join(o.Dir, copyName)
-	switch err := copyFormat.Read(vfs.OS, path, &r.kept); {
+	var saved nodeCopy
+	switch err := copyFormat.Read(vfs.OS, path, &saved); {
+	case err == nil:
+		r.kept, r.cluster = saved.Ring, saved.Cluster
 	case errors.Is(err, redoubt.ErrCorrupt):
 		o.Logger.Warn("this node's copy of the key ring is damaged; it will be restored from the catalog", "file", path)
-		r.kept, r.o.Expected = nil, true
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		r.o.Expected = true
+	case !errors.Is(err, fs.ErrNotExist):
 		return nil, &redoubt.Error{Op: "read the key ring", Object: path, Err: err}
 	}
 	r.loadIdentity()
@@ -87,6 +91,13 @@ func Open(o Options) (*Ring, error) {
 func (r *Ring) current() state {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if id := r.catalog.Cluster(); id != "" && id != r.cluster {
+		// A copy that was left by another cluster must not replace this one's ring.
+		if r.cluster != "" {
+			r.kept, r.held, r.version, r.unsaved = nil, nil, 0, false
+		}
+		r.cluster = id
+	}
 	if d := r.catalog.Document(ringTable.Kind, ringName); d.Version != r.version {
 		r.version = d.Version
 		r.doc, r.docErr = ringTable.Decode(d)
@@ -119,7 +130,7 @@ func (r *Ring) save() error {
 	if !r.unsaved {
 		return nil
 	}
-	err := copyFormat.Write(vfs.OS, filepath.Join(r.o.Dir, copyName), r.kept)
+	err := copyFormat.Write(vfs.OS, filepath.Join(r.o.Dir, copyName), nodeCopy{r.cluster, r.kept})
 	r.unsaved = err != nil
 	return err
 }

@@ -22,7 +22,7 @@ var (
 
 const (
 	ringName  = "site"
-	copyName  = "keyring" // beside the node's catalog
+	copyName  = "keyring" // in the node's data directory
 	sealLabel = "key ring"
 )
 
@@ -36,6 +36,12 @@ type stored struct {
 	Pending  Wrapped                    `json:"pending,omitzero"`
 	Created  time.Time                  `json:"created"`           // of the recovery key
 	Verified time.Time                  `json:"verified,omitzero"` // when it was last proven
+}
+
+// nodeCopy is the content of a node's own file.
+type nodeCopy struct {
+	Cluster string  `json:"cluster"` // the identity of the cluster that had this ring
+	Ring    *stored `json:"ring"`
 }
 
 // Wrapped is the newest site key, wrapped for the identity with this public key.
