@@ -39,6 +39,7 @@ var safeguards = map[string]safeguard{
 	// Deletions wait for the delay, and for approval if the site has approvers.
 	"UnprotectGroup":       {guard: guardDeletePoints, obsolete: protectedAgain, execute: deletePoints},
 	"ForgetGroup":          {guard: guardForget, obsolete: deletionUndone, blocked: stillHasPoints},
+	"RemoveHost":           {guard: guardRemoveHost, obsolete: hostStays, blocked: stillHasGroups},
 	"SetRetention":         {guard: guardSetRetention},
 	methodDefaultRetention: {execute: applyDefaultRetention},
 	"PutPolicy":            {guard: guardPolicyChange},
@@ -88,7 +89,7 @@ var safeguards = map[string]safeguard{
 	"RenameHost":     harmless, // A certificate keeps its name, and an applicant still needs ApproveHost.
 	"ApproveRequest": harmless, "CancelRequest": harmless,
 
-	"DeleteToken": restricts, "DenyHost": restricts, "RevokeHost": restricts, "RemoveHost": restricts, "SignOutOfConsole": restricts,
+	"DeleteToken": restricts, "DenyHost": restricts, "RevokeHost": restricts, "SignOutOfConsole": restricts,
 
 	"CreateGroup": actsOnHost, "ChangeGroup": actsOnHost, "DeleteGroup": actsOnHost, "SetMachine": actsOnHost,
 	"GrowDisk": actsOnHost, "RemoveDisk": actsOnHost, "DropSpool": actsOnHost,

@@ -99,6 +99,58 @@ func stillHasPoints(s *Service, r *requests.Request) bool {
 	})
 }
 
+// guardRemoveHost lets "host remove" follow the pending requests to forget all groups of the host.
+// The host is revoked at once.
+func guardRemoveHost(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	h, err := c.site.Registrar.Find(subject(c.request))
+	if err != nil || len(h.Groups) == 0 {
+		return c.next(ctx)
+	}
+	r := requests.Request{Summary: fmt.Sprintf("remove the host %s after its groups", h.ID()), SkipsApproval: true,
+		Groups: map[string]string{}, Subject: map[string]string{"host": h.ID().String(), "key": string(h.Key)}}
+	for _, id := range h.Groups {
+		forget, _ := c.requestStore.Find(func(r *requests.Request) bool {
+			return r.State.Open() && r.Method == "ForgetGroup" && r.Groups[string(id)] != ""
+		})
+		if forget == nil {
+			return c.next(ctx) // It refuses.
+		}
+		r.Groups[string(id)], r.Subject["after/"+string(id)] = forget.Groups[string(id)], forget.ID
+		r.Delay = max(r.Delay, forget.Delay-c.requestStore.Waited(forget))
+	}
+	revoked, err := c.site.Registrar.Revoke(ctx, h.ID().String())
+	if err != nil {
+		return nil, err
+	}
+	stored, err := c.submit(ctx, c.method, &adminv1.HostRequest{Name: h.ID().String()}, r)
+	if err != nil {
+		return nil, err
+	}
+	return c.announce(connect.NewResponse(&adminv1.HostResponse{Host: fromHost(revoked.Host)}), stored), nil
+}
+
+func hostStays(s *Service, r *requests.Request) string {
+	for name, uuid := range r.Groups {
+		forget, err := s.requestStore.Get(r.Subject["after/"+name])
+		if g, _ := s.router.target.Node.Catalog().Group(redoubt.GroupID(name)); g.UUID == uuid && err == nil && (forget == nil || !forget.State.Open()) {
+			return "group " + name + " was not forgotten"
+		}
+	}
+	if stillHasGroups(s, r) {
+		return ""
+	}
+	return applicantChanged(s, r)
+}
+
+func stillHasGroups(s *Service, r *requests.Request) bool {
+	for name, uuid := range r.Groups {
+		if g, _ := s.router.target.Node.Catalog().Group(redoubt.GroupID(name)); g.UUID == uuid {
+			return true
+		}
+	}
+	return false
+}
+
 func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	q := c.request.(*adminv1.DropBranchRequest)
 	_, ours := c.catalog().Group(redoubt.GroupID(q.GetGroup()))
