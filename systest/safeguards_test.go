@@ -57,7 +57,7 @@ func TestDeletionsWaitAndCanBeUndone(t *testing.T) {
 	}
 	putPolicy := func(keep string) {
 		path := filepath.Join(b.dir, "policy.yaml")
-		b.must(os.WriteFile(path, []byte("version: 1\nname: p\nretention: "+keep+"\n"), 0o600))
+		b.must(os.WriteFile(path, []byte("name: p\nretention: "+keep+"\n"), 0o600))
 		run("policy", "put", path, "--shorten")
 	}
 	const long, short, shortest = "every=1h,1h=90d,bookmarks=90d", "every=10m,bookmarks=1d", "every=5s,bookmarks=0s"
