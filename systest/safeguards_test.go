@@ -18,7 +18,7 @@ import (
 // eventually is like until, for a condition that runs a command.
 func (b *bed) eventually(what string, ok func() bool) {
 	b.Helper()
-	for deadline := time.Now().Add(2 * patience); !ok(); time.Sleep(300 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); !ok(); time.Sleep(300 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			b.Fatalf("waited in vain for %s", what)
 		}
