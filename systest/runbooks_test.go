@@ -184,19 +184,15 @@ func (d *drill) leave() {
 	forget := typed{"t1", "redoubt group forget shop"}
 	d.refuses(forget, "the group is still in use (Protected)")
 	for _, c := range readBlocks(d.T, d.dir+"/leave.md")[0].commands {
-		if c == forget { // the page says to repeat it
-			d.until(func() bool {
-				_, err := d.try(c)
-				return err == nil
-			})
-			d.refuses(typed{"t1", "redoubt status shop"}, "not found")
-			continue
-		}
 		d.run(c)
 		if strings.Contains(c.line, "group delete") {
 			d.refuses(forget, "the group still has recovery points")
 			d.shows(d.run(typed{"t1", "redoubt status"}), "to remove the group, run redoubt group unprotect shop --delete-points")
 		}
+	}
+	pending := d.run(typed{"t1", "redoubt request list"}) // A new site delays deletions.
+	for _, action := range []string{"delete all recovery points of group shop", "forget group shop", "remove the host source/host1"} {
+		d.shows(pending, action)
 	}
 	d.imageIs(d.dir+"/srv/images/data.img", hashOf(d.image))
 }

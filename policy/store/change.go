@@ -46,7 +46,7 @@ func (s *Store) change(ctx context.Context, op, object string, o Order, edit fun
 					r := s.retention(&after, &g)
 					c, doc := r.grant()
 					if c.Shortens && s.delays() {
-						doc = allotmentTable.Replace(after.allotments, g.UUID, new(r.next()))
+						doc = allotmentTable.Replace(after.allotments, g.UUID, &allotment{Retention: new(policy.Lengthen(r.has, r.wants)), Labelled: true})
 					}
 					changes, docs = append(changes, c), append(docs, doc)
 				default:

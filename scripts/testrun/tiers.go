@@ -106,7 +106,8 @@ var tiers = []*group{
 				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBytesOfTheCatchUp
 				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
 				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
-				TestDeletedPointsAreGone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
+				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestASecondPersonMustApprove
+				TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
 				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
 				TestBothSitesLostRunbook TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
