@@ -28,7 +28,7 @@ func ParsePoint(s string) (*adminv1.PointSpec, error) {
 	case !p.Time.IsZero():
 		return &adminv1.PointSpec{At: &adminv1.PointSpec_Time{Time: timestamppb.New(p.Time)}}, nil
 	case p.Clean: // An older node refuses the bookmark. Without it, that node would open the latest point.
-		return &adminv1.PointSpec{LatestClean: true, At: &adminv1.PointSpec_Bookmark{Bookmark: "latest-clean (upgrade this node to use it)"}}, nil
+		return &adminv1.PointSpec{LatestClean: true, At: &adminv1.PointSpec_Bookmark{Bookmark: "latest-clean (unknown to older nodes)"}}, nil
 	case p.Crash:
 		return &adminv1.PointSpec{At: &adminv1.PointSpec_LatestCrash{LatestCrash: true}}, nil
 	}

@@ -19,5 +19,5 @@
 // The evidence adds up to a level that halves every five minutes (progress.go). The onset is where
 // the level left its usual range, and the clean point is the one that was newest half a minute
 // before. The owner holds leases on the candidates, so pruning cannot take them. When the level
-// passes the group's limit, it raises a suspicion and pins the clean point (watcher.go).
+// passes the group's limit, it raises a suspicion and pins the clean point (judge.go).
 package detect

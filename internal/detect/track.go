@@ -23,7 +23,7 @@ type track struct {
 	seen     redoubt.Position // the group's committed position when it was last examined
 	unsaved  bool
 	urgent   bool // The progress is saved in this round.
-	pending  bool // A suspicion may have to be raised or pinned.
+	pending  bool // The group needs a step even without new writes.
 	failures int
 }
 
@@ -47,7 +47,7 @@ func (t *track) moveTo(p redoubt.Position, now time.Time) {
 // expire ends an episode that has faded, and releases the points that are no longer needed.
 func (t *track) expire(now time.Time) {
 	if t.inEpisode() && !t.unusual(now) {
-		t.Episode, t.unsaved = timeline.Suspicion{}, true
+		t.Episode, t.unsaved, t.pending = timeline.Suspicion{}, true, true
 	}
 	t.held = slices.DeleteFunc(t.held, func(h heldPoint) bool {
 		needed := h.Position == t.Examined || h.Position == t.Episode.Clean || now.Sub(h.superseded) < margin

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -189,7 +188,7 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 	}
 	old := t.Examined
 	var err error
-	if !old.IsZero() && past.Check(old) != nil { // It was pruned while no node held a lease.
+	if !old.IsZero() && past.Check(old) != nil { // It is being pruned, or was while no node held a lease.
 		var p timeline.Point
 		p, err = w.pointUpTo(ctx, g, old)
 		old = p.Position
@@ -198,9 +197,8 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 		return err
 	}
 	if old.IsZero() { // There is nothing to compare with.
-		t.releaseAll()
-		t.forgetEvidence()
 		t.moveTo(newest, w.o.Now())
+		t.urgent = true
 		return nil
 	}
 	stretches := stretchesAfter(g, t.Examined, newest)
@@ -213,56 +211,6 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 		t.record(e, redoubt.Position{Epoch: stretches[0].Epoch, LSN: stretches[0].From + 1}, newest, w.o.Now())
 	}
 	return err
-}
-
-// pointUpTo returns p if it is a recovery point, and otherwise the last one before it.
-func (w *Watcher) pointUpTo(ctx context.Context, g *catalog.Group, p redoubt.Position) (timeline.Point, error) {
-	past, _ := w.catalog.Timeline(g.ID)
-	return past.Resolve(timeline.PointSpec{Before: p}, w.o.Now(), w.o.Store.History().Times(ctx, g))
-}
-
-// judge raises or updates a suspicion if the level is over the limit, and pins clean points.
-func (w *Watcher) judge(ctx context.Context, g *catalog.Group, t *track, all suspicion.List) (err error) {
-	now := w.o.Now()
-	level, current := t.level(now), all.Current(g, now)
-	over := t.inEpisode() && level.Exceeds(t.limit(all, now))
-	t.Baseline.learn(level, over || current != nil, now)
-	if over && (current == nil || level.Exceeds(current.Peak.Scale(1.25))) {
-		clean, _ := w.pointUpTo(ctx, g, t.Episode.Clean) // Its time is not worth delaying the alert.
-		err = suspicion.Update(ctx, w.o.Node, g, func(l suspicion.List) (suspicion.List, error) {
-			closed := func(s suspicion.Suspicion) bool { return s.Onset == t.Episode.Onset && s.State != suspicion.Open }
-			if s := l.Current(g, now); s != nil {
-				s.Peak = s.Peak.Max(level)
-			} else if !slices.ContainsFunc(l, closed) {
-				l = l.Add(suspicion.Suspicion{Suspicion: t.Episode, CleanTime: clean.Time, Detected: now, At: t.Examined, Peak: level})
-			}
-			all = l
-			return l, nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	for _, s := range all {
-		if !s.Pinned && s.State != suspicion.Dismissed && now.Sub(s.Detected) < suspicion.KeepFor {
-			err = errors.Join(err, w.pin(ctx, g, s))
-		}
-	}
-	return err
-}
-
-func (w *Watcher) pin(ctx context.Context, g *catalog.Group, s suspicion.Suspicion) error {
-	// During a pruning pass, a leased point is missing until the nodes have reported their leases.
-	r := w.catalog.Retention(g.ID)
-	if r.Plan != nil && r.Plan.Phase == catalog.PhaseAnnounced && !r.Has(s.Clean) && timeline.Tracks(r.Plan.Before).Has(s.Clean) {
-		return errors.New("the clean point cannot be pinned until a pruning pass has heard from all nodes")
-	}
-	p, err := w.pointUpTo(ctx, g, s.Clean)
-	if err != nil {
-		return err
-	}
-	// The node's clock, so that a host cannot shorten the pin by dating its writes back.
-	return suspicion.Pin(ctx, w.o.Node, g, s, p, max(w.o.Now().UnixNano(), r.Clock))
 }
 
 func (w *Watcher) failed(g *catalog.Group, t *track, err error) {

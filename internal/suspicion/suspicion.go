@@ -21,6 +21,8 @@ import (
 const (
 	// KeepFor is how long the clean point of a suspicion is pinned.
 	KeepFor = 30 * timeline.Day
+	// PinnedBy is the author of the pins that detection sets.
+	PinnedBy = "detection"
 	// maxPerGroup is how many suspicions a group has at most. The oldest closed one makes room.
 	maxPerGroup = 32
 )
@@ -180,24 +182,17 @@ func Close(ctx context.Context, n Cluster, g *catalog.Group, number uint32, stat
 		return l, nil
 	})
 	if err == nil && state == Dismissed {
-		err = unpin(ctx, n, g, &closed)
+		err = RemovePin(ctx, n, g.ID, closed.PinName())
 	}
 	return closed, err
 }
 
-// Pin keeps the point for KeepFor after clock, which is the time that retention goes by, and records
-// it as the clean point of s.
-func Pin(ctx context.Context, n Cluster, g *catalog.Group, s Suspicion, p timeline.Point, clock int64) error {
-	c := catalog.SetPin{Group: g.ID, Pin: catalog.Pin{Name: s.PinName(), Kind: catalog.PinOperator,
-		Position: p.Position, Time: p.Time, Until: clock + int64(KeepFor), By: "detection"}}
-	_, err := n.Propose(ctx, c)
-	if errors.Is(err, redoubt.ErrInvalid) { // The group may have used up its ordinary pins.
-		_, err = n.Propose(ctx, catalog.SetReservedPin(c))
-	}
-	if err != nil {
+// Pin pins p until the given time, and records it as the clean point of s.
+func Pin(ctx context.Context, n Cluster, g *catalog.Group, s Suspicion, p timeline.Point, until time.Time) error {
+	if err := SetPin(ctx, n, g.ID, s.PinName(), p, until); err != nil {
 		return err
 	}
-	err = Update(ctx, n, g, func(l List) (List, error) {
+	err := Update(ctx, n, g, func(l List) (List, error) {
 		if now := l.Find(s.Number); now != nil {
 			now.Clean, now.CleanTime, now.Pinned = p.Position, p.Time, true
 			s = *now
@@ -205,13 +200,24 @@ func Pin(ctx context.Context, n Cluster, g *catalog.Group, s Suspicion, p timeli
 		return l, nil
 	})
 	if err == nil && s.State == Dismissed { // It was dismissed before the pin existed.
-		err = unpin(ctx, n, g, &s)
+		err = RemovePin(ctx, n, g.ID, s.PinName())
 	}
 	return err
 }
 
-func unpin(ctx context.Context, n Cluster, g *catalog.Group, s *Suspicion) error {
-	_, err := n.Propose(ctx, catalog.RemovePin{Group: g.ID, Name: s.PinName()})
+// SetPin sets a pin on behalf of detection, even if the group has used up its ordinary pins.
+func SetPin(ctx context.Context, n Cluster, id redoubt.GroupID, name string, p timeline.Point, until time.Time) error {
+	c := catalog.SetPin{Group: id, Pin: catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: p.Position, Time: p.Time, Until: until.UnixNano(), By: PinnedBy}}
+	_, err := n.Propose(ctx, c)
+	if errors.Is(err, redoubt.ErrInvalid) {
+		_, err = n.Propose(ctx, catalog.SetReservedPin(c))
+	}
+	return err
+}
+
+// RemovePin removes a pin if it exists.
+func RemovePin(ctx context.Context, n Cluster, id redoubt.GroupID, name string) error {
+	_, err := n.Propose(ctx, catalog.RemovePin{Group: id, Name: name})
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return nil
 	}
