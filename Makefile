@@ -69,6 +69,10 @@ simulate: ## run random commands and failures on a simulated site: MINUTES=10 SE
 		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m) \
 		-sim.folder=$(abspath bin/simulate)
 
+.PHONY: detection
+detection: deps ## measure how soon mass encryption is detected on ext4 and XFS, and count false alarms (root)
+	$(GO) test -count=1 -v -timeout 30m -parallel 4 -run '^TestDetectionOnFileSystems$$' ./systest
+
 .PHONY: fsstress
 fsstress: deps ## kill -9 redoubtd under ext4, xfs and btrfs on a protected disk: ROUNDS=30 in total (root)
 	REDOUBT_FS_ROUNDS=$(or $(ROUNDS),30) $(GO) test -count=1 -v -timeout 60m -run 'TestFileSystems' ./systest

@@ -20,21 +20,22 @@ type lossFunc func(a *app, c *cobra.Command, args []string) ([]string, error)
 // destructive lists the commands that ask on a terminal before they delete something, or
 // do something else that cannot be undone.
 var destructive = map[string]lossFunc{
-	"approve":         approvalLoss,
-	"group unprotect": unprotectLoss,
-	"group forget":    forgetLoss,
-	"retention set":   retentionLoss,
-	"retention lock":  lockLoss,
-	"retention unpin": unpinLoss,
-	"policy put":      policyPutLoss,
-	"policy delete":   policyDeleteLoss,
-	"policy accept":   policyAcceptLoss,
-	"host label":      hostLabelLoss,
-	"branch drop":     branchLoss,
-	"relay drop":      spoolLoss,
-	"plan delete":     planLoss,
-	"failover cancel": failoverWritesLoss,
-	"failover change": failoverWritesLoss,
+	"approve":           approvalLoss,
+	"group unprotect":   unprotectLoss,
+	"group forget":      forgetLoss,
+	"retention set":     retentionLoss,
+	"retention lock":    lockLoss,
+	"retention unpin":   unpinLoss,
+	"suspicion dismiss": dismissLoss,
+	"policy put":        policyPutLoss,
+	"policy delete":     policyDeleteLoss,
+	"policy accept":     policyAcceptLoss,
+	"host label":        hostLabelLoss,
+	"branch drop":       branchLoss,
+	"relay drop":        spoolLoss,
+	"plan delete":       planLoss,
+	"failover cancel":   failoverWritesLoss,
+	"failover change":   failoverWritesLoss,
 }
 
 // addConfirmations gives each destructive command its question, and the flag --yes.

@@ -109,6 +109,7 @@ var tiers = []*group{
 				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestASecondPersonMustApprove
 				TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
 				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
+				TestEncryptionIsDetectedAndUndone
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
 				TestBothSitesLostRunbook TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
 				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
@@ -191,6 +192,13 @@ var tiers = []*group{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestPruningBeforeAndAfterGrowth`},
 		code:  []string{"cluster/catalog/small.go", "target/repair/", "target/shards/put.go", "target/thin/", "target/write.go"},
+	},
+	// Detection of mass encryption on real file systems, and across a pruning pass.
+	{
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
+		code:    []string{"internal/detect/", "internal/suspicion/", "systest/ransomware"},
+		timeout: 20 * time.Minute,
 	},
 	// File systems that libguestfs reads.
 	{
