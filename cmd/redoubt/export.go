@@ -21,7 +21,7 @@ func exportCommand(a *app) *cobra.Command {
 		}),
 	}
 	var x exportTo
-	c := parent("export", "write a recovery point to an image file, or list open recovery points", list)
+	c := parent("export", "write a recovery point to an image file, or list open recovery points", list, exportDecrypt(a))
 	c.Use = "export --to FILE GROUP/DISK"
 	c.Long = `Writes a disk at a recovery point into a local image file. All data is verified against the checksums
 computed when it was first written. FILE appears only when it is complete and durable. --timeout is an idle

@@ -122,6 +122,7 @@ var tiers = []*group{
 				TestLimitOfARelayedGroup TestLimitOfASite TestListsOfDisksThatCameAndWent TestLostIdentity
 				TestLostJournalOfAFencedSource TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence
 				TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestManyGroups TestMendWhatVerifyFinds
+				TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
 				TestMisspeltConfiguration TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices
 				TestNodesComeAndGo TestRemovingTheProductionNodeNeedsConsent
 				TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback
