@@ -165,7 +165,7 @@ func TestFailbackFromDamagedProduction(t *testing.T) {
 	}
 	f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
 	b.must(err)
-	_, err = f.WriteAt([]byte{8}, 100)
+	_, err = f.WriteAt(bytes.Repeat([]byte{8}, 16), 100) // a single byte might equal the encrypted one
 	b.must(err)
 	b.must(f.Close())
 	b.must(prod.Start())
