@@ -125,6 +125,7 @@ var tiers = []*group{
 				TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
 				TestMisspeltConfiguration TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices
 				TestNodesComeAndGo TestRemovingTheProductionNodeNeedsConsent
+				TestLockedPointsSurviveStolenCredentials TestUnlockedPointsFallToStolenCredentials TestEveryCallIsTriedAgainstALock
 				TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback
 				TestOlderProductionIsLostToo TestOverflowBesideDisksThatComeAndGo TestOverflowDuringTheFirstCopy
 				TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
