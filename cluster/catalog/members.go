@@ -88,7 +88,21 @@ func (c *Catalog) Holds(id redoubt.NodeID, ref ShardRef, crc uint32) (holds, kno
 // LostWithout counts the segments that the live nodes could not rebuild without
 // this one.
 func (c *Catalog) LostWithout(id redoubt.NodeID, live func(redoubt.NodeID) bool) uint64 {
+	live = c.askAll(live)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.s.lostWithout(id, live)
+}
+
+// askAll returns a function with the answers that ask gives for all nodes now. It is safe to call
+// under c.mu, whereas ask may read the catalog, which would deadlock with a waiting Apply.
+func (c *Catalog) askAll(ask func(redoubt.NodeID) bool) func(redoubt.NodeID) bool {
+	c.mu.RLock()
+	ids := c.s.nodeIDs()
+	c.mu.RUnlock()
+	answers := make(map[redoubt.NodeID]bool, len(ids))
+	for _, id := range ids {
+		answers[id] = ask(id)
+	}
+	return func(id redoubt.NodeID) bool { return answers[id] }
 }

@@ -20,6 +20,7 @@ const levelAtOnce = 64
 // nodes that leave, or else from nodes that hold more than others by least
 // bytes. nil if there are none. live tells which nodes answer.
 func (c *Catalog) NextMoves(live func(redoubt.NodeID) bool, least uint64) Command {
+	live = c.askAll(live)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	leaving := len(c.s.moves) > 0

@@ -163,6 +163,7 @@ const copyScan = 4096
 // number of each is the first beyond its Segment's nodes. more is false once the search has reached
 // the end. live tells which nodes can store shards.
 func (c *Catalog) CopiesTo(id redoubt.NodeID, from CopyCursor, limit int, live func(redoubt.NodeID) bool) (out []Incoming, next CopyCursor, more bool) {
+	live = c.askAll(live)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	s := c.s
