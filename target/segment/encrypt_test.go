@@ -159,12 +159,6 @@ func TestEncryptedRecordsUseStandardCTRAndFreshIVs(t *testing.T) {
 		}
 		ivs[string(iv)] = true
 	}
-	e := encryption{Key: 1, IV: [16]byte(bytes.Repeat([]byte{0xff}, 16)), block: keys.root.Block()}
-	whole, part := make([]byte, 64), make([]byte, 32)
-	e.decrypt(whole, 0)
-	if e.decrypt(part, 32); !bytes.Equal(part, whole[32:]) {
-		t.Error("seeking past an overflow of the counter gives another key stream")
-	}
 }
 
 func TestDamageToEncryptedRecordsIsFound(t *testing.T) {

@@ -95,10 +95,13 @@ func (l *Log) readRange(id ID, p place, sum *uint32, off, n uint32) (slab.Part, 
 
 // verify decrypts chunks first to last, which are b, in place, and checks them.
 func (h *header) verify(id ID, first, last uint32, b []byte) error {
-	h.decrypt(b, dataAt+uint64(first)*uint64(h.ChunkSize))
 	bind := id.bind()
 	for c := first; c <= last; c++ {
-		part := b[(c-first)*h.ChunkSize : min(int((c-first+1)*h.ChunkSize), len(b))]
+		from := int((c - first) * h.ChunkSize)
+		if size := max(piece, int(h.ChunkSize)); from%size == 0 {
+			h.decrypt(b[from:min(from+size, len(b))], dataAt+uint64(c)*uint64(h.ChunkSize))
+		}
+		part := b[from:min(from+int(h.ChunkSize), len(b))]
 		if chunkSum(bind, int(c), part) != h.Chunks[c] {
 			return corrupt(fmt.Sprintf("chunk %d of the shard does not match its checksum", c))
 		}
@@ -170,7 +173,7 @@ func (l *Log) header(p place) (*header, error) {
 		}
 		size := 350 + 4*len(h.Chunks)
 		if h.Key != 0 {
-			size += 512 // the expanded key
+			size += 800 // the expanded keys
 		}
 		return h, int64(size), nil
 	})
