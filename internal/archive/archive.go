@@ -94,9 +94,9 @@ func (a *Archive) objectKey(name string) secret.Key { return a.key.Derive("archi
 
 // appendBlob compresses and encrypts data, and appends it to an object. The blob can be opened only
 // at this offset.
-func (a *Archive) appendBlob(object []byte, key secret.Key, data []byte) []byte {
+func (a *Archive) appendBlob(to []byte, key secret.Key, data []byte) []byte {
 	b := a.encoder.EncodeAll(data, make([]byte, 0, len(data)+32))
-	return append(object, key.Seal(b, fmt.Sprint(len(object)))...)
+	return append(to, key.Seal(b, fmt.Sprint(len(to)))...)
 }
 
 func (a *Archive) openBlob(key secret.Key, off uint32, blob []byte) ([]byte, error) {
