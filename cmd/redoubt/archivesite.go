@@ -63,7 +63,7 @@ func printArchive(w io.Writer, r *adminv1.Archive) {
 	if every := r.VerifyEvery.AsDuration(); every != 0 {
 		verification = "each group's newest point is read back in " + timeline.FormatSpan(every)
 	}
-	if r.Collected != nil {
+	if r.Points > 0 {
 		stored = fmt.Sprintf("%s in %d points, as of %s", iec(r.StoredBytes), r.Points, stamp(r.Collected))
 	}
 	fields(w, "archive", r.Url, "recovery key", r.RecoveryKey, "longest lock", timeline.FormatSpan(r.MaxKeep.AsDuration()),

@@ -217,6 +217,15 @@ var tiers = []*group{
 			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
 		},
 	},
+	// The archive of real daemons, in a real S3 server.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestArchiveOutlivesBothSites`},
+		code: []string{
+			"internal/archive", "internal/s3test/", "internal/daemon/archive.go", "internal/daemon/service/archive",
+			"policy/archive.go", "cmd/redoubt/archive", "systest/archive",
+		},
+	},
 	// Packages and units, in a booted Debian.
 	{
 		tier: platform,
