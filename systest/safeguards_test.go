@@ -84,6 +84,18 @@ func TestDeletionsWaitAndCanBeUndone(t *testing.T) {
 	b.inStateAt(b.site.Source, "Unprotected")
 	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "protect", groupName))
 	b.inStateAt(n, "Protected")
+	restart := func(key string) {
+		for _, node := range b.site.Targets {
+			node.Kill()
+			config, err := os.ReadFile(node.Config())
+			b.must(errors.Join(err, os.WriteFile(node.Config(), append(config, key...), 0o600)))
+		}
+		for _, node := range b.site.Targets {
+			b.must(node.Start())
+		}
+		b.heldRequests(n)
+	}
+	restart("") // Otherwise the next retention pass may be a minute away.
 	b.eventually("the first retention pass", func() bool { return retention().Clock != nil })
 
 	// With a long delay, no command and no configuration deletes anything.
@@ -95,14 +107,7 @@ func TestDeletionsWaitAndCanBeUndone(t *testing.T) {
 	before := retention()
 	run("retention", "unpin", groupName, "nightly")
 	run("safeguards", "set", "--delay", "0s")
-	for _, node := range b.site.Targets {
-		node.Kill()
-		config, err := os.ReadFile(node.Config())
-		b.must(errors.Join(err, os.WriteFile(node.Config(), append(config, "  retention: "+shortest+"\n"...), 0o600)))
-	}
-	for _, node := range b.site.Targets {
-		b.must(node.Start())
-	}
+	restart("  retention: " + shortest + "\n")
 	b.eventually("a request for the new default", func() bool { return len(b.heldRequests(n)) >= 3 })
 	putPolicy(before.Policy)
 	putPolicy(shortest)
@@ -212,8 +217,11 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	// Secrets are neither shown nor stored.
 	web := inbox.Web(t, inbox.Options{})
 	b.must(os.WriteFile(b.dir+"/url", []byte(web.Addr+"/hunter2"), 0o600))
-	ok(alice("alert", "setup", "--webhook", b.dir+"/url", "--hold", "1s"))
 	ok(root("request", "cancel", "--all"))
+	setUp := []string{"alert", "setup", "--webhook", b.dir + "/url", "--hold", "1s"}
+	ok(bob("approve", waits(alice(setUp...))))
+	b.requestsEnd(t1, "SetAlertTiming done")
+	ok(alice(setUp...))
 	id = waits(alice("alert", "setup", "--webhook", b.dir+"/url", "--name", "second"))
 	if text := ok(bob("request", "show", id)) + ok(bob("events")); strings.Contains(text, "hunter2") || !strings.Contains(text, "url=(hidden)") {
 		t.Errorf("the request is shown as %s", text)

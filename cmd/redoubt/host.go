@@ -56,6 +56,9 @@ func shownName(h *adminv1.Host) string {
 // tellHost makes a call about one host, and says what that is now.
 func tellHost[Q any](ctx context.Context, a *app, is string, call func(*admin.Client, context.Context, Q) (*adminv1.HostResponse, error), q Q) error {
 	return askAndShow(ctx, a, call, q, func(w io.Writer, r *adminv1.HostResponse) {
+		if is == "removed" && len(r.GetHost().GetGroups()) > 0 { // The removal waits for the deletion of these groups.
+			is = "revoked"
+		}
 		fmt.Fprintf(w, "%s: %s %s\n", is, r.GetHost().GetRole(), shownName(r.GetHost()))
 	})
 }

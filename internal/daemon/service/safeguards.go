@@ -71,7 +71,7 @@ var safeguards = map[string]safeguard{
 	"ForwardEvents":      {guard: guardForwardEvents},
 	"PutAlertChannel":    {guard: guardPutAlertChannel},
 	"DeleteAlertChannel": needsApproval("remove the alert channel %s"),
-	"SetAlertTiming":     needsApproval("change the timing of alerts"),
+	"SetAlertTiming":     {guard: guardAlertTiming},
 
 	"TestFailover": partOfFailover, "CleanupTest": partOfFailover, "PlannedFailover": partOfFailover, "UnplannedFailover": partOfFailover,
 	"ChangeRecoveryPoint": partOfFailover, "CommitFailover": partOfFailover, "CancelFailover": partOfFailover, "CancelJob": partOfFailover,

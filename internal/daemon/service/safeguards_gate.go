@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -161,7 +162,7 @@ func (c *guardedCall) approved(ctx context.Context, r requests.Request) (out con
 	if stored.Repeat {
 		then = "after the approval, run the same command again"
 	}
-	return nil, &redoubt.Error{Op: "carry out the command", Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: then + "; an approver can " + hint}
+	return nil, &redoubt.Error{Op: cmp.Or(routes[c.method].op, c.method), Object: subject(c.request), Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: then + "; an approver can " + hint}
 }
 
 // RunRequests carries out the requests that have waited, until ctx is done. It is for nodes.
