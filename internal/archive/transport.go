@@ -36,11 +36,13 @@ func (t roundTripper) RoundTrip(r *http.Request) (response *http.Response, err e
 		return t.send(r)
 	}
 	err = t.b.do(r.Context(), "list", "s3:ListBucketVersions", func() error {
-		if response, err = t.send(r); err != nil {
+		attempt, err := t.send(r)
+		if err != nil {
 			return err
 		}
-		page, err := io.ReadAll(io.LimitReader(response.Body, maxBlob))
-		_ = response.Body.Close() // it was only read
+		page, err := io.ReadAll(io.LimitReader(attempt.Body, maxBlob))
+		_ = attempt.Body.Close() // it was only read
+		response = attempt
 		response.Body = io.NopCloser(bytes.NewReader(page))
 		if status := (minio.ErrorResponse{StatusCode: response.StatusCode, Message: response.Status}); temporary(status) {
 			return status
