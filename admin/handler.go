@@ -212,6 +212,21 @@ const maxSubject = 120
 // maxLoggedText bounds an error or the path of a file in a log line, in bytes.
 const maxLoggedText = 4096
 
+// hasSecret reports whether a field is secret, or is a message in which a secret is set.
+func hasSecret(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+	if o, _ := f.Options().(*descriptorpb.FieldOptions); o.GetDebugRedact() {
+		return true
+	}
+	if m, ok := v.Interface().(protoreflect.Message); ok {
+		for inner, value := range m.Range {
+			if hasSecret(inner, value) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // subject is what a request is about, for the log: its single values, such as group,
 // policy and point. Lists, among them the arguments of scripts, texts and secrets are left out.
 func subject(request any) slog.Attr {
@@ -223,7 +238,7 @@ func subject(request any) slog.Attr {
 	fields := m.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if o, _ := f.Options().(*descriptorpb.FieldOptions); o.GetDebugRedact() {
+		if hasSecret(f, m.ProtoReflect().Get(f)) {
 			continue
 		}
 		if f.Kind() == protoreflect.BytesKind && f.Name() == "path" && m.ProtoReflect().Has(f) {

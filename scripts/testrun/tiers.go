@@ -111,6 +111,7 @@ var tiers = []*group{
 				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
 				TestEncryptionIsDetectedAndUndone
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
+				TestKeysFromUpgradeToRescue TestSiteInitPrintsTheRecoveryKeyOnce
 				TestBothSitesLostRunbook TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
 				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal
