@@ -278,7 +278,7 @@ func testHugeDisk(r *rig) {
 	if r.Logf("the first read took %d requests and %d bytes", requests, received); requests > 16 || received > 64<<10 || !bytes.Equal(got, d.blocks[size-blockSize].data) {
 		r.Error("the first read is wrong or too expensive")
 	}
-	_, err = r.a.Verify(r.Context(), p, VerifyOptions{Source: d, Part: 1, Parts: 1024})
+	_, err = r.a.Verify(r.Context(), p, VerifyOptions{Source: d, Parts: 16})
 	must(r, err)
 }
 

@@ -34,29 +34,41 @@ func (a *Archive) Verify(ctx context.Context, p Point, o VerifyOptions) (checked
 	defer func() { _ = r.Close() }() // never fails
 	err = r.verifyLocks(o)
 	for _, d := range p.Disks {
-		for off := uint64(0); off < d.Size && err == nil; off += spans[2] {
-			if !o.includes(uint64(d.ID) + off/spans[2]) {
-				continue
-			}
-			e := redoubt.Extent{Off: off, Len: min(spans[2], d.Size-off)}
-			c := comparison{source: o.Source, disk: d, at: off}
-			err = r.eachData(ctx, d, e, func(off uint64, data []byte) error {
-				if checked += uint64(len(data)); o.Pace != nil {
+		c := &comparison{source: o.Source, disk: d}
+		for off := uint64(0); off < d.Size && err == nil; off += spans[rootLevel] {
+			err = r.verifyRange(redoubt.Extent{Off: off, Len: min(spans[rootLevel], d.Size-off)}, o, c)
+		}
+		checked += c.checked
+	}
+	if err != nil {
+		err = &redoubt.Error{Op: "verify archived point " + p.Position.String() + " of", Object: string(p.Group), Err: err}
+	}
+	return checked, err
+}
+
+// verifyRange verifies the range of one entry of a root. Its children are dealt out to the shares.
+func (r *Reader) verifyRange(whole redoubt.Extent, o VerifyOptions, c *comparison) error {
+	entries, err := r.entries(r.ctx, c.disk, 2, whole)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		e := redoubt.Extent{Off: whole.Off + uint64(i)*spans[2], Len: spans[2]}.Intersect(whole)
+		if !o.includes(uint64(c.disk.ID) + e.Off/spans[2]) {
+			continue
+		}
+		if c.at = e.Off; !entries[i].empty() {
+			err = r.eachData(r.ctx, c.disk, e, func(off uint64, data []byte) error {
+				if o.Pace != nil {
 					if err := o.Pace(len(data)); err != nil {
 						return err
 					}
 				}
 				return c.data(off, data)
 			})
-			if err == nil {
-				err = c.zerosUntil(e.End())
-			}
+		}
+		if err == nil {
+			err = c.zerosUntil(e.End())
 		}
 	}
-	if err != nil {
-		err = &redoubt.Error{Op: "verify archived point " + p.Position.String() + " of", Object: string(p.Group), Err: err}
-	}
-	return checked, err
+	return err
 }
 
 func (r *Reader) verifyLocks(o VerifyOptions) error {
@@ -91,13 +103,16 @@ func (r *Reader) verifyLocks(o VerifyOptions) error {
 // A comparison checks an archived disk against its source, in ascending order. Without a source, it
 // accepts everything.
 type comparison struct {
-	source Source
-	disk   redoubt.Disk
-	at     uint64 // everything before it is equal
+	source  Source
+	disk    redoubt.Disk
+	at      uint64 // the offset that is compared next
+	holeEnd uint64 // the source has no data from at to here
+	checked uint64 // bytes of archived data
 }
 
 // data compares archived data, and the hole before it.
 func (c *comparison) data(off uint64, archived []byte) error {
+	c.checked += uint64(len(archived))
 	if err := c.zerosUntil(off); err != nil || c.source == nil {
 		return err
 	}
@@ -105,9 +120,12 @@ func (c *comparison) data(off uint64, archived []byte) error {
 }
 
 func (c *comparison) zerosUntil(end uint64) error {
-	for c.source != nil && c.at < end {
+	for c.source != nil && max(c.at, c.holeEnd) < end {
 		e, ok, err := c.source.NextData(c.disk.ID, c.at)
-		if err != nil || !ok || e.Off >= end {
+		if c.holeEnd = e.Off; !ok {
+			c.holeEnd = c.disk.Size
+		}
+		if err != nil || c.holeEnd >= end {
 			return err
 		}
 		if err := c.compare(e.Off, make([]byte, min(e.Len, end-e.Off, window))); err != nil {
