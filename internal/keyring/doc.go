@@ -16,7 +16,7 @@
 // copy also supplies the keys while the node starts, or has no quorum, and after its catalog
 // was restored from a backup that predates a rotation.
 //
-// Rotation has two steps, so that no crash leaves the site with a recovery key that nobody has
+// Rotation has two steps, so that no crash leaves the site with a recovery key that was never
 // saved. Rotate adds a pending recovery key beside the current one. When Verify proves that its
 // holder has it, one change replaces the recovery key and adds a site key that the old recovery key
 // never could unwrap.

@@ -92,7 +92,7 @@ func (s *siteKeys) VerifyRecoveryKey(ctx context.Context, r *adminv1.VerifyRecov
 }
 
 // RotateKeys starts a rotation. A certificate alone is not enough, or its thief could replace the
-// owners' recovery key. Whoever can use a node's local socket can read its key file anyway.
+// owners' recovery key. A user of a node's local socket can read its key file anyway.
 func (s *siteKeys) RotateKeys(ctx context.Context, r *adminv1.RotateKeysRequest) (*adminv1.RotateKeysResponse, error) {
 	next, err := recipientOf(r.GetRecovery())
 	if err != nil {
@@ -148,7 +148,7 @@ func (t *Target) keyFindings(context.Context) doctor.Findings {
 	case st.Pending.Public != "":
 		return doctor.Found(doctor.Encryption, doctor.Warning, "a key rotation is waiting until its new recovery key is verified", "run redoubt key verify --key FILE")
 	case st.Exists && st.Verified.IsZero():
-		return doctor.Found(doctor.Encryption, doctor.Warning, "nobody has shown that the recovery key was saved", "run redoubt key verify --key FILE")
+		return doctor.Found(doctor.Encryption, doctor.Warning, "the saved copy of the recovery key has never been verified", "run redoubt key verify --key FILE")
 	case !st.Encrypt:
 		return doctor.Found(doctor.Encryption, doctor.Note, "stored data is not encrypted", "run redoubt key init")
 	}
