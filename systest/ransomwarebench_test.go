@@ -72,13 +72,13 @@ func TestDetectionOnFileSystems(t *testing.T) {
 		const (
 			install = `dpkg --root="$PWD" --log="$PWD/dpkg.log" --path-include='/*' --force-depends --force-overwrite -i "$S"/plain/*.deb`
 			fill    = files + `; sync -f .; fallocate -l $(($(df -B1 --output=avail . | tail -1) - 8000000)) filler; `
-			copyAll = `for f in "$S"/archives/*; do cp "$f" .; sync -f .; sleep 1; done`
+			copyAll = `for f in "$S"/archives/*; do [ $(stat -c %s "$f") -gt $(($(df -B1 --output=avail . | tail -1) - 4000000)) ] || cp "$f" .; sync -f .; sleep 1; done`
 		)
 		work("package-upgrade", `mkdir -p var/lib/dpkg/info var/lib/dpkg/updates; touch var/lib/dpkg/status; `+install,
 			`for i in 1 2; do cp "$S"/archives/*.deb var; `+install+`; rm var/*.deb; sync -f .; sleep 5; done`)
 		work("archives-to-new-space", "", copyAll)
 		work("archives-over-deleted-files", fill+`rm -r data`, copyAll)
-		work("archives-between-files", fill+`find data -type f | awk 'NR%4' | xargs -d '\n' rm`, copyAll)
+		work("archives-between-files", fill+`find data -type f | sort | awk 'NR%4' | xargs -d '\n' rm`, copyAll)
 		run("pgbench", func(b *detectionBed) {
 			b.protect("")
 			b.must(b.pgbench("30").Run())
