@@ -63,8 +63,8 @@ type Request struct {
 	Result string    `json:"result,omitempty"`
 }
 
-// Code names a pending request in alerts and in the status.
-func (r *Request) Code() string {
+// code names a new request in its alert.
+func (r *Request) code() string {
 	if r.Urgent {
 		return events.CodeDeletionPending
 	}

@@ -232,7 +232,7 @@ func (ch *change) checkLimits(all []*Request, by string, size int) error {
 func (ch *change) announce(r *Request) {
 	text, hint := ch.Describe(r, r.Created.Add(r.Delay))
 	e := ch.record(r, r.By, events.Started, text)
-	e.Old, e.Hint, e.Codes = r.Details, hint, []string{r.Code()}
+	e.Old, e.Hint, e.Codes = r.Details, hint, []string{r.code()}
 }
 
 // Describe says in one sentence what a pending request waits for, and what can be done about it.

@@ -10,7 +10,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 )
 
@@ -168,13 +167,18 @@ func (s *heldRequests) requestNotices(group string) (out []*adminv1.HealthReason
 		return nil
 	}
 	u, _ := requests.GetRules(s.site.Node.Catalog())
+	notice := func(code, text, hint string) {
+		out = append(out, &adminv1.HealthReason{Level: admin.HealthNotice, Code: code, Text: text, Hint: hint})
+	}
 	for _, r := range list[:min(len(list), maxRequestNotices)] {
-		text, hint := s.describeRequest(u, r)
-		out = append(out, &adminv1.HealthReason{Level: admin.HealthNotice, Code: r.Code(), Text: text, Hint: hint})
+		if text, hint := s.describeRequest(u, r); r.Urgent {
+			notice("deletion-pending", text, hint)
+		} else {
+			notice("request-pending", text, hint)
+		}
 	}
 	if more := len(list) - len(out); more > 0 {
-		out = append(out, &adminv1.HealthReason{Level: admin.HealthNotice, Code: events.CodeRequestPending,
-			Text: fmt.Sprintf("%d more requests are pending", more), Hint: "run redoubt request list"})
+		notice("request-pending", fmt.Sprintf("%d more requests are pending", more), "run redoubt request list")
 	}
 	return out
 }
