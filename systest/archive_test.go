@@ -209,7 +209,7 @@ func (b *archiveBed) listsAfterPruning(p redoubt.Position) {
 	}
 	for _, command := range [][]string{{"points", groupName}, {"archive", "status", groupName}, {"events", "--kind", "archive"}} {
 		out, err := b.site.Run(b.ctx, append([]string{"--socket", n.AdminSocket()}, command...)...)
-		if b.must(err); !regexp.MustCompile(`\b`+p.String()+`[ ;].*\d{4}-`).MatchString(out) {
+		if b.must(err); !regexp.MustCompile(`\b` + p.String() + `[ ;].*\d{4}-`).MatchString(out) {
 			b.Errorf("redoubt %v does not show the archived point %s:\n%s", command, p, out)
 		}
 	}

@@ -34,6 +34,7 @@ func (fixedStatus) GetStatus(context.Context, *adminv1.GetStatusRequest) (*admin
 		Figures: &adminv1.GroupFigures{}, Verify: &adminv1.VerifyStatus{FullFinished: timestamppb.Now(), Last: &adminv1.Verification{Finished: timestamppb.Now()}}, Health: &adminv1.Health{Level: "Critical", Reasons: []*adminv1.HealthReason{{Level: "Critical", Code: "no-room"}, {Level: "Warning", Code: "no-room"}}},
 		LastCheck: &adminv1.Check{Script: "e2fsck", Node: "t1", Time: timestamppb.Now(), Rto: durationpb.New(time.Second)},
 		Bookmarks: &adminv1.BookmarkFigures{LastApp: timestamppb.Now(), LastFrozen: durationpb.New(time.Second)},
+		Archive:   &adminv1.GroupArchive{Current: timestamppb.Now(), Verified: timestamppb.Now(), Newest: &adminv1.ArchivedPoint{LockedUntil: timestamppb.Now()}},
 		Journal:   &adminv1.Journal{UsedBytes: 1, MaxBytes: 4, Figures: &adminv1.JournalFigures{FdatasyncNs: h, CommitRecords: h, CommitCallers: h}},
 		Disks: []*adminv1.Disk{
 			{Name: "root", Figures: &adminv1.DiskFigures{ReadLatencyNs: h, WriteLatencyNs: h, FlushLatencyNs: h}},
