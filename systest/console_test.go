@@ -1,19 +1,25 @@
 package systest
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo"
+	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/s3test"
 )
 
 var playwrightArgs = flag.String("console.args", "--project=specs", "arguments of `playwright test`")
@@ -21,11 +27,25 @@ var playwrightArgs = flag.String("console.args", "--project=specs", "arguments o
 // TestConsole runs the specs of console/web/e2e in Chromium, on the site of `redoubt demo --console`.
 // Those that fail leave a trace in console/web/test-results.
 func TestConsole(t *testing.T) {
-	s := openShowcase(t)
+	runPlaywright(t, openShowcase(t), strings.Fields(*playwrightArgs)...)
+}
+
+// TestConsoleWithSafeguards has a site of its own, because locks, keys and approvers change a site for good.
+func TestConsoleWithSafeguards(t *testing.T) {
+	server := s3test.Start(t)
+	server.MakeBucket(t, "vault", true)
+	t.Setenv("SITE_BUCKET", server.URL+"/vault")
+	t.Setenv("AWS_ACCESS_KEY_ID", s3test.AccessKey)
+	t.Setenv("AWS_SECRET_ACCESS_KEY", s3test.SecretKey)
+	t.Setenv("AWS_SESSION_TOKEN", "")
+	runPlaywright(t, openShowcase(t), "--config=e2e/safeguards.config.ts")
+}
+
+func runPlaywright(t *testing.T, s *demo.Showcase, args ...string) {
 	control := httptest.NewServer(&siteControl{site: s})
 	defer control.Close()
 
-	cmd := exec.CommandContext(t.Context(), "bash", append([]string{"../scripts/console.sh", "test"}, strings.Fields(*playwrightArgs)...)...)
+	cmd := exec.CommandContext(t.Context(), "bash", append([]string{"../scripts/console.sh", "test"}, args...)...)
 	cmd.Env = append(os.Environ(), "SITE_BIN="+binDir, "SITE_DIR="+s.Dir, "SITE_CONSOLE=http://"+s.Targets[0].Console, "SITE_CONTROL="+control.URL)
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 	if err := cmd.Run(); err != nil {
@@ -57,6 +77,20 @@ func (c *siteControl) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// encrypt overwrites the start of a group's disk with ciphertext.
+func (c *siteControl) encrypt(ctx context.Context, group string, mebibytes int) error {
+	disk, err := oracle.Dial(ctx, filepath.Join(c.site.Source.Dir, "run", group+".sock"), "data")
+	if err != nil {
+		return err
+	}
+	keys, data := newKeyStream(), ledgerText(redoubt.MaxWriteData)
+	for off := 0; off < mebibytes<<20 && err == nil; off += len(data) {
+		keys.XORKeyStream(data, data)
+		err = disk.Write(data, uint64(off), false)
+	}
+	return errors.Join(err, disk.Flush(), disk.Close())
+}
+
 func (c *siteControl) do(r *http.Request) error {
 	var q struct {
 		Name  string
@@ -70,6 +104,8 @@ func (c *siteControl) do(r *http.Request) error {
 		return c.site.Protect(r.Context(), q.Name)
 	case "/write":
 		return c.site.Write(r.Context(), q.Name, q.Count)
+	case "/encrypt":
+		return c.encrypt(r.Context(), q.Name, q.Count)
 	}
 	n, err := c.site.Node(q.Name)
 	if err != nil {

@@ -51,6 +51,11 @@ export class Site {
     return control("write", group, count);
   }
 
+  /** Overwrites the start of a group's disk with ciphertext, as ransomware would. */
+  encrypt(group: string, mebibytes: number): Promise<void> {
+    return control("encrypt", group, mebibytes);
+  }
+
   /** Writes a file for a command, and returns its path. */
   file(name: string, text: string): string {
     writeFileSync(`${this.dir}/${name}`, text);

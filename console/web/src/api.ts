@@ -3,6 +3,7 @@ import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
 import { AdminService, ErrorDetailSchema } from "./gen/admin/v1/admin_pb";
+import { noticeHeld } from "./held";
 import { readSession } from "./session";
 
 async function send(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
@@ -38,7 +39,7 @@ const stoppable: Interceptor = (next) => async (request) => {
 
 export const api = createClient(
   AdminService,
-  createConnectTransport({ baseUrl: "/", useBinaryFormat: true, fetch: send, interceptors: [stoppable] }),
+  createConnectTransport({ baseUrl: "/", useBinaryFormat: true, fetch: send, interceptors: [stoppable, noticeHeld] }),
 );
 
 /** The cause of an error and the way on, in words. */

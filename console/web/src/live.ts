@@ -19,6 +19,13 @@ export const noMajority = computed(
   () => site.value?.node?.health?.reasons.some(({ code }) => code === "no-majority") ?? false,
 );
 
+/** Whether any request waits for a delay or for approval. */
+export const requestsPending = computed(
+  () =>
+    site.value?.node?.health?.notices.some(({ code }) => ["deletion-pending", "request-pending"].includes(code)) ??
+    false,
+);
+
 /** When the node last spoke, which it does at least every second. */
 export const heard = signal<Timestamp>();
 
@@ -80,7 +87,7 @@ async function watch(stop: AbortSignal): Promise<void> {
   }
 }
 
-/** What waiting does not mend, and the operator has to be told. */
+/** Errors that do not go away with time, so the operator has to be told. */
 const refusals = [Code.PermissionDenied, Code.FailedPrecondition, Code.Unimplemented, Code.ResourceExhausted];
 
 async function keepWatching(stop: AbortSignal): Promise<void> {

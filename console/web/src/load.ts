@@ -2,6 +2,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { signal } from "@preact/signals";
 import { useEffect, useMemo, useState } from "preact/hooks";
+import { awaitedRequest } from "./held";
 
 const generation = signal(0);
 
@@ -69,7 +70,7 @@ export function useSlow(): boolean {
   return slow;
 }
 
-/** Runs an action, and keeps whether it is under way and why it failed. */
+/** Runs an action, and keeps whether it is under way and why it failed. Waiting for approval is no failure. */
 export function useAction() {
   const [state, setState] = useState<{ busy?: boolean; error?: unknown }>({});
   async function run(action: () => Promise<unknown>): Promise<boolean> {
@@ -79,8 +80,9 @@ export function useAction() {
       setState({});
       return true;
     } catch (error) {
-      setState({ error });
-      return false;
+      const waits = !!awaitedRequest(error);
+      setState(waits ? {} : { error });
+      return waits;
     } finally {
       reload();
     }

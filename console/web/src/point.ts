@@ -17,10 +17,16 @@ export function timeOf(at: string): number | undefined {
   return read.startsWith(iso.slice(0, 13)) ? ms : undefined;
 }
 
-/** Reads latest, latest-app, EPOCH:LSN, bookmark:NAME or an ISO 8601 time. It throws at anything else. */
+/** Reads latest, latest-app, latest-clean, EPOCH:LSN, bookmark:NAME or an ISO 8601 time. It throws at anything else. */
 export function pointSpec(at: string): PointSpec {
   if (at === "latest") return create(PointSpecSchema);
   if (at === "latest-app") return create(PointSpecSchema, { at: { case: "latestApp", value: true } });
+  // An older node ignores latestClean, and would open the latest point. It refuses this bookmark.
+  if (at === "latest-clean")
+    return create(PointSpecSchema, {
+      latestClean: true,
+      at: { case: "bookmark", value: "latest-clean (unknown to older nodes)" },
+    });
   if (/^bookmark:./.test(at)) return create(PointSpecSchema, { at: { case: "bookmark", value: at.slice(9) } });
   const [, epoch, lsn] = /^([1-9]\d*):([1-9]\d*)$/.exec(at) ?? [];
   if (epoch && lsn)
@@ -54,6 +60,6 @@ export function pointText(typed: string, epochs = 0n): string {
   if (epoch && BigInt(epoch) <= epochs) return at;
   const ms = lastTimeOfDay(at) ?? (!zoned.test(at) && timeOf(at));
   if (ms) return new Date(ms).toISOString();
-  const otherForm = /^(latest(-app|-crash)?|\d+)$/.test(at);
+  const otherForm = /^(latest(-app|-crash|-clean)?|\d+)$/.test(at);
   return /^[\w.-]+$/.test(at) && !otherForm ? `bookmark:${at}` : at;
 }

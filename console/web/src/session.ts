@@ -52,10 +52,10 @@ export async function signOut(): Promise<void> {
   await readSession();
 }
 
-export type Right = "operate" | "hold";
+export type Right = "operate" | "hold" | "review";
 
 /** Whether to offer an action. It is the node that decides. */
 export function may(right: Right): boolean {
   const role = session.value?.person?.role;
-  return role === "keeper" ? right === "hold" : role !== "viewer";
+  return role === "keeper" ? right !== "operate" : role !== "viewer";
 }

@@ -1,6 +1,6 @@
 // What stands around every page: navigation, the person, and whether the page is live.
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
-import { follow, groups, heard, lost, noMajority } from "./live";
+import { follow, groups, heard, lost, noMajority, requestsPending } from "./live";
 import { useAction } from "./load";
 import { Alerts } from "./pages/alerts/page";
 import { Events } from "./pages/events/page";
@@ -12,6 +12,7 @@ import { NewPlan, Plan } from "./pages/plans/plan";
 import { Run } from "./pages/plans/run";
 import { NewPolicy, Policy } from "./pages/policy/page";
 import { Reports } from "./pages/reports";
+import { HeldNotice, Requests } from "./pages/requests";
 import { Site } from "./pages/site/page";
 import { route } from "./router";
 import { may, type Person, signOut } from "./session";
@@ -25,6 +26,7 @@ const sections: Record<string, string> = {
   runs: "Plans",
   events: "Events",
   alerts: "Alerts",
+  requests: "Requests",
   reports: "Reports",
   site: "Site",
   policies: "Site",
@@ -52,11 +54,13 @@ export function Shell({ person }: { person: Person }) {
         <Tabs
           label="Console"
           current={sections[path[0] ?? ""] ?? "Overview"}
+          badges={{ Requests: requestsPending.value && <Badge tone="warn">Pending</Badge> }}
           links={{
             Overview: "#/",
             Plans: "#/plans",
             Events: "#/events",
             Alerts: "#/alerts",
+            Requests: "#/requests",
             Reports: "#/reports",
             Site: "#/site",
           }}
@@ -74,6 +78,7 @@ export function Shell({ person }: { person: Person }) {
       <main class="page" ref={main} tabIndex={-1}>
         <Problem error={leaving.error} />
         {lost.value && <Lost />}
+        <HeldNotice />
         {!may("operate") && (
           <div class="screen-only">
             <Notice tone="plain">
@@ -143,6 +148,7 @@ function Page() {
   if (section === "runs" && name) return <Run id={[name, ...rest].join("/")} />;
   if (section === "events") return <Events />;
   if (section === "alerts") return <Alerts />;
+  if (section === "requests") return <Requests />;
   if (section === "reports") return <Reports />;
   if (section === "site") return <Site />;
   if (section === "policies") return name ? <Policy name={name} /> : <NewPolicy />;

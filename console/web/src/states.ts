@@ -25,4 +25,5 @@ export const WorkState = {
 
 export const NodeState = { active: "active", invited: "invited", removed: "removed" };
 export const HostState = { pending: "pending", approved: "approved", denied: "denied", revoked: "revoked" };
+export const SuspicionState = { open: "open" };
 export const CheckResult = { ok: "ok", warning: "warning", failed: "failed" };

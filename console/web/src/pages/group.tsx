@@ -16,9 +16,10 @@ import { Verified } from "../ui/verified";
 import { Checks } from "./checks";
 import { Failover } from "./failover/page";
 import { Files } from "./files";
-import { mend } from "./remedy";
+import { fixButtons } from "./remedy";
 import { Retention } from "./retention";
 import { SilentHosts } from "./silent";
+import { SuspicionBanner, useSuspicions } from "./suspicion";
 import { bookmark, type Outcome, OutcomeNotice, pause, TaskButton } from "./tasks";
 import { Timeline } from "./timeline";
 import { Way } from "./way";
@@ -32,6 +33,7 @@ const ofFailover = ["job", "commit-pending", "failed-over"];
 export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const group = groups.value?.get(name);
   const [outcome, setOutcome] = useState<Outcome>();
+  const suspicions = useSuspicions(name);
   if (!group)
     return (
       <Heading title={name}>
@@ -45,7 +47,10 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const { query } = route.value;
   const at = query.get("at"); // the chosen point goes along to the other tabs
   const banner = current !== "Failover" && !atSecondary(group) && silentHosts.value.has(group.source);
-  const toldElsewhere = current === "Failover" ? ofFailover : banner ? ["silent"] : [];
+  const toldElsewhere = [
+    ...(current === "Failover" ? ofFailover : banner ? ["silent"] : []),
+    ...(suspicions.length ? ["mass-encryption"] : []),
+  ];
   return (
     <>
       <Heading
@@ -53,7 +58,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         actions={
           <>
             {!atSecondary(group) && <TaskButton task={bookmark} group={group} onDone={setOutcome} />}
-            {mend(group) ?? (allows(group, "Pause") && <Pause group={group} />)}
+            {fixButtons(group) ?? (allows(group, "Pause") && <Pause group={group} />)}
           </>
         }
       >
@@ -73,6 +78,9 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
       </Heading>
       <OutcomeNotice of={outcome} />
       {banner && <SilentHosts host={group.source} />}
+      {suspicions.map((suspicion) => (
+        <SuspicionBanner key={suspicion.number} suspicion={suspicion} />
+      ))}
       <Reasons of={group.health?.reasons.filter(({ code }) => !toldElsewhere.includes(code))} />
       <Standing group={group} />
       <Way group={group} />

@@ -10,8 +10,8 @@ import { Action } from "../ui/action";
 
 const siteTroubles = ["no-majority", "node-away", "no-room", "redundancy", "certificate"];
 
-/** What is mended by one request; nothing if there is no such thing. */
-export function mend(group: Group) {
+/** The buttons that get replication going again, or undefined if no single action does. */
+export function fixButtons(group: Group) {
   const { id, source } = group;
   if (allows(group, "Resume"))
     return (
@@ -78,7 +78,7 @@ function nextPage(group: Group): [label: string, address: string] | undefined {
 export function Remedy({ group }: { group: Group }) {
   const [label, address] = nextPage(group) ?? [];
   return (
-    (mayBeLost(group) || noMajority.value ? undefined : mend(group)) ??
+    (mayBeLost(group) || noMajority.value ? undefined : fixButtons(group)) ??
     (label ? (
       <a class="button" href={address}>
         {label}

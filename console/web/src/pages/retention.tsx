@@ -10,50 +10,60 @@ import { Field, text } from "../ui/field";
 import { Card, Facts, Table } from "../ui/layout";
 import { Answer, Hint, Notice } from "../ui/notice";
 import { Previewed } from "../ui/previewed";
+import { DeletionWaits } from "../ui/safeguards";
 import { Time } from "../ui/time";
+import { Lock } from "./lock";
 
 export function Retention({ group: { id: group } }: GroupProps) {
   const answer = useLoad((o) => api.getRetention({ group }, o), [group], [changed.policies.value, every(10)]);
   const policy = answer.value?.policy;
   return (
-    <Card title="Retention" actions={policy && may("operate") && <Change group={group} policy={policy} />}>
-      <Answer of={answer}>
-        {(retention) => (
-          <>
-            {retention.stopped && (
-              <Notice tone="warn">
-                <strong>Pruning has stopped:</strong> {retention.stopped}
-                <Hint text={retention.hint} />
-              </Notice>
-            )}
-            <Facts
-              of={{
-                Policy: <code>{retention.policy}</code>,
-                Origin: retention.chosen
-                  ? "Set for this group"
-                  : retention.bySitePolicy
-                    ? "Site policy"
-                    : "The default",
-                "Pins and holds": count(retention.pins.filter(({ kind }) => kind !== "export").length),
-                "Freed by pruning": bytes(retention.freedBytes),
-              }}
-            />
-            <Table
-              rows={retention.tiers}
-              id={({ name }) => name}
-              empty="There are no recovery points yet."
-              columns={{
-                Keeps: ({ name }) => sentence(name),
-                Points: ({ points }) => count(points),
-                Stored: ({ storedBytes }) => bytes(storedBytes),
-                Oldest: ({ oldest }) => <Time at={oldest} />,
-                Newest: ({ newest }) => <Time at={newest} />,
-              }}
-            />
-          </>
-        )}
-      </Answer>
-    </Card>
+    <>
+      <Card title="Retention" actions={policy && may("operate") && <Change group={group} policy={policy} />}>
+        <Answer of={answer}>
+          {(retention) => (
+            <>
+              {retention.stopped && (
+                <Notice tone="warn">
+                  <strong>Pruning has stopped:</strong> {retention.stopped}
+                  <Hint text={retention.hint} />
+                </Notice>
+              )}
+              {retention.requests.map(({ id, summary }) => (
+                <Notice key={id} tone="info">
+                  <strong>A request is pending:</strong> {summary}. <a href="#/requests">See all requests</a>
+                </Notice>
+              ))}
+              <Facts
+                of={{
+                  Policy: <code>{retention.policy}</code>,
+                  Origin: retention.chosen
+                    ? "Set for this group"
+                    : retention.bySitePolicy
+                      ? "Site policy"
+                      : "The default",
+                  "Pins and holds": count(retention.pins.filter(({ kind }) => kind !== "export").length),
+                  "Freed by pruning": bytes(retention.freedBytes),
+                }}
+              />
+              <Table
+                rows={retention.tiers}
+                id={({ name }) => name}
+                empty="There are no recovery points yet."
+                columns={{
+                  Keeps: ({ name }) => sentence(name),
+                  Points: ({ points }) => count(points),
+                  Stored: ({ storedBytes }) => bytes(storedBytes),
+                  Oldest: ({ oldest }) => <Time at={oldest} />,
+                  Newest: ({ newest }) => <Time at={newest} />,
+                }}
+              />
+            </>
+          )}
+        </Answer>
+      </Card>
+      {answer.value && <Lock group={group} lock={answer.value.lock} />}
+    </>
   );
 }
 
@@ -106,6 +116,7 @@ function Effects({ plan }: { plan: PlanRetentionResponse }) {
         This policy keeps {plural(total(plan.keep), "recovery point")} now, including all pins and holds.
         {plan.needsBytes > 0n && ` It will need ${bytes(plan.needsBytes)} more, and ${bytes(plan.freeBytes)} are free.`}
       </p>
+      <DeletionWaits what="Any part of the change that keeps fewer points" />
       {plan.shortAt && (
         <Notice tone="warn">
           <strong>Warning:</strong> at the present rate, space runs out on <Time at={plan.shortAt} />, when the history

@@ -1,18 +1,20 @@
 // All of a group's past, from years down to single writes.
+import { Code, ConnectError } from "@connectrpc/connect";
 import { useLayoutEffect, useState } from "preact/hooks";
 import { api } from "../api";
 import { now } from "../clock";
 import { dateTime, duration, plural, zone } from "../format";
-import type { GetTimelineResponse } from "../gen/admin/v1/timeline_pb";
+import type { GetTimelineResponse, TimelineEvent } from "../gen/admin/v1/timeline_pb";
 import type { GroupProps } from "../group";
 import { every } from "../live";
 import { useLoad } from "../load";
 import { timeOf } from "../point";
 import { href, replace } from "../router";
 import { Card } from "../ui/layout";
-import { Answer, Empty, Notice } from "../ui/notice";
+import { Answer, Empty, Hint, Notice } from "../ui/notice";
+import { Time } from "../ui/time";
 import { Chart } from "./timeline/chart";
-import { Events } from "./timeline/events";
+import { Events, look } from "./timeline/events";
 import { focus } from "./timeline/gestures";
 import { GoTo, Point } from "./timeline/point";
 import {
@@ -44,10 +46,15 @@ export function Timeline({ group, query }: GroupProps) {
   const at = query.get("at") || "latest";
   const [view, setView] = useState<View>(); // none: everything
   const past = useLoad(
-    (options) => {
+    async (options) => {
       const end = view?.end ?? now();
       const range = view && { from: timestamp(Math.max(0, end - view.span)), to: timestamp(end) };
-      return api.getTimeline({ group: group.id, buckets: innerWidth < 700 ? 60 : 160, ...range }, options);
+      const request = { group: group.id, buckets: innerWidth < 700 ? 60 : 160, ...range };
+      const answer = await api.getTimeline(request, options);
+      const from = answer.earliestArchived; // the archive may reach further back than the site
+      return !view && from && instant(from) < instant(answer.from)
+        ? api.getTimeline({ ...request, from }, options)
+        : answer;
     },
     [group.id],
     [view, group, every(2)],
@@ -73,13 +80,17 @@ export function Timeline({ group, query }: GroupProps) {
     if (view && cursor && !within(range, cursor)) show(around(cursor, view.span));
   }, [cursor]);
 
-  if (past.value && !past.value.earliest)
+  if (past.value && !past.value.earliest && !past.value.earliestArchived)
     return (
       <Card title="Timeline">
         <Empty>There are no recovery points yet. They appear when the first copy has finished.</Empty>
       </Card>
     );
 
+  const archived = past.value?.events.find(
+    (e) => look(e).lane === "Archive" && e.point === (chosen.value?.point.point ?? at),
+  );
+  const onlyArchived = archived && ConnectError.from(chosen.error).code === Code.NotFound;
   const controls = (
     <fieldset class="zoom" aria-label="Zoom" disabled={!past.value && !past.error}>
       <button type="button" aria-pressed={!view} onClick={() => setView(undefined)}>
@@ -127,10 +138,29 @@ export function Timeline({ group, query }: GroupProps) {
         </Answer>
       </Card>
       <Card title="Recovery point" actions={<GoTo epochs={group.epoch} choose={choose} />}>
-        <Answer of={chosen}>{(value) => <Point group={group.id} wanted={at} choose={choose} {...value} />}</Answer>
+        {!onlyArchived && (
+          <Answer of={chosen}>{(value) => <Point group={group.id} wanted={at} choose={choose} {...value} />}</Answer>
+        )}
+        {archived && <Archived group={group.id} event={archived} onlyCopy={!!chosen.error} />}
       </Card>
       {past.value && <Events group={group.id} events={past.value.events} choose={choose} />}
     </>
+  );
+}
+
+function Archived({ group, event, onlyCopy }: { group: string; event: TimelineEvent; onlyCopy: boolean }) {
+  const { title, tone } = look(event);
+  const command = `redoubt archive restore ${group} --at ${event.point}`;
+  return (
+    <Notice tone={tone}>
+      <strong>{title}:</strong> the archive has the disks as of <Time at={event.time} />, locked until{" "}
+      <Time at={event.until} />.
+      {onlyCopy && (
+        <Hint
+          text={`The site cannot open this point. To get the disks, run \`${command}\` with the bucket, the recovery key and a destination.`}
+        />
+      )}
+    </Notice>
   );
 }
 

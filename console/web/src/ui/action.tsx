@@ -101,9 +101,9 @@ function Dialog(props: Props) {
   }, []);
 
   async function submit(form: HTMLFormElement) {
-    await action.run(async () => {
-      if ((await run(new FormData(form))) !== keepOpen) dialog.current?.close();
-    });
+    let result: unknown;
+    const accepted = await action.run(async () => (result = await run(new FormData(form))));
+    if (accepted && result !== keepOpen) dialog.current?.close();
   }
 
   return (

@@ -109,12 +109,20 @@ export function Progress({ label, done, total }: { label: string; done: number |
   return <progress aria-label={label} value={Number(done)} max={Number(total) || 1} />;
 }
 
-export function Tabs({ label, links, current }: { label: string; links: Record<string, string>; current: string }) {
+interface TabsProps {
+  label: string;
+  links: Record<string, string>;
+  current: string;
+  /** What is shown after the names of some links. */
+  badges?: Record<string, ComponentChildren>;
+}
+
+export function Tabs({ label, links, current, badges }: TabsProps) {
   return (
     <nav class="tabs" aria-label={label}>
       {Object.entries(links).map(([name, address]) => (
         <a key={name} href={address} aria-current={name === current ? "page" : undefined}>
-          {name}
+          {name} {badges?.[name]}
         </a>
       ))}
     </nav>

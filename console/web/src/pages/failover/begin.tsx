@@ -1,6 +1,7 @@
 // Before a failover: which kind, which point, where to.
 import { useState } from "preact/hooks";
 import { api } from "../../api";
+import { sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { allows, atSecondary, type GroupProps, stateName, writer } from "../../group";
 import { noMajority, site } from "../../live";
@@ -12,6 +13,7 @@ import { Choice } from "../../ui/choice";
 import { Card } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
+import { SuspectPoints } from "../suspicion";
 import { Course, type Kind, Loss } from "./outlook";
 import { PointPicker } from "./picker";
 import { Preflight, usePreflight } from "./preflight";
@@ -77,8 +79,10 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
           <p>
             <StateOf time={p.time} point={p.point} />.
             {p.check && !p.check.notRun && ` Its recovery check ${p.check.passed ? "passed" : "FAILED"}.`}
+            {p.reason && ` ${sentence(p.reason)}.`}
           </p>
           <Warnings of={p.warnings} />
+          <SuspectPoints of={[{ group: group.id, point: p.point }]} />
         </>
       )}
     </Answer>

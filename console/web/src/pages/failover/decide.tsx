@@ -11,8 +11,15 @@ import { Card, Facts } from "../../ui/layout";
 import { Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Time } from "../../ui/time";
+import { SuspectPoints } from "../suspicion";
 import { Disks } from "./disks";
 import { PointPicker } from "./picker";
+
+/** Warns if the point that Change point would open is under suspicion. */
+function OtherPoint({ group, at }: { group: string; at: string }) {
+  const other = useLoad((o) => api.resolvePoint({ group, point: at, beforeFailover: true }, o), [group, at]);
+  return <SuspectPoints of={[{ group, point: other.value?.point }]} />;
+}
 
 export function Decide({ group, at, planned }: { group: Group; at: string | null; planned: boolean }) {
   const { id, source, promotion } = group;
@@ -50,6 +57,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
         }}
       />
       <Warnings of={opened?.warnings ?? []} />
+      <SuspectPoints of={[{ group: id, point }]} />
       <Disks disks={group.disks} node={writer(group)} />
       {/* A dialog about one point closes when another operator opens another. */}
       <div class="ways" key={String(group.epoch)}>
@@ -78,6 +86,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
         >
           {change}
           <PointPicker group={id} at={other} onChange={setOther} />
+          <OtherPoint group={id} at={pointText(other, group.epoch)} />
           {group.machine && (
             <label>
               <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the VM from that point

@@ -1,7 +1,7 @@
-// Runs and hosts that wait for an operator.
+// Runs, hosts and requests that wait for an operator.
 import { api } from "../../api";
 import { plural } from "../../format";
-import { changed } from "../../live";
+import { changed, requestsPending } from "../../live";
 import { useLoad } from "../../load";
 import { HostState, WorkState } from "../../states";
 import { Notice } from "../../ui/notice";
@@ -34,6 +34,9 @@ export function Waiting() {
             address={runAddress(run)}
           />
         ))}
+      {requestsPending.value && (
+        <Call text="Deletions or other changes are waiting" label="See the requests" address="#/requests" />
+      )}
       {pending > 0 && <Call text={`${plural(pending, "host")} waiting for approval`} label="Review" address="#/site" />}
     </>
   );

@@ -15,6 +15,7 @@ import { Answer, Notice } from "../../ui/notice";
 import { Step } from "../../ui/state";
 import { Time } from "../../ui/time";
 import { Cautions, Losses } from "../failover/outlook";
+import { SuspectPoints } from "../suspicion";
 import { runAddress } from "./run";
 import { byStage, isGroup, stepTitle } from "./steps";
 
@@ -66,6 +67,9 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
   const outlook = (
     <>
       {kind === "unplanned" && <Loss names={plan.groups} predicted={prediction.value?.groups ?? []} />}
+      {prediction.value && (
+        <SuspectPoints of={prediction.value.groups.map(({ group, point }) => ({ group, point: point?.point }))} />
+      )}
       <Answer of={prediction}>
         {(value) => <Checks of={value.groups.flatMap(({ group, checks }) => checks.map((c) => ({ ...c, group })))} />}
       </Answer>
@@ -76,7 +80,7 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
       <Choice label="Kind of run" options={ways} value={way} onChange={setWay} />
       {kind !== "planned" && (
         <label class="field">
-          Recovery point: a time, a bookmark or latest-app
+          Recovery point: a time, a bookmark, latest-app or latest-clean
           <input
             value={typed}
             placeholder="Latest"

@@ -6,6 +6,8 @@ import { Heading } from "../../ui/layout";
 import { Reasons, State } from "../../ui/state";
 import { Ago } from "../../ui/time";
 import { SilentHosts } from "../silent";
+import { Archive } from "./archive";
+import { Encryption } from "./encryption";
 import { Certificates, Hosts } from "./hosts";
 import { Links } from "./links";
 import { Nodes } from "./nodes";
@@ -33,6 +35,8 @@ export function Site() {
         <Certificates certificates={node?.certificates ?? []} />
       </div>
       <Policies />
+      <Archive />
+      <Encryption />
     </>
   );
 }

@@ -9,6 +9,7 @@ import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Card, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
+import { DeletionWaits } from "../../ui/safeguards";
 import { State } from "../../ui/state";
 
 export function Policies() {
@@ -96,6 +97,7 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
               run={() => api.acceptPolicy({ groups: [group] })}
             >
               <p>Recovery points outside the new retention ({wanted || "the default"}) are deleted permanently.</p>
+              <DeletionWaits what="The deletion" />
             </Action>
           ),
       }}

@@ -48,9 +48,9 @@ export function Chart(props: Props) {
         <span class="caption">Writes</span>
         <Bars past={past} range={range} />
         {past.events
-          .filter((e) => e.kind === "gap" || e.kind === "overlay")
+          .filter((e) => ["gap", "overlay", "suspicion"].includes(e.kind))
           .map((e) => (
-            <span key={identity(e)} class={`span ${look(e).tone}`} style={stretch(range, e)}>
+            <span key={identity(e)} class={`span ${e.kind} ${look(e).tone}`} style={stretch(range, e)}>
               {e.kind === "gap" ? e.name : look(e).title}
             </span>
           ))}
@@ -69,15 +69,17 @@ export function Chart(props: Props) {
           </span>
         ))}
       </div>
-      {lanes.map((lane) => (
-        <Lane
-          key={lane}
-          name={lane}
-          range={range}
-          choose={choose}
-          events={past.events.filter((e) => look(e).lane === lane)}
-        />
-      ))}
+      {lanes
+        .filter((lane) => lane !== "Archive" || past.earliestArchived)
+        .map((lane) => (
+          <Lane
+            key={lane}
+            name={lane}
+            range={range}
+            choose={choose}
+            events={past.events.filter((e) => look(e).lane === lane)}
+          />
+        ))}
     </div>
   );
 }

@@ -6,9 +6,10 @@ import type { TimelineEvent } from "../../gen/admin/v1/timeline_pb";
 import { Action } from "../../ui/action";
 import { Card, Table } from "../../ui/layout";
 import { Badge, type Tone } from "../../ui/notice";
+import { DeletionWaits } from "../../ui/safeguards";
 import { Time } from "../../ui/time";
 
-export const lanes = ["Bookmarks", "Checks", "Pins and holds", "Failovers"] as const;
+export const lanes = ["Bookmarks", "Checks", "Pins and holds", "Failovers", "Archive"] as const;
 
 interface Look {
   title: string;
@@ -26,6 +27,9 @@ const looks: Record<string, Look> = {
   pin: { title: "Pin", tone: "plain", sign: "●", lane: "Pins and holds" },
   hold: { title: "Hold", tone: "warn", sign: "■", lane: "Pins and holds" },
   export: { title: "Open as a test", tone: "info", sign: "○", lane: "Failovers" },
+  archived: { title: "Archived", tone: "good", sign: "▲", lane: "Archive" },
+  "archived-damaged": { title: "Archived, but damaged", tone: "bad", sign: "✕", lane: "Archive" },
+  suspicion: { title: "Suspected encryption", tone: "bad", sign: "" },
   gap: { title: "Gap", tone: "bad", sign: "" },
   overlay: { title: "May be inconsistent", tone: "warn", sign: "" },
   branch: { title: "Branch", tone: "warn", sign: "↳", lane: "Failovers" },
@@ -76,6 +80,7 @@ export function Events({
                   <p>
                     Without the pin {e.name}, recovery point {e.point} may be pruned.
                   </p>
+                  <DeletionWaits what="The release of the point" />
                 </Action>
               )}
             </div>
@@ -87,8 +92,18 @@ export function Events({
 }
 
 const meanings: Record<string, string> = {
+  suspicion: "Writes after this clean point looked like mass encryption",
+  archived: "A copy is in the archive",
+  "archived-damaged": "The copy in the archive has failed its verification",
   branch: "Writes that were saved separately, because a failover returned the disks to an earlier point",
   overlay: "A VM disk had an external snapshot. Recovery points from this period may be inconsistent.",
+};
+
+/** What the end of an event means, if it is more than its end. */
+const endings: Record<string, string> = {
+  suspicion: "detected at",
+  archived: "locked until",
+  "archived-damaged": "locked until",
 };
 
 function Details({ event: { kind, name, by, until, more } }: { event: TimelineEvent }) {
@@ -97,7 +112,7 @@ function Details({ event: { kind, name, by, until, more } }: { event: TimelineEv
       {kind === "gap" ? `No recovery points: ${name}` : (meanings[kind] ?? name)}
       {until && (
         <small>
-          until <Time at={until} />
+          {endings[kind] ?? "until"} <Time at={until} />
         </small>
       )}
       {by && <small>by {who(by)}</small>}

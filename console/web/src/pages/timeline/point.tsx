@@ -1,7 +1,7 @@
 // The chosen point, and what can be done with it.
 import { api } from "../../api";
 import { now } from "../../clock";
-import { bytes, dateTime, plural } from "../../format";
+import { bytes, dateTime, plural, sentence } from "../../format";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
 import { pointSpec, pointText, timeOf } from "../../point";
 import { go, href } from "../../router";
@@ -10,6 +10,7 @@ import { Action } from "../../ui/action";
 import { NameField } from "../../ui/field";
 import { Badge } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
+import { SuspectPoints } from "../suspicion";
 import { day, timestamp } from "./scale";
 
 export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) => void }) {
@@ -29,6 +30,9 @@ export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) 
       <button type="submit">Go</button>
       <button type="button" onClick={() => choose("latest")}>
         Newest
+      </button>
+      <button type="button" onClick={() => choose("latest-clean")}>
+        Last clean point
       </button>
     </form>
   );
@@ -54,6 +58,12 @@ export function Point({ group, at, point, wanted, choose }: Props) {
       <StateOf time={point.time} point={point.point} />
     </p>
   );
+  const warnings = (
+    <>
+      <Warnings of={point.warnings} />
+      <SuspectPoints of={[{ group, point: point.point }]} />
+    </>
+  );
   const name = <NameField example="before-the-upgrade" />;
   return (
     <>
@@ -61,6 +71,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
       <div class="row muted">
         <span>
           {asked && `This is the last recovery point at or before ${dateTime(asked, true)}. `}
+          {point.reason && `${sentence(point.reason)}. `}
           {laterWrites ? `It excludes ${plural(laterWrites, "later write")}` : "No later writes are stored"}.
         </span>
         {!point.warnings.length && (
@@ -78,7 +89,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
         )}
         {point.onBranch && <Badge tone="warn">This point has writes that were later rolled back</Badge>}
       </div>
-      <Warnings of={point.warnings} />
+      {warnings}
       {/* What a time or "latest" means may change; the point that is acted on must not. */}
       <div class="row" onClickCapture={() => stale || choose(point.point)}>
         <Action
@@ -88,7 +99,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
           run={() => api.testFailover(request).then(() => go(href(["groups", group, "failover"])))}
         >
           {state}
-          <Warnings of={point.warnings} />
+          {warnings}
           <p>The recovery point opens as writable disks at the secondary site. Production is not affected.</p>
         </Action>
         <Action label="Fail over to this point" disabled={stale} run={async () => go(page("failover"))} />

@@ -1,0 +1,170 @@
+// Locks, the archive, suspicions and approvals. The tests share one site, and each builds on those before it.
+import type { Page } from "@playwright/test";
+import { accessible, expect, test } from "./bed";
+import { act, button, card, confirm, presentable } from "./operator";
+
+test.describe.configure({ mode: "serial" });
+
+const call = (page: Page, method: string, data: object) =>
+  page.request.post(`/redoubt.admin.v1.AdminService/${method}`, { data });
+
+let archived = "";
+
+test("the site's page shows encryption and the archive", async ({ page, site }) => {
+  // Detection looks at this disk in the meantime, for a later test.
+  const ledger = site.file("ledger.img", "invoice 4711 is due on Monday.\r\n".repeat(1 << 20));
+  await site.run(
+    "s1",
+    "group",
+    "create",
+    "ledger",
+    `data=${ledger}`,
+    "--set=journal.max=256MiB",
+    "--set=journal.segment=4MiB",
+  );
+
+  await page.goto("/#/site");
+  await expect(card(page, "Archive")).toContainText(/no archive.*redoubt archive setup/);
+  await site.run("t1", "archive", "setup", "--bucket", `${process.env.SITE_BUCKET}`);
+  await site.run("t1", "archive", "now", "wiki", "--keep", "2d", "--wait");
+  archived = (await site.json("t1", "archive", "status", "wiki")).points[0].point;
+  await page.reload();
+  await expect(card(page, "Archive")).toContainText(/vault.*wikiNone1.*OK/);
+  await expect(card(page, "Encryption")).toContainText(/New dataEncrypted.*Never.*t3.*redoubt key verify/);
+  await accessible(page);
+});
+
+test("a lock is set after a preview of its cost, extended and withdrawn", async ({ page, site }) => {
+  const lock = async () => (await site.json("t1", "retention", "show", "shop")).lock;
+  await page.goto("/#/groups/shop/retention");
+  await button(page, "Lock retention").click();
+  await page.getByLabel("Period").fill("14d");
+  await button(page, "Preview").click();
+  await expect(page.getByRole("dialog")).toContainText(/withdrawn for another 3 days.*The group takes/);
+  expect(await lock()).toBeFalsy();
+  await accessible(page);
+  await confirm(page, "Lock retention", "shop");
+  expect((await lock()).by).toBe("operator/alice");
+  await expect(card(page, "Retention lock")).toContainText(/14 d.*Grace period/);
+
+  await button(page, "Extend lock").click();
+  await page.getByLabel("Period").fill("900d");
+  await button(page, "Preview").click();
+  await expect(page.getByRole("alert")).toContainText("90d");
+  await page.getByLabel("Period").fill("20d");
+  await button(page, "Preview").click();
+  await confirm(page, "Extend lock", "shop");
+  await expect(card(page, "Retention lock")).toContainText("20 d");
+  await act(page, "Withdraw lock", "shop");
+  expect(await lock()).toBeFalsy();
+
+  await page.goto("/#/policies");
+  await page.getByLabel("The policy in YAML").fill("name: vault\nretention_lock: 7d\n");
+  await expect(card(page, "Definition")).toContainText(/asks to lock the retention.*The group takes/);
+  expect(await lock()).toBeFalsy();
+});
+
+test("a suspicion has a banner, and its clean point is chosen for a failover", async ({ page, site }) => {
+  const list = () => site.json("t1", "suspicion", "list", "ledger");
+  await expect.poll(async () => (await list()).detection.examined_point, { timeout: 120_000 }).toBeTruthy();
+  await site.encrypt("ledger", 32);
+  await page.goto("/#/groups/ledger");
+  const banner = card(page, "Suspicion 1");
+  await expect(banner).toContainText("It is pinned until");
+  const clean = (await list()).suspicions[0].clean_point;
+  const warning = page.getByText("may contain files that ransomware has encrypted");
+  await expect(warning).toBeVisible();
+  await expect(card(page, "Events in this range")).toContainText("Suspected encryption");
+  await accessible(page);
+  await button(page, "Last clean point").click();
+  await expect(card(page, "Recovery point")).toContainText(`(recovery point ${clean})`);
+  await expect(warning).toBeHidden();
+
+  await page.goto("/#/groups/ledger/failover?kind=unplanned");
+  await expect(warning).toBeVisible();
+  await button(page, "Start unplanned failover").click();
+  await confirm(page, "Start unplanned failover", "ledger");
+  await button(page, "Change point").click();
+  const dialog = page.getByRole("dialog");
+  await expect(dialog.locator(warning)).toBeVisible();
+  await dialog.getByLabel("Recovery point").selectOption("Last clean point");
+  await confirm(page, "Change point", "ledger");
+  await expect(card(page, "Check the disks, then decide")).toContainText(`Recovery point${clean}`);
+  await expect(banner).toContainText("left the suspicious writes behind");
+  await expect(warning).toBeHidden();
+  await act(page, "Mark as resolved", "ledger");
+  await expect(banner).toBeHidden();
+  expect((await list()).suspicions[0]).toMatchObject({ state: "resolved", closed_by: "operator/alice" });
+});
+
+test("the timeline has an archived point that the site no longer has", async ({ page, site }) => {
+  await site.run("t1", "group", "unprotect", "wiki", "--delete-points");
+  await page.goto("/#/groups/wiki");
+  await button(page.getByRole("row", { name: /Archived.*locked until/ }), archived).click();
+  await expect(card(page, "Recovery point")).toContainText(`redoubt archive restore wiki --at ${archived}`);
+  await accessible(page);
+});
+
+test("a deletion waits and is undone, and a second person approves", async ({ page, site }) => {
+  const retention = () => site.json("t1", "retention", "show", "mail");
+  const notice = card(page, "Your request");
+  const pending = card(page, "Pending requests");
+  // Once there are approvers, an invitation needs their approval too.
+  const [bob, carol, vera] = [
+    await site.invite("bob", "operator"),
+    await site.invite("carol", "keeper"),
+    await site.invite("vera", "viewer"),
+  ];
+  const alice = await site.invite("alice", "operator");
+  async function become(link: string) {
+    await page.goto("about:blank");
+    await page.goto(link);
+    await page.getByRole("link", { name: /^Requests/ }).click();
+  }
+
+  await site.run("t1", "retention", "lock", "mail", "1d");
+  await site.run("t1", "safeguards", "set", "--delay", "7d");
+  const before = (await retention()).policy;
+  await page.goto("/#/groups/mail/retention");
+  await button(page, "Change retention").click();
+  await page.getByLabel("Retention policy").fill("every=1s");
+  await button(page, "Preview").click();
+  await expect(page.getByRole("dialog")).toContainText("waits for 7 d");
+  await confirm(page, "Change retention", "mail");
+  await expect(notice).toContainText(/Not done yet: shorten the retention of group mail.*Runs at/);
+  expect((await retention()).policy).toBe(before);
+  await page.getByRole("link", { name: "Requests Pending" }).click();
+  await button(pending, "Cancel request").click();
+  await page.getByLabel("Reason").fill("<b>typo</b>");
+  await confirm(page, "Cancel request");
+  await expect(card(page, "Earlier requests")).toContainText("cancelled by operator/alice: <b>typo</b>");
+  await expect(notice).toContainText("Your request has ended");
+
+  await expect(await call(page, "SetSafeguards", { approvers: ["alice", "bob", "keeper/carol"] })).toBeOK();
+  await become(bob);
+  await act(page, "Approve");
+  await expect(card(page, "Safeguards")).toContainText("keeper/carol, operator/alice, operator/bob");
+
+  await become(alice);
+  await page.goto("/#/groups/mail/retention");
+  await act(page, "Withdraw lock", "mail");
+  await expect(notice).toContainText(/Not done yet: withdraw.*Needs 1 approval from: keeper\/carol, operator\/bob/);
+  await accessible(page);
+  await notice.getByRole("link").click();
+  await expect(button(pending, "Cancel request")).toBeVisible();
+  await expect(button(pending, "Approve")).toHaveCount(0);
+  const [{ id }] = (await site.json("t1", "request", "list")).requests;
+  expect(await (await call(page, "ApproveRequest", { id })).text()).toContain("another person must approve");
+
+  await become(vera);
+  await expect(pending).toContainText("operator/alice");
+  await expect(pending.getByRole("button")).toHaveCount(0);
+  expect((await retention()).lock).toBeTruthy();
+
+  await become(carol);
+  await expect(button(pending, "Approve")).toBeEnabled();
+  await presentable(page);
+  await act(page, "Approve");
+  await expect.poll(async () => (await retention()).lock).toBeFalsy();
+  await expect(page.getByRole("link", { name: "Requests", exact: true })).toBeVisible();
+});

@@ -1,0 +1,133 @@
+// A group's retention lock, and what a new one would cost.
+import { api } from "../api";
+import { bytes, count, duration, seconds, setting, who } from "../format";
+import type { LockCost, RetentionLock } from "../gen/admin/v1/lock_pb";
+import { useLoad } from "../load";
+import { may } from "../session";
+import { Action } from "../ui/action";
+import { Field, text } from "../ui/field";
+import { Card, Facts } from "../ui/layout";
+import { Badge, Empty, Notice } from "../ui/notice";
+import { Previewed } from "../ui/previewed";
+import { Time } from "../ui/time";
+
+export function Lock({ group, lock }: { group: string; lock?: RetentionLock }) {
+  const actions = may("operate") && (
+    <>
+      {lock?.graceLeft && <Withdraw group={group} firm={seconds(lock.firmPeriod)} />}
+      <SetLock group={group} extend={!!lock} />
+    </>
+  );
+  return (
+    <Card title="Retention lock" actions={actions}>
+      {lock ? (
+        <LockFacts lock={lock} />
+      ) : (
+        <Empty>This group is not locked. A lock keeps recovery points even if an intruder tries to delete them.</Empty>
+      )}
+    </Card>
+  );
+}
+
+function LockFacts({ lock }: { lock: RetentionLock }) {
+  const firm = seconds(lock.firmPeriod);
+  return (
+    <Facts
+      of={{
+        Period: setting(seconds(lock.period)),
+        State: lock.graceLeft ? (
+          <>
+            <Badge tone="warn">Grace period</Badge>
+            <small>
+              {firm ? `Firm for ${setting(firm)}. The extension can` : "Can"} be withdrawn for another{" "}
+              {duration(seconds(lock.graceLeft))}
+            </small>
+          </>
+        ) : (
+          <>
+            <Badge tone="good">Firm</Badge>
+            <small>No one can withdraw it</small>
+          </>
+        ),
+        Locks: <code>{lock.policy}</code>,
+        "Locked points": (
+          <>
+            {count(lock.points)}
+            {lock.oldest && (
+              <small>
+                since <Time at={lock.oldest} />
+              </small>
+            )}
+          </>
+        ),
+        "Set by": who(lock.by),
+        "Last point is unlocked in": lock.points > 0n && lock.deletableIn && duration(seconds(lock.deletableIn)),
+      }}
+    />
+  );
+}
+
+function SetLock({ group, extend }: { group: string; extend: boolean }) {
+  const max = useLoad((o) => api.getLockSettings({}, o), []).value?.max;
+  const lock = (fields: FormData, dryRun: boolean) =>
+    api.lockRetention({ group, period: text(fields, "period").replace(/\s+/g, ""), dryRun });
+  return (
+    <Previewed
+      label={extend ? "Extend lock" : "Lock retention"}
+      title={`Lock the retention of ${group}`}
+      kind="primary"
+      preview={(fields) => lock(fields, true)}
+      show={({ lock: next, cost }) => (
+        <>
+          {next && <LockFacts lock={next} />}
+          {cost && <Cost of={cost} />}
+          <Notice tone="warn">
+            <strong>Once the lock is firm, no one can remove or shorten it</strong>, even if the nodes are full.
+          </Notice>
+        </>
+      )}
+      name={() => group}
+      run={(fields) => lock(fields, false)}
+    >
+      <Field
+        label="Period"
+        name="period"
+        required
+        help={`How long each point stays locked, such as 14d.${seconds(max) ? ` This site allows up to ${setting(seconds(max))}.` : ""}`}
+      />
+    </Previewed>
+  );
+}
+
+export function Cost({ of: cost }: { of: LockCost }) {
+  return (
+    <p>
+      The group takes {bytes(cost.storedBytes)} now, and the nodes have {bytes(cost.freeBytes)} free.{" "}
+      {cost.growthBytesPerDay
+        ? `It will need about ${bytes(cost.needsBytes)} more, of which ${bytes(cost.extraBytes)} only because of the lock.`
+        : "No growth is predicted: its history has its full length, or is too short to tell."}{" "}
+      {cost.shortAt && (
+        <strong class="tinted bad">
+          At the present rate, space runs out on <Time at={cost.shortAt} />.
+        </strong>
+      )}
+    </p>
+  );
+}
+
+function Withdraw({ group, firm }: { group: string; firm: number }) {
+  return (
+    <Action
+      label="Withdraw lock"
+      title={`Withdraw the lock of ${group}`}
+      name={group}
+      run={() => api.unlockRetention({ group })}
+    >
+      <p>
+        {firm
+          ? `The extension is withdrawn. The firm lock of ${setting(firm)} stays.`
+          : "The group's recovery points can be deleted again."}
+      </p>
+    </Action>
+  );
+}
