@@ -243,7 +243,7 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"systest": `TestConsole TestConsoleWithAMachine TestConsoleWithARelay`,
+			"systest": `TestConsole TestConsoleWithAMachine TestConsoleWithARelay TestConsoleWithSafeguards`,
 		},
 		code: []string{
 			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "scripts/console.sh",
