@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/keyring"
 )
 
 func nodeAloneCommand(a *app) *cobra.Command {
@@ -27,8 +28,8 @@ other nodes again: two of them could form a second cluster and accept writes fro
 	return c
 }
 
-func goAlone(a *app, dir string, sure bool) error {
-	dir = filepath.Join(dir, "cluster")
+func goAlone(a *app, dataDir string, sure bool) error {
+	dir := filepath.Join(dataDir, "cluster")
 	c, err := cluster.ReadCatalog(dir)
 	if err != nil {
 		return err
@@ -47,6 +48,9 @@ func goAlone(a *app, dir string, sure bool) error {
 	}
 	out.Readable, out.Segments = c.Catalog.ReadableAt(c.ID)
 	if sure {
+		if err := keyring.KeepForNextCluster(dataDir); err != nil {
+			return err
+		}
 		if err := cluster.Alone(dir, slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelWarn}))); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package keyring
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
@@ -59,4 +60,23 @@ func (f *Offline) Unlock(id secret.Identity) (secret.GroupKeys, error) {
 			Hint: "use the recovery key with the fingerprint " + newest.Recovery.Fingerprint() + ", or the file " + FileName + " of one of the site's nodes"}
 	}
 	return opened{}.withKeys(keys), nil
+}
+
+// KeepForNextCluster must be called before the cluster in a stopped node's data directory gets a new
+// identity. Otherwise the node would discard its copy of the ring as that of another cluster,
+// although the copy may have keys that the catalog lacks.
+func KeepForNextCluster(dir string) error {
+	path := filepath.Join(dir, copyName)
+	var saved nodeCopy
+	err := copyFormat.Read(vfs.OS, path, &saved)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, redoubt.ErrCorrupt) { // there is nothing to keep
+		return nil
+	}
+	if err == nil {
+		err = copyFormat.Write(vfs.OS, path, nodeCopy{Ring: saved.Ring})
+	}
+	if err != nil {
+		return &redoubt.Error{Op: "update the key ring", Object: path, Err: err}
+	}
+	return nil
 }

@@ -281,6 +281,24 @@ func TestANodeIgnoresTheRingOfItsFormerCluster(t *testing.T) {
 	})
 }
 
+// "redoubt node alone" renames the cluster. Here its catalog is also too old to have the keys.
+func TestANodeThatGoesOnAloneKeepsItsKeys(t *testing.T) {
+	withSite(t, func(old *testSite) {
+		alone := &testSite{old.T, catalog.NewLocal(), old.recovery}
+		for name, s := range map[string]*testSite{"old": old, "alone": alone} {
+			_, err := s.local.Propose(t.Context(), catalog.NameCluster{ID: name})
+			s.must(err)
+		}
+		a, _, id, key := old.encrypted()
+		a.stop()
+		old.must(KeepForNextCluster(a.dir))
+		survivor := alone.add("a")
+		survivor.dir = a.dir
+		alone.hasKey(survivor.start(), id, key)
+		alone.hasKey(alone.add("new").start(), id, key)
+	})
+}
+
 func FuzzStoredRing(f *testing.F) {
 	id, key := newIdentity(f), secret.NewKey()
 	d, err := opened{secrets: contents{Recovery: id.Recipient()}}.withKeys([]secret.Key{key}).seal(catalog.NewLocal().Catalog())
