@@ -163,6 +163,9 @@ func (n *Node) announce(ctx context.Context, peer pki.Identity, body []byte) ([]
 	if err := n.free(ctx, c.Node); err != nil {
 		return nil, err
 	}
+	if err := n.refuseOlderNewcomer(ctx, c.Node); err != nil {
+		return nil, err
+	}
 	_, err = n.Propose(ctx, c)
 	return nil, err
 }

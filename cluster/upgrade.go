@@ -45,6 +45,20 @@ func (n *Node) requireCommandSet(ctx context.Context, set int) error {
 	return nil
 }
 
+// refuseOlderNewcomer keeps a node out of a cluster whose members have all been upgraded beyond its
+// version. It would stop at the first newer command, and store the data of an encrypted site unencrypted.
+func (n *Node) refuseOlderNewcomer(ctx context.Context, node catalog.NodeInfo) error {
+	set := recordedCommandSet(n.catalog)
+	if m, ok := n.catalog.Node(node.ID); !ok || m.State != catalog.NodeInvited || set == 0 {
+		return nil
+	}
+	if g, err := n.greet(ctx, netmux.At(node.ID, node.Addr)); err == nil && g.CommandSet < set {
+		return fail("register node", string(node.ID), fmt.Errorf("it runs an older version than the other nodes: %w", redoubt.ErrState),
+			"install the version of Redoubt that the other nodes run, and start the node again")
+	}
+	return nil
+}
+
 // RequireUpgrade returns an error unless all members have this program's command set.
 func (n *Node) RequireUpgrade(ctx context.Context) error {
 	return n.requireCommandSet(ctx, catalog.NewestCommandSet)

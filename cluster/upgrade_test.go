@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -28,4 +29,22 @@ func TestNewCommandsWaitForAllNodes(t *testing.T) {
 	}, "the record of the upgrade")
 	s.follower().kill()
 	propose(redoubt.ErrNotFound) // the catalog's verdict
+}
+
+func TestOlderNodeCannotJoin(t *testing.T) {
+	s := newSite(t, 3)
+	l := s.leader().node
+	s.operate("record a later version", func(ctx context.Context) error {
+		return l.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+			return commandSetTable.Put(c, commandSetName, new(catalog.NewestCommandSet+1))
+		})
+	})
+	s.operate("invite", func(ctx context.Context) error { return l.Invite(ctx, "n4") })
+	s.sameEverywhere()
+	h := s.newcomer("n4")
+	h.open()
+	s.eventually(func() bool { return len(h.fatal) > 0 }, "the refusal")
+	if err := <-h.fatal; !errors.Is(err, redoubt.ErrState) || s.state(s.leader(), "n4") != catalog.NodeInvited {
+		t.Errorf("got %v, and the state %v", err, s.state(s.leader(), "n4"))
+	}
 }
