@@ -142,6 +142,26 @@ func TestEncryptedShardsAreReadableAndHidden(t *testing.T) {
 	}
 }
 
+// newestKeyOnly lacks all older generations.
+type newestKeyOnly struct{ *testKeys }
+
+func (newestKeyOnly) Key(string, secret.KeyID) (secret.Key, error) {
+	return secret.Key{}, secret.ErrNoKey
+}
+
+func TestShardWhoseKeyIsMissingIsNotReplaced(t *testing.T) {
+	dir, keys, stored := t.TempDir(), newTestKeys(1), markedShard(0, 100)
+	if err := openWithKeys(t, dir, keys, stored).Close(); err != nil {
+		t.Fatal(err)
+	}
+	keys.current.Store(2)
+	l := openWithKeys(t, dir, newestKeyOnly{keys})
+	if err := errors.Join(l.Put(t.Context(), markedShard(0, 200)), l.Close()); !errors.Is(err, secret.ErrNoKey) {
+		t.Errorf("got %v, want a missing key", err)
+	}
+	checkReadable(t, openWithKeys(t, dir, keys), stored)
+}
+
 // The record is decrypted as the format's page describes it, with nothing but the standard library.
 func TestEncryptedRecordsUseStandardCTRAndFreshIVs(t *testing.T) {
 	keys, s, ivs := newTestKeys(7), markedShard(1, 2*chunkSize), map[string]bool{}

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -115,6 +116,8 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 				return nil
 			}
 			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrExists}
+		} else if errors.Is(err, secret.ErrNoKey) { // the stored shard is intact, and may differ
+			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 		}
 		if err := l.Forget(s.ID); err != nil {
 			return err
