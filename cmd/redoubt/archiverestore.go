@@ -21,7 +21,8 @@ func archiveRestoreCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore GROUP", Short: "restore the disks of an archived point and a VM's definition, without a site", Args: args("GROUP"),
 		Long: `Writes each disk to DIR/DISK.img, and a VM's definition, firmware variables and TPM state to DIR/machine.
-Every block is checked against its hash, and an image gets its name only when it is complete.`,
+Every block is checked against its hash, and an image gets its name only when it is complete. Images and devices
+are then read back and compared, unless --hash is none.`,
 		Example: "  redoubt archive restore shop --to restored --bucket https://s3.example.org/vault --key recovery.key",
 	}
 	f := c.Flags()

@@ -24,7 +24,7 @@ type Options struct {
 	Dir      string            // receives DISK.img, and a VM's definition in the directory "machine"
 	Disks    []string          // the disks to restore; empty means all
 	Devices  map[string]string // by disk, the block devices to overwrite instead of writing an image
-	Hash     bool              // compute the SHA-256 of each image
+	Hash     bool              // compute the SHA-256 of each image, and read back what was written
 	Replace  bool              // replace existing files, and overwrite the devices
 	Progress func(at, data, size uint64)
 }
@@ -128,14 +128,23 @@ func (o Options) checkFiles(d redoubt.Disk) error {
 }
 
 func (o Options) writeImage(ctx context.Context, r *archive.Reader, d redoubt.Disk, done *RestoredDisk) error {
+	sum := newContentSum(o.Hash)
 	image, err := imagefile.Write(done.File, imagefile.Options{Sparse: true, Hash: o.Hash, Replace: o.Replace}, func(im *imagefile.File) error {
 		im.Progress = o.Progress
 		if err := im.Begin(&adminv1.PointHeader{Size: d.Size}); err != nil {
 			return err
 		}
-		return r.EachData(ctx, d.ID, im.Data)
+		return r.EachData(ctx, d.ID, func(off uint64, data []byte) error {
+			sum.add(off, data)
+			return im.Data(off, data)
+		})
 	})
-	done.DataBytes, done.SHA256 = image.DataBytes, image.SHA256
+	if done.DataBytes, done.SHA256 = image.DataBytes, image.SHA256; err != nil {
+		return err
+	}
+	if err = sum.check(ctx, done.File, d.Size); errors.Is(err, redoubt.ErrCorrupt) {
+		err = errors.Join(err, os.Remove(done.File))
+	}
 	return err
 }
 
@@ -154,6 +163,7 @@ func openDevice(path string, d redoubt.Disk, overwrite bool) (*blockdev.Image, e
 
 func (o Options) writeDevice(ctx context.Context, r *archive.Reader, d redoubt.Disk, device *blockdev.Image, done *RestoredDisk) error {
 	var end uint64
+	sum := newContentSum(o.Hash)
 	zeroUntil := func(off uint64) error { return device.Zero(redoubt.Extent{Off: end, Len: off - end}, true) }
 	err := r.EachData(ctx, d.ID, func(off uint64, data []byte) error {
 		if err := zeroUntil(off); err != nil {
@@ -161,6 +171,7 @@ func (o Options) writeDevice(ctx context.Context, r *archive.Reader, d redoubt.D
 		}
 		end, done.DataBytes = off+uint64(len(data)), done.DataBytes+uint64(len(data))
 		o.Progress(end, done.DataBytes, d.Size)
+		sum.add(off, data)
 		return device.WriteAt(data, off)
 	})
 	if err != nil {
@@ -169,7 +180,10 @@ func (o Options) writeDevice(ctx context.Context, r *archive.Reader, d redoubt.D
 	if err := zeroUntil(d.Size); err != nil {
 		return err
 	}
-	return device.Sync()
+	if err := device.Sync(); err != nil {
+		return err
+	}
+	return sum.check(ctx, device.Path(), d.Size)
 }
 
 // unpackMachine writes the parts of a VM's definition as files.
