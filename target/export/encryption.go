@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -89,6 +91,18 @@ func (m *Manager) prepareKey(s *Spec, dir string) (fileKey, error) {
 		}
 	}
 	return keyOf(dir, p, m.o.Keys)
+}
+
+// Unencrypted returns the directories of this node's exports and unstored writes that are not encrypted.
+func (m *Manager) Unencrypted() (dirs []string) {
+	files, _ := fs.Glob(os.DirFS(m.o.Dir), "*/*/"+specFile) // the pattern is valid
+	for _, file := range files {
+		dir := filepath.Join(m.o.Dir, filepath.Dir(file))
+		if s, err := readSpec(dir); err == nil && s.Encryption == nil && hasJournalFiles(dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
 }
 
 // hasJournalFiles reports whether the journal of the instance in dir may have been created.

@@ -95,6 +95,9 @@ func TestExportsKeepTheirKeys(t *testing.T) {
 			s.write(in, uint64(id), byte('a'+id))
 		}
 	}
+	if dirs := s.m.Unencrypted(); len(dirs) != 1 || dirs[0] != tests[0].dir {
+		t.Errorf("the unencrypted exports are %v, want only %s", dirs, tests[0].dir)
+	}
 	s.stop()
 	for id, in := range tests {
 		spec, err := readSpec(in.dir)

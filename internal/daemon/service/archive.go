@@ -21,7 +21,11 @@ type archives struct{ target *Target }
 
 // SetArchive tests a bucket, and makes it the site's archive.
 func (s archives) SetArchive(ctx context.Context, r *adminv1.SetArchiveRequest) (*adminv1.SetArchiveResponse, error) {
-	return s.target.Archiver.Set(ctx, r)
+	out, err := s.target.Archiver.Set(ctx, r)
+	if err == nil && s.target.Keys.Status().Verified.IsZero() {
+		out.Warnings = append(out.Warnings, "only the recovery key opens the archive after the site is lost, and your copy has never been checked; run: redoubt key verify --key FILE")
+	}
+	return out, err
 }
 
 // RemoveArchive stops archiving.

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -38,11 +39,23 @@ func (s *siteKeys) GetKeys(ctx context.Context, r *adminv1.GetKeysRequest) (*adm
 		if m.Name != s.node.Name {
 			return s.keysOfNode(ctx, m.Name)
 		}
-		u := s.target.Store.KeyUsage(st.Current)
-		return &adminv1.NodeKeys{Node: m.Name, Answered: true, Problem: errorText(st.Problem), Hint: redoubt.Hint(st.Problem),
-			CurrentBytes: uint64(u.Current), OlderBytes: uint64(u.Older), UnencryptedBytes: uint64(u.Unencrypted)}
+		return s.ownKeys(st)
 	})
 	return out, nil
+}
+
+func (s *siteKeys) ownKeys(st keyring.Status) *adminv1.NodeKeys {
+	u := s.target.Store.KeyUsage(st.Current)
+	out := &adminv1.NodeKeys{Node: s.node.Name, Answered: true, Problem: errorText(st.Problem), Hint: redoubt.Hint(st.Problem),
+		CurrentBytes: uint64(u.Current), OlderBytes: uint64(u.Older), UnencryptedBytes: uint64(u.Unencrypted)}
+	if !st.Encrypt || st.Problem != nil {
+		return out
+	}
+	if dirs := s.target.Exports.Unencrypted(); len(dirs) > 0 {
+		out.Problem = "failovers that began before encryption was turned on have unencrypted files in " + redoubt.Clip(strings.Join(dirs, ", "), 1000)
+		out.Hint = "these files are not rewritten; they are deleted when the test is stopped, the group is failed back, or the branch is dropped"
+	}
+	return out
 }
 
 func recoveryKey(w keyring.Wrapped) *adminv1.RecoveryKey {
