@@ -14,7 +14,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/archive/recovery"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -41,20 +40,6 @@ func (b *bucketFlags) config() (c archive.Config, err error) {
 	return c, err
 }
 
-// archiveKeys returns the keys of the archives in a bucket that the recovery key in a file opens.
-func archiveKeys(ctx context.Context, c archive.Config, keyFile string) ([]secret.Key, error) {
-	id, err := keyring.ReadKeyFile(keyFile)
-	if err != nil {
-		return nil, err
-	}
-	b, err := archive.Connect(c)
-	if err != nil {
-		return nil, err
-	}
-	defer b.Close()
-	return archive.Keys(ctx, b, id)
-}
-
 // bucketCommand is what the commands share that read an archive without a site.
 type bucketCommand struct {
 	*app
@@ -67,7 +52,7 @@ type bucketCommand struct {
 // define adds the shared flags to c, and makes it call run with the bucket and the key.
 func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args []string) error) *cobra.Command {
 	b.flags.add(c.Flags())
-	c.Flags().StringVar(&b.key, "key", "", "`FILE` with the site's recovery key")
+	c.Flags().StringVar(&b.key, "key", "", "`FILE` with the site's recovery key; - means standard input")
 	c.RunE = b.runE(func(c *cobra.Command, args []string) error {
 		if b.key == "" {
 			return usage(c, "save the site's recovery key in a file, and name that file with --key", "--key is missing")
@@ -76,7 +61,7 @@ func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args
 		if err != nil {
 			return err
 		}
-		if b.id, err = keyring.ReadKeyFile(b.key); err != nil {
+		if b.id, err = readKey(c, b.key); err != nil {
 			return err
 		}
 		if b.bucket, err = archive.Connect(config); err != nil {
@@ -130,7 +115,7 @@ func (b *bucketCommand) choose(ctx context.Context, group string) (recovery.Poin
 	if err != nil {
 		return p, &redoubt.Error{Op: "choose a point of", Object: group, Err: err, Hint: "give --at a position or time that is listed by redoubt archive points"}
 	}
-	if p.Consistency == "inconsistent" {
+	if p.Consistency == archive.Inconsistent {
 		b.warn([]string{"the point " + p.Position.String() + " is not crash-consistent; prefer another one"})
 	}
 	return p, nil

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -73,26 +72,30 @@ func (s *archiveSetup) request(c *cobra.Command) (*adminv1.SetArchiveRequest, er
 		r.Rate = uint64(rate)
 	}
 	if s.key != "" {
-		r.ArchiveKey, err = newestArchiveKey(c.Context(), bucket, s.key)
+		r.ArchiveKey, err = newestArchiveKey(c, bucket, s.key)
 	}
 	return r, err
 }
 
 // newestArchiveKey returns the key of the archive that a recovery key opens. Of several, it chooses
 // the one that was written last.
-func newestArchiveKey(ctx context.Context, c archive.Config, keyFile string) ([]byte, error) {
-	keys, err := archiveKeys(ctx, c, keyFile)
+func newestArchiveKey(c *cobra.Command, bucket archive.Config, keyFile string) ([]byte, error) {
+	id, err := readKey(c, keyFile)
 	if err != nil {
 		return nil, err
 	}
-	b, err := archive.Connect(c)
+	b, err := archive.Connect(bucket)
 	if err != nil {
 		return nil, err
 	}
 	defer b.Close()
+	keys, err := archive.Keys(c.Context(), b, id)
+	if err != nil {
+		return nil, err
+	}
 	chosen, written := keys[0], time.Time{}
 	for _, key := range keys {
-		points, err := archive.New(b, key).Points(ctx, "")
+		points, err := archive.New(b, key).Points(c.Context(), "")
 		if err != nil && !errors.Is(err, redoubt.ErrCorrupt) {
 			return nil, err
 		}
