@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"runtime"
@@ -455,6 +456,16 @@ func testCollect(r *rig) {
 	if c := r.collect(func(p Point) bool { return p.ID == brief.ID }); c.Points != 1 {
 		r.Fatalf("collected %+v", c)
 	}
+	// The kept point has no lock, so it must survive a time in which its manifest cannot be read.
+	r.proxy.Inject(func(q *http.Request) s3test.Fault {
+		if strings.Contains(q.URL.Path, brief.ID) {
+			return s3test.Denied
+		}
+		return s3test.None
+	})
+	_, err := New(r.a.bucket, r.key).Collect(r.Context(), func(Point) bool { return true })
+	r.fails(err, redoubt.ErrDenied, "s3:GetObjectVersion")
+	r.proxy.Inject(nil)
 	a, points := r.recover(r.id)
 	d.expect(r.T, a, points[0])
 
@@ -483,6 +494,25 @@ func testCollect(r *rig) {
 	})
 	a, points = r.recover(r.id)
 	d.expect(r.T, a, points[0])
+}
+
+func TestLastPoints(t *testing.T) {
+	var points []Point // by the time of their writes
+	for _, p := range []struct {
+		group           redoubt.GroupID
+		id, consistency string
+		sequence        uint64
+	}{
+		{"clock", "old", "crash", 1}, {"clock", "last", "crash", 3}, {"clock", "from the future", "crash", 2},
+		{"resync", "older", "crash", 1}, {"resync", "consistent", "app", 2}, {"resync", "torn", Inconsistent, 3},
+	} {
+		m := &manifest{Point: Point{ID: p.id, Description: Description{Group: p.group, Consistency: p.consistency}}, Sequence: p.sequence}
+		m.manifest = m
+		points = append(points, m.Point)
+	}
+	if got, want := lastPoints(points), map[string]bool{"last": true, "from the future": true, "consistent": true, "torn": true}; !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
 
 // testLostParent collects an expired point just before the next one extends the locks of its packs.

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -34,33 +35,38 @@ type collector struct {
 	problem error // the first one that did not stop the collection
 }
 
-// Collect deletes the archive's versions whose lock has expired, except those of points for which
-// keep returns true. keep may be nil. It is safe while other processes write or collect.
+// Collect deletes the archive's versions whose lock has expired, except those of each group's last
+// points if keep returns true for them. keep may be nil. Collect is safe while other processes
+// write or collect.
 func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected, error) {
-	c := &collector{a: a, needed: map[uint64]bool{}, seed: maphash.MakeSeed()}
-	points, err := a.Points(ctx, "")
-	if c.problem = err; err != nil && !errors.Is(err, errDamaged) {
+	l, err := a.List(ctx, "")
+	if err := cmp.Or(err, l.Refusal); err != nil { // the unread manifest could be that of a last point
 		return Collected{}, err
 	}
-	now, anyLocked := a.bucket.now(), false
-	for _, p := range points {
-		if !p.Until.After(now) && (keep == nil || !keep(p)) {
+	c := &collector{a: a, needed: map[uint64]bool{}, seed: maphash.MakeSeed(), problem: l.Damage}
+	now, last := a.bucket.now(), lastPoints(l.Points)
+	var lastLock time.Time
+	for _, p := range l.Points {
+		if !p.Until.After(now) && (keep == nil || !last[p.ID] || !keep(p)) {
 			continue
 		}
-		c.Points++
-		anyLocked = anyLocked || p.Until.After(now)
+		if c.Points++; p.Until.After(lastLock) {
+			lastLock = p.Until
+		}
 		// Another node may collect a point that is about to expire, so its objects do not count as missing.
 		if err := c.mark(ctx, p.manifest, p.Until.After(now.Add(maxSkew))); err != nil {
 			return Collected{}, err
 		}
 	}
 	// Manifests go first, so that no listed point lacks its data.
-	prefixes := []string{a.pointPrefix(""), a.checkpointPrefix(""), a.packPrefix(), probePrefix}
-	if anyLocked || c.Points == 0 { // otherwise, only expired key files open the points that were kept
-		prefixes = append(prefixes, keyPrefix+a.id)
-	}
-	for _, prefix := range prefixes {
+	for _, prefix := range []string{a.pointPrefix(""), a.checkpointPrefix(""), a.packPrefix(), probePrefix} {
 		if err := c.sweep(ctx, prefix); err != nil {
+			return c.Collected, err
+		}
+	}
+	// Once the last lock has ended, only expired key files open the points that were kept.
+	if c.Points == 0 || lastLock.After(a.bucket.now().Add(maxSkew)) {
+		if err := c.sweep(ctx, keyPrefix+a.id); err != nil {
 			return c.Collected, err
 		}
 	}
@@ -70,6 +76,26 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 		}
 	}
 	return c.Collected, c.problem
+}
+
+// lastPoints returns the IDs of each group's newest consistent point, and of the point that was
+// archived last. They differ if a host's clock was wrong, or if a group went back to an earlier point.
+// points must be sorted.
+func lastPoints(points []Point) map[string]bool {
+	newest, archivedLast := map[redoubt.GroupID]string{}, map[redoubt.GroupID]*manifest{}
+	for _, p := range points {
+		if p.Consistency != Inconsistent {
+			newest[p.Group] = p.ID
+		}
+		if m := archivedLast[p.Group]; m == nil || p.manifest.Sequence >= m.Sequence {
+			archivedLast[p.Group] = p.manifest
+		}
+	}
+	ids := map[string]bool{}
+	for group, m := range archivedLast {
+		ids[m.ID], ids[newest[group]] = true, true
+	}
+	return ids
 }
 
 // need notes a needed version, and reports whether that is news.

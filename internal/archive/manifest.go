@@ -27,6 +27,9 @@ type Description struct {
 	Labels      map[string]string `json:"labels,omitempty"` // for the writer's own use
 }
 
+// Inconsistent is the Consistency of a point that is not even crash-consistent.
+const Inconsistent = "inconsistent"
+
 // A Point is an archived recovery point. Only those that Write and Points return can be opened.
 type Point struct {
 	Description
@@ -134,16 +137,18 @@ func decodeManifest(text []byte) (*manifest, error) {
 	return m, nil
 }
 
-// loadManifest reads a manifest. It returns nil if the manifest has expired and only junk is left.
 func (a *Archive) loadManifest(ctx context.Context, name original) (m *manifest, _ error) {
 	err := name.authentic(func(v listed) (err error) {
 		m, err = a.manifests.Load(v.object, func() (*manifest, int64, error) { return a.getManifest(ctx, v) })
 		return err
 	})
-	if !interrupted(err) && name.until().Before(time.Now()) {
-		return m, nil
-	}
 	return m, err
+}
+
+// mayBeJunk reports whether a failure to load a manifest may only mean that it has expired and was
+// collected, and that someone else has used its name.
+func (o original) mayBeJunk(err error) bool {
+	return o.until().Before(time.Now()) && !interrupted(err) && !errors.Is(err, redoubt.ErrVersion)
 }
 
 // newestManifest returns the group's newest point or checkpoint that is not damaged, or an empty
@@ -160,7 +165,7 @@ func (a *Archive) newestManifest(ctx context.Context, group redoubt.GroupID) (_ 
 	slices.SortFunc(names, func(a, b original) int { return cmp.Compare(b.sequence(), a.sequence()) })
 	for _, name := range names {
 		sequence = max(sequence, name.sequence())
-		if m, err := a.loadManifest(ctx, name); m != nil || err != nil && !errors.Is(err, errDamaged) {
+		if m, err := a.loadManifest(ctx, name); m != nil || !errors.Is(err, errDamaged) && !name.mayBeJunk(err) {
 			return m, sequence, err
 		}
 	}
@@ -183,9 +188,24 @@ func (a *Archive) getManifest(ctx context.Context, v listed) (*manifest, int64, 
 // Points returns the points of a group, or of all groups if it is empty, oldest first. If some
 // manifests cannot be read, it returns the other points together with redoubt.ErrCorrupt.
 func (a *Archive) Points(ctx context.Context, group redoubt.GroupID) ([]Point, error) {
+	l, err := a.List(ctx, group)
+	return l.Points, cmp.Or(err, l.Damage)
+}
+
+// A Listing is the result of Points, for callers that draw conclusions from the absence of a point.
+type Listing struct {
+	Points []Point
+	Damage error // what Points reports as redoubt.ErrCorrupt
+	// Refusal says why a manifest that may be intact was not read, for example for lack of
+	// permission. If it is nil, any point that is not listed is gone or damaged.
+	Refusal error
+}
+
+// List is like Points, but tells damaged manifests apart from those that could not be read.
+func (a *Archive) List(ctx context.Context, group redoubt.GroupID) (l Listing, _ error) {
 	names, _, err := a.bucket.originals(ctx, a.pointPrefix(group), a.nameKey)
 	if err != nil {
-		return nil, err
+		return l, err
 	}
 	manifests, problems := make([]*manifest, len(names)), make([]error, len(names))
 	reads, ctx := errgroup.WithContext(ctx)
@@ -199,19 +219,22 @@ func (a *Archive) Points(ctx context.Context, group redoubt.GroupID) ([]Point, e
 		})
 	}
 	if err := reads.Wait(); err != nil {
-		return nil, err
+		return l, err
 	}
-	var points []Point
-	for _, m := range manifests {
-		if m != nil {
-			points = append(points, m.Point)
+	for i, err := range problems {
+		if err == nil {
+			l.Points = append(l.Points, manifests[i].Point)
+			continue
+		}
+		if !errors.Is(err, errDamaged) {
+			l.Refusal = cmp.Or(l.Refusal, err)
+		}
+		if l.Damage == nil && !names[i].mayBeJunk(err) {
+			l.Damage = &redoubt.Error{Op: "list archived points", Err: redoubt.NewRemoteError(err.Error(), err, errDamaged)}
 		}
 	}
-	slices.SortFunc(points, Point.Compare)
-	if err := cmp.Or(problems...); err != nil {
-		return points, &redoubt.Error{Op: "list archived points", Err: redoubt.NewRemoteError(err.Error(), err, errDamaged)}
-	}
-	return points, nil
+	slices.SortFunc(l.Points, Point.Compare)
+	return l, nil
 }
 
 // Compare orders points by their time, and copies of the same point by when they were archived.

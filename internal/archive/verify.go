@@ -122,11 +122,14 @@ func (c *comparison) data(off uint64, archived []byte) error {
 func (c *comparison) zerosUntil(end uint64) error {
 	for c.source != nil && max(c.at, c.holeEnd) < end {
 		e, ok, err := c.source.NextData(c.disk.ID, c.at)
+		if err != nil {
+			return sourceError(err)
+		}
 		if c.holeEnd = e.Off; !ok {
 			c.holeEnd = c.disk.Size
 		}
-		if err != nil || c.holeEnd >= end {
-			return err
+		if c.holeEnd >= end {
+			return nil
 		}
 		if err := c.compare(e.Off, make([]byte, min(e.Len, end-e.Off, window))); err != nil {
 			return err
@@ -138,11 +141,15 @@ func (c *comparison) zerosUntil(end uint64) error {
 func (c *comparison) compare(off uint64, archived []byte) error {
 	original := make([]byte, len(archived))
 	if err := c.source.ReadAt(c.disk.ID, original, off); err != nil {
-		// Damage at the site must not be taken for damage in the archive.
-		return fmt.Errorf("cannot read the point at the site: %v: %w", err, redoubt.ErrUnavailable)
+		return sourceError(err)
 	}
 	if c.at = off + uint64(len(archived)); !bytes.Equal(original, archived) {
 		return damaged("disk %s differs from the site's copy between the offsets %d and %d", c.disk.Name, off, c.at)
 	}
 	return nil
+}
+
+// sourceError keeps damage at the site from being taken for damage in the archive.
+func sourceError(err error) error {
+	return fmt.Errorf("cannot read the point at the site: %v: %w", err, redoubt.ErrUnavailable)
 }

@@ -2,7 +2,6 @@ package archiver
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -104,20 +103,10 @@ func (a *Archiver) collect(ctx context.Context, c *connection) (archive.Collecte
 	if err := a.o.Cluster.Barrier(ctx); err != nil {
 		return archive.Collected{}, err
 	}
-	points, err := c.Points(ctx, "")
-	if err != nil && !errors.Is(err, redoubt.ErrCorrupt) { // Collect decides what damage means.
-		return archive.Collected{}, err
-	}
-	last := map[redoubt.GroupID]archive.Point{}
-	for _, p := range points {
-		if q := last[p.Group]; p.Time.After(q.Time) || p.Time.Equal(q.Time) && !p.Until.Before(q.Until) {
-			last[p.Group] = p
-		}
-	}
 	cat := a.o.Cluster.Catalog()
 	collected, err := c.Collect(ctx, func(p archive.Point) bool {
 		_, exists := cat.Group(p.Group)
-		return p.ID == last[p.Group].ID && (exists || p.Labels[siteLabel] != cat.Cluster())
+		return exists || p.Labels[siteLabel] != cat.Cluster()
 	})
 	if err == nil && collected.Missing+collected.Cold > 0 {
 		err = &redoubt.Error{Op: "check the archive", Object: c.URL, Hint: "remove any lifecycle rules from the bucket, and see which points are affected with redoubt archive verify --help",

@@ -163,7 +163,7 @@ func (a *Archiver) describePoint(ctx context.Context, g *catalog.Group, q reques
 		}
 	}
 	if a.o.History.Inconsistency(ctx, g.ID, q.Position) != nil {
-		d.Consistency = "inconsistent"
+		d.Consistency = archive.Inconsistent
 	}
 	return d
 }

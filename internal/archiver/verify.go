@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,16 +67,17 @@ func (a *Archiver) verify(ctx context.Context, c *connection, g *catalog.Group) 
 
 // readBack returns an error if it reaches no verdict.
 func (a *Archiver) readBack(ctx context.Context, c *connection, g *catalog.Group, r *record) (v verdict, _ error) {
-	stored, err := c.Points(ctx, g.ID)
-	if err != nil && !errors.Is(err, redoubt.ErrCorrupt) { // A point whose manifest is damaged is missing below.
+	stored, err := c.List(ctx, g.ID)
+	if err != nil {
 		return v, err
 	}
 	check := func(p point, o archive.VerifyOptions) error {
-		err := fmt.Errorf("its manifest is missing from the bucket or damaged: %w", redoubt.ErrCorrupt)
-		if i := slices.IndexFunc(stored, func(s archive.Point) bool { return s.ID == p.ID }); i >= 0 {
+		// A refusal is no verdict, because damage makes the site upload the whole group again.
+		err := cmp.Or(stored.Refusal, fmt.Errorf("its manifest is missing from the bucket or damaged: %w", redoubt.ErrCorrupt))
+		if i := slices.IndexFunc(stored.Points, func(s archive.Point) bool { return s.ID == p.ID }); i >= 0 {
 			var n uint64
 			o.Part, o.Pace = r.Verification.Count%o.Parts, a.pacer(ctx, c)
-			n, err = c.Verify(ctx, stored[i], o)
+			n, err = c.Verify(ctx, stored.Points[i], o)
 			v.read += n
 		}
 		if errors.Is(err, redoubt.ErrCorrupt) {
