@@ -198,7 +198,8 @@ func testScatteredWrites(r *rig) {
 		}
 		p, sent := r.write(d, time.Hour)
 		ratio := float64(sent) / (writes * blockSize)
-		if r.Logf("point %d uploaded %.3f times the changed bytes", point+2, ratio); point < 10 && ratio > 1.2 || d.read > writes*spans[1] {
+		// From the fifth change on, chance decides how many of these few leaves are rewritten in full.
+		if r.Logf("point %d uploaded %.3f times the changed bytes", point+2, ratio); point < 4 && ratio > 1.2 || ratio > 1.33 || d.read > writes*spans[1] {
 			r.Errorf("point %d read %d bytes, and uploaded %d", point+2, d.read, sent)
 		}
 		if point == 0 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -164,11 +165,18 @@ func (w *writer) storeNode(old node, entries []entry) ref {
 	}
 	b, all := encodeNode(entries, ref{}, nil)
 	if reusable {
-		// A patch repeats all changes since its base. With one change for each point, this limit
-		// minimises the average size.
-		if patch, changed := encodeNode(entries, old.base, old.baseEntries); changed < all && changed*changed <= 2*all {
+		if patch, changed := encodeNode(entries, old.base, old.baseEntries); changed < all && changed <= patchLimit(old.base, all) {
 			b = patch
 		}
 	}
 	return w.add(&w.nodes, b)
+}
+
+// patchLimit returns the most records that a patch to base may have, for a node with n records.
+// A patch repeats all changes since its base, so with one change for each point, the square root of
+// 2n minimises the average size. The limit varies around that from node to node, because nodes that
+// change at the same rate would otherwise all be rewritten by the same point.
+func patchLimit(base ref, n int) int {
+	spread := float64((base.Pack+base.Off)*0x9e3779b1) / (1 << 32) // a multiplicative hash, from 0 to 1
+	return int(math.Sqrt(2*float64(n)) * (0.4 + spread))
 }
