@@ -170,6 +170,11 @@ func TestEncryptionIsDetectedAndUndone(t *testing.T) {
 	if b.site.Call(b.ctx, b.site.Source, nil, "suspicion", "dismiss", groupName, "1") == nil {
 		t.Error("the host dismissed the suspicion")
 	}
+
+	// Cancelling the request of a dismissal reopens the suspicion.
+	b.must(b.site.Call(b.ctx, n, nil, "safeguards", "set", "--delay", "1h"))
+	b.must(b.site.Call(b.ctx, n, nil, "suspicion", "dismiss", groupName, "1"))
+	b.must(b.site.Call(b.ctx, n, nil, "request", "cancel", "--all"))
 	b.judgeLatestClean(n, clean)
 
 	// A failover to the clean point leaves the suspicion behind, but a change of its point does not.

@@ -187,6 +187,12 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	b.failsWith("2 to 20 approvers")(alice("safeguards", "set", "--approvers", "alice"))
 	b.failsWith("on the list twice")(alice("safeguards", "set", "--approvers", "alice,keeper/Alice"))
 	b.failsWith("may not be a separate person")(alice("safeguards", "set", "--approvers", "alice,alice2"))
+	if out := ok(alice("--json", "safeguards", "set", "--approvers", "alice,bob,carol")); !strings.Contains(out, "operator/carol has not joined") || strings.Contains(out, "bob has not joined") {
+		t.Errorf("a keeper was named as an operator, and the response is %s", out)
+	}
+	if out := ok(bob("--json", "safeguards", "set", "--no-approvers")); !strings.Contains(out, "this cancelled request") {
+		t.Errorf("the response does not mention the cancelled request: %s", out)
+	}
 	ok(alice("safeguards", "set", "--approvers", "alice,bob,keeper/carol"))
 	shows("approvers  none")
 	ok(bob("approve", newest()))
@@ -240,9 +246,12 @@ func TestASecondPersonMustApprove(t *testing.T) {
 		ok(alice(append(step, groupName)...))
 	}
 	ok(root("request", "cancel", "--all"))
+	ok(alice("retention", "pin", groupName, "nightly"))
+	ok(alice2("retention", "unpin", groupName, "nightly"))
 	ok(alice2("group", "unprotect", groupName, "--delete-points"))
 	ok(root("host", "revoke", "alice2"))
-	b.requestsEnd(t1, "UnprotectGroup cancelled")
+	b.requestsEnd(t1, "UnpinPoint cancelled", "UnprotectGroup cancelled")
+	b.eventually("the pin that the revoked operator removed", func() bool { return strings.Contains(ok(root("retention", "show", groupName)), "nightly") })
 	ok(alice("group", "unprotect", groupName, "--delete-points"))
 	id = newest()
 	ok(alice("group", "forget", groupName))
@@ -254,8 +263,9 @@ func TestASecondPersonMustApprove(t *testing.T) {
 
 	// Root on a node can do without the approvers, but only after a week.
 	ok(root("safeguards", "set", "--approvers-lost"))
-	if r := b.heldRequests(t1)[0]; r.ApprovalsMissing != 0 || r.Due.AsTime().Sub(r.Created.AsTime()) < 167*time.Hour {
-		t.Errorf("the request is %v", r)
+	ok(root("safeguards", "set", "--delay", "0s")) // This changes nothing, and must not restart the week.
+	if r := b.heldRequests(t1); len(r) != 1 || r[0].ApprovalsMissing != 0 || r[0].Due.AsTime().Sub(r[0].Created.AsTime()) < 167*time.Hour {
+		t.Errorf("the requests are %v", r)
 	}
 	shows("approvers  keeper/carol, operator/alice, operator/bob")
 }

@@ -22,8 +22,11 @@ func ParseSpan(s string) (time.Duration, error) {
 		}
 	}
 	d, err := time.ParseDuration(s)
-	if err == nil && d < 0 {
+	switch {
+	case strings.HasPrefix(s, "-") && (err != nil || d < 0):
 		err = errors.New("the duration is negative")
+	case err != nil: // The error of ParseDuration would call d an unknown unit.
+		err = errors.New("a duration is a number followed by ms, s, m or h, or a whole number up to 65535 followed by d")
 	}
 	if err != nil {
 		return 0, &redoubt.Error{Op: "parse the duration", Object: s, Err: fmt.Errorf("%w: %w", err, redoubt.ErrInvalid), Hint: "write a duration such as 90s, 15m, 24h or 60d"}

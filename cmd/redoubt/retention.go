@@ -43,7 +43,11 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 		fmt.Fprintf(w, "stopped  %s\nhint     %s\n", r.Stopped, r.Hint)
 	}
 	for _, x := range r.Requests {
-		printNote(w, "request  %s (%s, due %s): %s", x.Id, requestState(x), stamp(x.Due), x.Summary)
+		state := requestState(x)
+		if x.Due != nil {
+			state += ", due " + stamp(x.Due)
+		}
+		printNote(w, "request  %s (%s): %s", x.Id, state, x.Summary)
 	}
 	fmt.Fprintln(w)
 	printTiers(w, r.Tiers)
@@ -78,7 +82,12 @@ interval must be a multiple of the previous one. Bookmarks are kept for 60 days 
 time. Pruned points cannot be recovered: preview the effect with "redoubt retention plan --policy".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).SetRetention, &adminv1.SetRetentionRequest{Group: args[0], Policy: args[1]},
-				func(w io.Writer, r *adminv1.SetRetentionResponse) { fmt.Fprintln(w, r.Policy) })
+				func(w io.Writer, r *adminv1.SetRetentionResponse) {
+					fmt.Fprintln(w, r.Policy)
+					if r.Held != nil {
+						fmt.Fprintln(w, "the shorter retention takes effect only when the request has run")
+					}
+				})
 		}),
 	}
 }
@@ -142,7 +151,13 @@ func unpinCommand(a *app) *cobra.Command {
 		Use: "unpin GROUP NAME", Short: "remove a pin, so that its recovery point can be pruned", Args: args("GROUP", "NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).UnpinPoint, &adminv1.UnpinPointRequest{Group: args[0], Name: args[1]},
-				func(w io.Writer, r *adminv1.UnpinPointResponse) { fmt.Fprintf(w, "%s is no longer pinned\n", args[1]) })
+				func(w io.Writer, r *adminv1.UnpinPointResponse) {
+					if r.Held != nil {
+						fmt.Fprintf(w, "the recovery point of %s stays pinned until the request has run\n", args[1])
+						return
+					}
+					fmt.Fprintf(w, "%s is no longer pinned\n", args[1])
+				})
 		}),
 	}
 }

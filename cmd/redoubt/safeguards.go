@@ -49,7 +49,7 @@ change needs the agreement of two approvers. The command prints the settings tha
 			if delay != "" {
 				d, err := timeline.ParseSpan(delay)
 				if err != nil {
-					return usage(c, "for example, use --delay 7d, or --delay 0s for none", "--delay must be a duration")
+					return usage(c, "for example, use --delay 7d, or --delay 0s for none", "--delay must be a number followed by s, m or h, or a whole number of days up to 90d")
 				}
 				q.Delay = durationpb.New(d)
 			}

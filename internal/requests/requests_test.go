@@ -74,6 +74,8 @@ func (s *site) Obsolete(*Request) string {
 
 func (s *site) Blocked(*Request) bool { return false }
 
+func (s *site) Undo(context.Context, *Request) {}
+
 func (s *site) Execute(context.Context, *Request) error {
 	s.runs.Add(1)
 	return nil

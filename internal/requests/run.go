@@ -21,6 +21,8 @@ const (
 	saveEvery = 5 * time.Minute
 	// runLimit bounds a run. A request that has been running for twice as long has lost its node.
 	runLimit = 5 * time.Minute
+
+	authorRevoked = "its author was revoked"
 )
 
 // waitedTable has one document, which says for how long each pending request has waited at least.
@@ -133,6 +135,8 @@ type Executor interface {
 	Blocked(*Request) bool
 	// Execute carries a request out.
 	Execute(context.Context, *Request) error
+	// Undo reverts what the call did at once. Run calls it after cancelling a request whose author was revoked.
+	Undo(context.Context, *Request)
 }
 
 // Run counts the delays until ctx is done. While this node leads, it also runs the requests that are
@@ -187,7 +191,7 @@ func (s *Store) pass(ctx context.Context, x Executor, all []*Request) error {
 		case s.expired(r):
 			return Expired, "it was not approved and used in time"
 		case u.Revoked(r.By):
-			return Cancelled, "its author was revoked"
+			return Cancelled, authorRevoked
 		default:
 			if why := x.Obsolete(r); why != "" {
 				return Cancelled, why
@@ -195,6 +199,11 @@ func (s *Store) pass(ctx context.Context, x Executor, all []*Request) error {
 		}
 		return "", ""
 	})
+	for _, r := range ended {
+		if r.Result == authorRevoked {
+			x.Undo(limited, r)
+		}
+	}
 	if err != nil || len(ended) > 0 {
 		return err
 	}

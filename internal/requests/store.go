@@ -274,8 +274,10 @@ func (s *Store) Approve(ctx context.Context, id, person string) (r *Request, err
 			return refuse(redoubt.ErrState, "its author must run the command again", "the request has expired")
 		case n == 0:
 			return refuse(redoubt.ErrState, "for details, run redoubt request show "+id, "the request needs no further approval")
+		case r.By == person:
+			return refuse(redoubt.ErrDenied, ask, person+" made this request, so another person must approve it")
 		case slices.Contains(r.Agreed, person):
-			return refuse(redoubt.ErrDenied, ask, person+" has already made or approved this request, so another person must approve it")
+			return refuse(redoubt.ErrDenied, ask, person+" has already agreed to this request, so another person must approve it")
 		case !slices.Contains(from, person):
 			return refuse(redoubt.ErrDenied, ask, person+" is not an approver of this site")
 		}

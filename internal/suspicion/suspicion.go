@@ -6,6 +6,7 @@
 package suspicion
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,8 @@ const (
 	KeepFor = 30 * timeline.Day
 	// PinnedBy is the author of the pins that detection sets.
 	PinnedBy = "detection"
+	// PinPrefix begins the name of the pin of a suspicion.
+	PinPrefix = "suspicion-"
 	// maxPerGroup is how many suspicions a group has at most. The oldest closed one makes room.
 	maxPerGroup = 32
 )
@@ -66,7 +69,7 @@ type Suspicion struct {
 }
 
 // PinName returns the name of the pin that keeps the clean point.
-func (s *Suspicion) PinName() string { return fmt.Sprint("suspicion-", s.Number) }
+func (s *Suspicion) PinName() string { return fmt.Sprint(PinPrefix, s.Number) }
 
 // Affects reports whether s is open and the group's disks contain the suspicious writes.
 func (s *Suspicion) Affects(g *catalog.Group) bool {
@@ -158,7 +161,7 @@ func Update(ctx context.Context, n Cluster, g *catalog.Group, change func(List) 
 			r.Suspicions, refused = change(r.Suspicions)
 			return r
 		})
-		return docs, errors.Join(err, refused)
+		return docs, cmp.Or(err, refused)
 	})
 }
 
@@ -185,6 +188,19 @@ func Close(ctx context.Context, n Cluster, g *catalog.Group, number uint32, stat
 		err = RemovePin(ctx, n, g.ID, closed.PinName())
 	}
 	return closed, err
+}
+
+// Reopen undoes the dismissal of the suspicion whose pin has the given name. It reports whether
+// there was one. The caller restores the pin.
+func Reopen(ctx context.Context, n Cluster, g *catalog.Group, pinName string) (reopened bool, err error) {
+	err = Update(ctx, n, g, func(l List) (List, error) {
+		i := slices.IndexFunc(l, func(s Suspicion) bool { return s.State == Dismissed && s.PinName() == pinName })
+		if reopened = i >= 0; reopened {
+			l[i].State, l[i].ClosedBy, l[i].Closed = Open, "", time.Time{}
+		}
+		return l, nil
+	})
+	return reopened && err == nil, err
 }
 
 // Pin pins p until the given time, and records it as the clean point of s.

@@ -146,8 +146,8 @@ func (s *heldRequests) afterCancel(ctx context.Context, r *requests.Request) str
 	case methodDefaultRetention:
 		return "change target.retention back, or the node makes the same request when it starts again"
 	case "UnpinPoint":
-		if gone == "" && s.restorePin(ctx, string(g.ID), r.Subject["was"], r.Subject["pin"]) != nil {
-			return fmt.Sprintf("the pin %s of group %s cannot be restored, so the pin %s keeps the recovery point", r.Subject["was"], g.ID, r.Subject["pin"])
+		if gone == "" {
+			return s.undoUnpin(ctx, &g, r.Subject["was"], r.Subject["pin"])
 		}
 	}
 	return ""

@@ -61,7 +61,7 @@ var safeguards = map[string]safeguard{
 	"RemoveNode":         needsApproval("remove the node %s"),
 	"ReplaceNode":        needsApproval("replace and remove the node %s"),
 	"ConfirmClock":       needsApproval("confirm the clock of group %s, which lets its recovery points and holds expire"),
-	"UnlockRetention":    needsApproval("withdraw the retention lock of group %s during its grace period"),
+	"UnlockRetention":    {guard: guardUnlock, obsolete: lockIsFirm},
 	"SetLockSettings":    needsApproval("change the settings of retention locks"),
 	"InitKeys":           {guard: guardNewRecoveryKey},
 	"RotateKeys":         {guard: guardNewRecoveryKey},

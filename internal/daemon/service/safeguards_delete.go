@@ -177,6 +177,10 @@ func (c *guardedCall) droppable(ctx context.Context, q *adminv1.DropBranchReques
 			return b, nil
 		}
 	}
+	if slices.ContainsFunc(list.GetBranches(), func(b *adminv1.Branch) bool { return b.GetId() == q.GetId() }) {
+		return nil, &redoubt.Error{Op: "drop branch", Object: q.GetGroup() + "/" + q.GetId(), Err: fmt.Errorf("no host or node keeps this branch: %w", redoubt.ErrNotFound),
+			Hint: "it is part of the group's history, so its recovery points stay until retention prunes them"}
+	}
 	cause := fmt.Errorf("no host or node keeps this branch: %w", redoubt.ErrNotFound)
 	if list.GetSourceError() != "" {
 		cause = fmt.Errorf("the group's host cannot be asked (%s): %w", list.GetSourceError(), redoubt.ErrUnavailable)

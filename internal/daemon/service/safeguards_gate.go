@@ -125,17 +125,32 @@ func (c *guardedCall) announce(out connect.AnyResponse, r *requests.Request) con
 	if f := m.Descriptor().Fields().ByName("held"); f != nil {
 		m.Set(f, protoreflect.ValueOfMessage(c.heldRequest(c.rules, r).ProtoReflect()))
 	}
-	if f := m.Descriptor().Fields().ByName("warnings"); f != nil {
-		m.Mutable(f).List().Append(protoreflect.ValueOfString(text + "; " + hint))
-	}
+	addWarning(out, text+"; "+hint)
 	return out
+}
+
+// addWarning appends to the field "warnings" of a response, if it has one.
+func addWarning(out connect.AnyResponse, text string) {
+	m := out.Any().(proto.Message).ProtoReflect()
+	if f := m.Descriptor().Fields().ByName("warnings"); f != nil {
+		m.Mutable(f).List().Append(protoreflect.ValueOfString(text))
+	}
 }
 
 // supersede carries the call out, and cancels the requests with the key, which would undo it later.
 func (c *guardedCall) supersede(ctx context.Context, key string) (connect.AnyResponse, error) {
+	return c.supersedeIf(ctx, func(r *requests.Request) bool { return r.Key == key })
+}
+
+// supersedeIf carries the call out, cancels the requests that match, and tells the caller of them.
+func (c *guardedCall) supersedeIf(ctx context.Context, match func(*requests.Request) bool) (connect.AnyResponse, error) {
 	out, err := c.next(ctx)
-	if err == nil {
-		_, err = c.requestStore.CancelAll(ctx, func(r *requests.Request) bool { return r.Key == key }, c.author(ctx), "a later command changed the same setting")
+	if err != nil {
+		return nil, err
+	}
+	cancelled, err := c.requestStore.CancelAll(ctx, match, c.author(ctx), "a later command changed the same setting")
+	for _, r := range cancelled {
+		addWarning(out, fmt.Sprintf("this cancelled request %s of %s to %s", r.ID, r.By, r.Summary))
 	}
 	return out, err
 }
@@ -197,6 +212,12 @@ func (s *heldRequests) sameGroup(r *requests.Request) (g catalog.Group, why stri
 func (x executor) Blocked(r *requests.Request) bool {
 	row, known := safeguards[r.Method] // A newer node may have stored it.
 	return !known || row.blocked != nil && row.blocked(x.s, r)
+}
+
+func (x executor) Undo(ctx context.Context, r *requests.Request) {
+	if note := x.s.afterCancel(ctx, r); note != "" {
+		x.s.status.node.Logger.Warn("cancelled a request because its author was revoked", "request", r.ID, "note", note)
+	}
 }
 
 func (x executor) Execute(ctx context.Context, r *requests.Request) error {

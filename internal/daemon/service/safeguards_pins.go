@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"connectrpc.com/connect"
 
@@ -105,6 +106,23 @@ func pinChanged(s *Service, r *requests.Request) string {
 		return "the pin has ended or was changed"
 	}
 	return why
+}
+
+// undoUnpin restores a pin, and reopens the suspicion whose dismissal removed it. It returns what
+// the operator should know.
+func (s *heldRequests) undoUnpin(ctx context.Context, g *catalog.Group, name, standIn string) string {
+	var notes []string
+	if number, ok := strings.CutPrefix(name, suspicion.PinPrefix); ok {
+		if reopened, err := suspicion.Reopen(ctx, s.site.Node, g, name); err != nil {
+			notes = append(notes, fmt.Sprintf("suspicion %s of group %s cannot be reopened, so latest-clean may select encrypted data: %v", number, g.ID, err))
+		} else if reopened {
+			notes = append(notes, fmt.Sprintf("suspicion %s of group %s is open again", number, g.ID))
+		}
+	}
+	if s.restorePin(ctx, string(g.ID), name, standIn) != nil {
+		notes = append(notes, fmt.Sprintf("the pin %s of group %s cannot be restored, so the pin %s keeps the recovery point", name, g.ID, standIn))
+	}
+	return strings.Join(notes, "; ")
 }
 
 // restorePin gives a point its pin back, and removes the stand-in. If the name now belongs to

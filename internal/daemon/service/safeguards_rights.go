@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/events"
@@ -23,6 +24,26 @@ func needsApproval(summary string) safeguard {
 	return safeguard{guard: func(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 		return c.approved(ctx, requests.Request{Summary: strings.Replace(summary, "%s", subject(c.request), 1)})
 	}}
+}
+
+// guardUnlock does not ask the approvers for what no one can do.
+func guardUnlock(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
+	group := groupOf(c.request)
+	if l, ok := c.catalog().Lock(redoubt.GroupID(group)); ok && !l.InGrace() && len(c.rules.Approvers) > 0 {
+		return nil, &redoubt.Error{Op: "withdraw the retention lock of group", Object: group, Err: fmt.Errorf("%s: %w", graceEnded, redoubt.ErrState),
+			Hint: "no one can remove the lock, even with approval; for details, run redoubt retention show " + group}
+	}
+	return c.approved(ctx, requests.Request{Summary: "withdraw the retention lock of group " + group + " during its grace period"})
+}
+
+const graceEnded = "the lock's grace period has ended"
+
+func lockIsFirm(s *Service, r *requests.Request) string {
+	g, why := s.sameGroup(r)
+	if l, ok := s.router.target.Node.Catalog().Lock(g.ID); why == "" && ok && !l.InGrace() {
+		return graceEnded
+	}
+	return why
 }
 
 // privileged reports whether a role may change something through the admin API.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/redoubt-dr/redoubt"
@@ -142,8 +143,8 @@ func guardSetSafeguards(ctx context.Context, c *guardedCall) (connect.AnyRespons
 		r.Delay = now.Delay
 	}
 	switch peer, _ := admin.PeerFrom(ctx); {
-	case r.Summary == "":
-		return c.supersede(ctx, key)
+	case r.Summary == "": // A script that keeps setting the delay must not cancel a change of the approvers.
+		return c.supersedeIf(ctx, func(old *requests.Request) bool { return old.Key == key && namesSameSetting(q, old) })
 	case q.GetApproversLost() && !peer.Local:
 		return nil, badSafeguards(redoubt.ErrDenied, "run the command as root on a node of the secondary site", "approval cannot be skipped over the network")
 	case q.GetApproversLost():
@@ -158,7 +159,24 @@ func guardSetSafeguards(ctx context.Context, c *guardedCall) (connect.AnyRespons
 	if err != nil {
 		return nil, err
 	}
-	return c.announce(connect.NewResponse(&adminv1.SetSafeguardsResponse{Safeguards: safeguardsMessage(now)}), stored), nil
+	out := &adminv1.SetSafeguardsResponse{Safeguards: safeguardsMessage(now)}
+	for _, name := range want.Approvers {
+		if _, err := c.site.Registrar.Find(name); errors.Is(err, redoubt.ErrNotFound) && !slices.Contains(now.Approvers, name) {
+			out.Warnings = append(out.Warnings, name+" has not joined this site; check the name and the role, unless that person signs in to the console or has a certificate that was issued by hand")
+		}
+	}
+	return c.announce(connect.NewResponse(out), stored), nil
+}
+
+// namesSameSetting reports whether q and a pending change of the safeguards both name the delay,
+// or both name the approvers.
+func namesSameSetting(q *adminv1.SetSafeguardsRequest, pending *requests.Request) bool {
+	old := &adminv1.SetSafeguardsRequest{}
+	if proto.Unmarshal(pending.Body, old) != nil {
+		return true
+	}
+	namesApprovers := func(q *adminv1.SetSafeguardsRequest) bool { return q.GetNoApprovers() || len(q.GetApprovers()) > 0 }
+	return q.GetDelay() != nil && old.GetDelay() != nil || namesApprovers(q) && namesApprovers(old)
 }
 
 // describeChange returns "" if there is none.
