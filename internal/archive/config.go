@@ -5,11 +5,13 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/csv"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,8 +33,9 @@ type Credentials struct {
 func (Credentials) Format(f fmt.State, _ rune) { fmt.Fprint(f, "[secret]") }
 
 // LoadCredentials reads the profile $AWS_PROFILE, or "default", from a file in the format of
-// ~/.aws/credentials. Without a file, it reads the AWS_* environment variables. Unlike minio-go's
-// providers, it never runs a program or contacts a service.
+// ~/.aws/credentials. It also accepts "export" lines, and the CSV file of the AWS console. Without a
+// file, it reads the AWS_* environment variables. Unlike minio-go's providers, it never runs a program
+// or contacts a service.
 func LoadCredentials(file string) (Credentials, error) {
 	get, where := os.Getenv, "the environment"
 	if file != "" {
@@ -41,25 +44,43 @@ func LoadCredentials(file string) (Credentials, error) {
 			return Credentials{}, &redoubt.Error{Op: "read the bucket's credentials", Err: err}
 		}
 		profile := cmp.Or(os.Getenv("AWS_PROFILE"), "default")
-		values := parseProfile(string(text), profile)
+		lines := strings.FieldsFunc(strings.TrimPrefix(string(text), "\ufeff"), func(r rune) bool { return r == '\n' || r == '\r' })
+		values := parseConsoleFile(lines)
+		if values == nil {
+			values = parseProfile(lines, profile)
+		}
 		get, where = func(key string) string { return values[key] }, fmt.Sprintf("section [%s] of %s", profile, file)
 	}
 	c := Credentials{get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN")}
 	if c.AccessKey == "" || c.SecretKey == "" {
 		return Credentials{}, &redoubt.Error{Op: "read the bucket's credentials", Err: fmt.Errorf("%s lacks the access key or the secret key: %w", where, redoubt.ErrInvalid),
-			Hint: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --credentials with a UTF-8 file that has aws_access_key_id and aws_secret_access_key under [default]"}
+			Hint: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use --credentials with a UTF-8 file that has aws_access_key_id and aws_secret_access_key under [default]; " +
+				"to use another section, set AWS_PROFILE to its name"}
 	}
 	return c, nil
 }
 
+// parseConsoleFile returns the keys in a CSV file with a header and one row, or nil for any other file.
+func parseConsoleFile(lines []string) map[string]string {
+	rows, err := csv.NewReader(strings.NewReader(strings.Join(lines, "\n"))).ReadAll()
+	if err != nil || len(rows) != 2 {
+		return nil
+	}
+	id, key := slices.Index(rows[0], "Access key ID"), slices.Index(rows[0], "Secret access key")
+	if id < 0 || key < 0 {
+		return nil
+	}
+	return map[string]string{"AWS_ACCESS_KEY_ID": rows[1][id], "AWS_SECRET_ACCESS_KEY": rows[1][key]}
+}
+
 // parseProfile returns the values in one section of an INI file, by their keys in upper case.
-func parseProfile(text, profile string) map[string]string {
+func parseProfile(lines []string, profile string) map[string]string {
 	values, section := map[string]string{}, "default"
-	for _, line := range strings.FieldsFunc(strings.TrimPrefix(text, "\ufeff"), func(r rune) bool { return r == '\n' || r == '\r' }) {
+	for _, line := range lines {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
 			name, _, _ = strings.Cut(name, "]")
 			section = strings.TrimPrefix(strings.TrimSpace(name), "profile ")
-		} else if key, value, _ := strings.Cut(line, "="); section == profile && strings.TrimSpace(value) != "" {
+		} else if key, value, _ := strings.Cut(strings.TrimPrefix(line, "export "), "="); section == profile && strings.TrimSpace(value) != "" {
 			values[strings.ToUpper(strings.TrimSpace(key))] = strings.Trim(strings.Fields(value)[0], `"'`)
 		}
 	}

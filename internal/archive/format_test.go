@@ -97,6 +97,9 @@ func TestLoadCredentials(t *testing.T) {
 		"[default]\naws_access_key_id = id\naws_secret_access_key = se/c+ret=\n[other]\naws_access_key_id = x":                  true,
 		"\ufeff[ default ] ; ours\r\n#aws_access_key_id=old\r\nAWS_ACCESS_KEY_ID='id'\r\naws_secret_access_key=se/c+ret= # new": true,
 		"[default]\naws_secret_access_key = se/c+ret=\ncredential_process = /bin/false now":                                     false,
+		"export AWS_ACCESS_KEY_ID=id\nexport AWS_SECRET_ACCESS_KEY=\"se/c+ret=\"\n":                                             true,
+		"\ufeffAccess key ID,Secret access key\r\nid,se/c+ret=\r\n":                                                             true,
+		"Access key ID,Secret access key\nid,se/c+ret=\nother,secret\n":                                                         false,
 		"[other]\naws_access_key_id = id\naws_secret_access_key = se/c+ret=":                                                    false,
 	} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
