@@ -154,7 +154,11 @@ func (a *app) awaitArchived(ctx context.Context, group string, queued *adminv1.A
 		}
 		g := r.Groups[0]
 		if slices.Contains(g.Queued, queued.Point) {
-			w.report("%s", archiveState(g))
+			if g.Upload == nil && g.Error != "" {
+				w.report("the last attempt failed: %s", g.Error)
+			} else {
+				w.report("%s", archiveState(g))
+			}
 			continue
 		}
 		// A copy from before the request counts only if it is locked for as long.

@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"hash"
+	"io/fs"
 	"sync"
 	"sync/atomic"
 
@@ -218,7 +219,11 @@ func (im *File) failure() error {
 	case err == nil:
 		return nil
 	case vfs.IsNoSpace(*err):
-		return writeError(im.path, *err, "free some disk space; with --format raw, redoubt export checks for enough space before it starts")
+		cause := *err
+		if named := (*fs.PathError)(nil); errors.As(cause, &named) {
+			cause = named.Err // The file has no name yet, so the path is that of a descriptor.
+		}
+		return writeError(im.path, cause, "free some disk space, or write to another file system")
 	}
 	return *err
 }
