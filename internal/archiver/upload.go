@@ -135,6 +135,7 @@ func (a *Archiver) upload(ctx context.Context, c *connection, g *catalog.Group, 
 	if err != nil {
 		return nil, false, err
 	}
+	q.Time = r.pointTime(g, q)
 	v, err := a.o.Open(ctx, g.ID, q.Position)
 	if err != nil {
 		return nil, false, err

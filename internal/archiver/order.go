@@ -1,0 +1,26 @@
+package archiver
+
+import (
+	"time"
+
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+)
+
+// pointTime returns the time by which a point is ordered in the archive, normally that of its last write.
+// A failover to an earlier point, or its cancellation, makes old writes current again. Such a point must
+// count as newer than the history that was given up, because the newest is restored by default, verified and kept.
+func (r *record) pointTime(g *catalog.Group, q request) time.Time {
+	t := q.Time
+	if q.Position.Epoch != g.Epoch {
+		return t
+	}
+	if g.PromotedAt != 0 {
+		t = latest(t, time.Unix(0, g.PromotedAt))
+	}
+	for _, p := range r.Points { // The catalog does not have the time of a cancellation.
+		if p.Position.Epoch < g.Epoch {
+			t = latest(t, p.Time)
+		}
+	}
+	return t
+}
