@@ -30,6 +30,7 @@ func TestWithServer(t *testing.T) {
 		"history": testHistory, "scattered": testScatteredWrites, "dedup": testDeduplication, "huge": testHugeDisk,
 		"hidden": testHiddenObjectsAndFaults, "keys": testKeys, "resume": testResume, "verify": testVerify, "stall": testStall,
 		"collect": testCollect, "lost-parent": testLostParent, "renew": testRenewal, "probe": testProbe, "lax": testProbeOfLaxServers,
+		"emptied": testEmptiedBucket,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "huge" { // it measures the heap
@@ -325,6 +326,19 @@ func testHiddenObjectsAndFaults(r *rig) {
 		r.Errorf("collected %+v", c)
 	}
 	check(3)
+}
+
+// The server is lost, and an empty one takes its address while the writer keeps running.
+func testEmptiedBucket(r *rig) {
+	d := newDisk(mib)
+	d.scramble(0, blockSize)
+	r.write(d, 48*time.Hour)
+	r.name += "-again"
+	r.server.MakeBucket(r, r.name, true)
+	r.a.bucket = r.connect(r.config())
+	r.write(d, time.Hour)
+	a, points := r.recover(r.id)
+	d.expect(r.T, a, points[0])
 }
 
 func testKeys(r *rig) {

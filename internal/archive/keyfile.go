@@ -58,6 +58,12 @@ func Keys(ctx context.Context, b *Bucket, id secret.Identity) ([]secret.Key, err
 	return nil, failure
 }
 
+// HasOtherKeys reports whether a bucket has key files for other recovery keys than r.
+func (b *Bucket) HasOtherKeys(ctx context.Context, r secret.Recipient) (bool, error) {
+	_, others, err := b.originals(ctx, keyPrefix, keyNameKey(r))
+	return others, err
+}
+
 // keyFileSum lets the site, which cannot unwrap a key file, recognise its own.
 func keyFileSum(key secret.Key, name string, body []byte) []byte {
 	sum := keyedHash(key.Derive("archive key file "+name), body)
@@ -89,7 +95,8 @@ func (a *Archive) storeKey(ctx context.Context, r secret.Recipient, until time.T
 	a.keyMu.Lock()
 	defer a.keyMu.Unlock()
 	if a.keyFor == r.Public && !a.keyLocked.Before(until) {
-		return nil
+		// The points need not be listed again, but the file may be gone, and nothing can be read without it.
+		return a.lockKeyFile(ctx, r, a.keyLocked)
 	}
 	points, _, err := a.bucket.originals(ctx, a.pointPrefix(""), a.nameKey)
 	if err != nil {

@@ -132,6 +132,12 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if err := c.bucket.Probe(ctx); err != nil {
 		return nil, err
 	}
+	var besideOther bool
+	if s.ID != old.Value.ID && len(r.GetArchiveKey()) == 0 {
+		if besideOther, err = c.bucket.HasOtherKeys(ctx, recipient); err != nil {
+			return nil, err
+		}
+	}
 	if err := c.StoreKey(ctx, recipient); err != nil {
 		return nil, err
 	}
@@ -153,6 +159,10 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s)}
 	if old.Value.active() && old.Value.ID != s.ID {
 		out.Warnings = append(out.Warnings, "the site no longer extends the locks of its earlier archive in "+old.Value.URL+", or deletes expired data there")
+	}
+	if besideOther {
+		out.Warnings = append(out.Warnings, "this URL already has an archive of another recovery key, and the site has started a separate one; "+
+			"to continue the existing archive instead, repeat the command with --key and that recovery key")
 	}
 	if strings.HasPrefix(s.URL, "http://") {
 		out.Warnings = append(out.Warnings, "the URL does not use TLS, so the server's answers about Object Lock can be forged; the data is encrypted in any case")

@@ -1,0 +1,52 @@
+package archiver
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/s3test"
+)
+
+func TestChangesOfHistory(t *testing.T) {
+	server := s3test.Start(t)
+	server.MakeBucket(t, "locked", true)
+	t.Run("rollback", func(t *testing.T) { testRollback(newSite(t, server, "locked/rollback")) })
+	t.Run("other site", func(t *testing.T) { testArchiveOfOtherSite(newSite(t, server, "locked/other")) })
+}
+
+func testRollback(s *site) {
+	newestIs := func(want string) {
+		s.Helper()
+		s.after(day)
+		_, points := s.stored()
+		if inBucket, atSite := points[len(points)-1].Position.String(), s.status("g").Newest.Point; inBucket != want || atSite != want {
+			s.Errorf("the newest point is %s in the bucket and %s at the site, want %s", inBucket, atSite, want)
+		}
+	}
+	s.setUp(s.request())
+	s.write("g")
+	newestIs("1:1")
+	s.write("g")
+	newestIs("1:2")
+	s.propose(catalog.Promote{Group: "g", Kind: catalog.PromoteUnplanned, Point: redoubt.Position{Epoch: 1, LSN: 1}, NewEpoch: 2,
+		Writer: catalog.TargetWriter(s.ID()), Now: s.now().UnixNano()})
+	newestIs("2:1")
+	s.propose(catalog.CancelFailover{Group: "g", NewEpoch: 3, Now: s.now().UnixNano()})
+	newestIs("3:2")
+}
+
+func testArchiveOfOtherSite(old *site) {
+	warned := func(s *site) bool {
+		r, err := s.a.Set(s.Context(), s.request())
+		s.must(err)
+		return strings.Contains(strings.Join(r.Warnings, " "), "--key")
+	}
+	if warned(old) || warned(old) {
+		old.Error("a site was warned of its own archive")
+	}
+	if !warned(newSite(old.T, old.server, old.bucket)) {
+		old.Error("a rebuilt site was not told that it starts a second archive")
+	}
+}
