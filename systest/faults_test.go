@@ -189,7 +189,7 @@ func (c *chaos) replace(at, gone *site.Node) {
 	})
 	n := c.add(at)
 	c.until(func() bool { // on a busy machine the others seem away for a moment, and then it is refused
-		err := c.site.Call(c.ctx, at, nil, "node", "replace", gone.Name, n.Name)
+		err := c.site.Call(c.ctx, at, nil, "node", "replace", gone.Name, n.Name, "--accept-loss")
 		if err != nil {
 			c.Log(err)
 		}

@@ -26,6 +26,7 @@ func TestRemovingTheProductionNodeNeedsConsent(t *testing.T) {
 	b.refused(b.peer, "--accept-loss", "node", "remove", dead.Name, "--force")
 	b.goesOnAt(b.peer, want)
 	b.refused(b.peer, "--accept-loss", "node", "remove", dead.Name, "--force")
+	b.refused(b.peer, "--accept-loss", "node", "replace", dead.Name, b.peer.Name)
 	b.until(func() bool { // on a busy machine, other nodes may seem to be down for a moment
 		return b.site.Call(b.ctx, b.peer, nil, "node", "remove", dead.Name, "--force", "--accept-loss") == nil
 	})

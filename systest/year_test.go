@@ -331,7 +331,7 @@ func (y *year) newNodeDisk() {
 	y.must(n.Start())
 	y.must(y.site.Call(y.ctx, at, nil, "node", "add", n.Name))
 	y.until(func() bool { // on a busy machine the others seem away for a moment, and then it is refused
-		err := y.site.Call(y.ctx, at, nil, "node", "replace", gone.Name, n.Name)
+		err := y.site.Call(y.ctx, at, nil, "node", "replace", gone.Name, n.Name, "--accept-loss")
 		if err != nil {
 			y.Log(err)
 		}

@@ -7577,8 +7577,9 @@ func (x *DrainNodeResponse) GetNode() *ClusterNode {
 
 type ReplaceNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Old           string                 `protobuf:"bytes,1,opt,name=old,proto3" json:"old,omitempty"`   // live or dead
-	With          string                 `protobuf:"bytes,2,opt,name=with,proto3" json:"with,omitempty"` // an active node
+	Old           string                 `protobuf:"bytes,1,opt,name=old,proto3" json:"old,omitempty"`                                  // live or dead
+	With          string                 `protobuf:"bytes,2,opt,name=with,proto3" json:"with,omitempty"`                                // an active node
+	AcceptLoss    bool                   `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"` // even if the old node is dead and may have the only copy of writes to failed-over disks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7625,6 +7626,13 @@ func (x *ReplaceNodeRequest) GetWith() string {
 		return x.With
 	}
 	return ""
+}
+
+func (x *ReplaceNodeRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 type ReplaceNodeResponse struct {
@@ -8993,10 +9001,12 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"F\n" +
 	"\x11DrainNodeResponse\x121\n" +
-	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\":\n" +
+	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"[\n" +
 	"\x12ReplaceNodeRequest\x12\x10\n" +
 	"\x03old\x18\x01 \x01(\tR\x03old\x12\x12\n" +
-	"\x04with\x18\x02 \x01(\tR\x04with\"H\n" +
+	"\x04with\x18\x02 \x01(\tR\x04with\x12\x1f\n" +
+	"\vaccept_loss\x18\x03 \x01(\bR\n" +
+	"acceptLoss\"H\n" +
 	"\x13ReplaceNodeResponse\x121\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"^\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +

@@ -160,7 +160,7 @@ func (s *site) lastResort(node *host) {
 	for old, successor := range s.successors {
 		if asked := s.runningNode(); asked != nil && s.isMember(asked, old) {
 			s.redoubt(asked, "node", "add", successor)
-			s.redoubt(asked, "node", "replace", old, successor)
+			s.redoubt(asked, "node", "replace", old, successor, "--accept-loss")
 			return
 		}
 	}

@@ -174,7 +174,7 @@ func (s *site) replaceNode(old *host) {
 	}
 	old.retired = true
 	s.successors[old.name] = s.addNode().name
-	s.redoubt(s.runningNode(), "node", "replace", old.name, s.successors[old.name])
+	s.redoubt(s.runningNode(), "node", "replace", old.name, s.successors[old.name], "--accept-loss")
 }
 
 // goAlone gives all nodes but one up for lost.

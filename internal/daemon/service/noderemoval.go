@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -11,7 +12,11 @@ import (
 
 // losesWrites returns an error if a dead node may have the only copy of acknowledged writes to
 // failed-over disks. Such writes become a branch when the node returns, and a removed node cannot return.
-func (s *nodes) losesWrites(id redoubt.NodeID) error {
+// The hint recommends the command accept.
+func (s *nodes) losesWrites(ctx context.Context, op string, id redoubt.NodeID, accept string) error {
+	if err := s.target.Node.Barrier(ctx); err != nil {
+		return err
+	}
 	var lastContact time.Time
 	dead := false
 	for _, n := range s.target.Node.Status().Nodes {
@@ -23,8 +28,8 @@ func (s *nodes) losesWrites(id redoubt.NodeID) error {
 		return nil
 	}
 	refuse := func(first, format string, args ...any) error {
-		return &redoubt.Error{Op: "remove node", Object: string(id), Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrState),
-			Hint: fmt.Sprintf("%s. If the node is lost for good, give up these writes with: redoubt node remove %s --force --accept-loss", first, id)}
+		return &redoubt.Error{Op: op, Object: string(id), Err: fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), redoubt.ErrState),
+			Hint: first + ". If the node is lost for good, give up these writes with: " + accept}
 	}
 	for _, u := range s.target.Exports.Unstored() {
 		if u.Node == id {

@@ -41,6 +41,11 @@ func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) 
 	if err := s.holdsOnlyCopy("replace node", r.GetOld()); err != nil {
 		return nil, err
 	}
+	if !r.GetAcceptLoss() {
+		if err := s.losesWrites(ctx, "replace node", redoubt.NodeID(r.GetOld()), fmt.Sprintf("redoubt node replace %s %s --accept-loss", r.GetOld(), r.GetWith())); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.target.Node.Replace(ctx, redoubt.NodeID(r.GetOld()), redoubt.NodeID(r.GetWith())); err != nil {
 		return nil, err
 	}
@@ -53,10 +58,7 @@ func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*
 		return nil, err
 	}
 	if r.GetForce() && !r.GetAcceptLoss() {
-		if err := s.target.Node.Barrier(ctx); err != nil {
-			return nil, err
-		}
-		if err := s.losesWrites(redoubt.NodeID(r.GetName())); err != nil {
+		if err := s.losesWrites(ctx, "remove node", redoubt.NodeID(r.GetName()), fmt.Sprintf("redoubt node remove %s --force --accept-loss", r.GetName())); err != nil {
 			return nil, err
 		}
 	}
