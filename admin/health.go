@@ -204,11 +204,15 @@ func (h *health) journal() {
 
 const nodeListHint = "run `redoubt node list` to see which nodes are down"
 
+const lostSegmentsHint = "if the host's disks are intact, run `redoubt resync %[1]s` to get usable recovery points again. " +
+	"The alert stays until the unreadable points are deleted. If you need no old point, and the group has no lock and the site does not delay deletions, " +
+	"you can instead run `redoubt group unprotect %[1]s --delete-points`, then redoubt group protect %[1]s"
+
 func (h *health) history() {
 	r := h.g.GetRedundancy()
 	switch {
 	case r.GetLostSegments() > 0:
-		h.add(true, "redundancy", "the alert stays until the unreadable recovery points are deleted; if the host's disks are intact and you need no old recovery point, run `redoubt group unprotect "+h.g.GetId()+" --delete-points`, then redoubt group protect "+h.g.GetId(),
+		h.add(true, "redundancy", fmt.Sprintf(lostSegmentsHint, h.g.GetId()),
 			"%d of %d segments are lost, because too few of their shards remain; recovery points that need them cannot be read", r.GetLostSegments(), r.GetSegments())
 	case r.GetBareSegments() > 0:
 		h.add(true, "redundancy", nodeListHint, "%d of %d segments have no redundancy left: if one more shard is lost, they cannot be read", r.GetBareSegments(), r.GetSegments())

@@ -42,6 +42,8 @@ func TestQuorumLostRunbook(t *testing.T) {
 	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: r.setUpSite()}
 	d.atHome()
 	d.write(d.host)
+	// Nothing can be deleted under a lock, so the runbook must work without that.
+	d.run(typed{"t1", "redoubt retention lock shop 1d --yes"})
 	d.run(typed{"t1", "redoubt points shop"}) // t1 has now applied every commit
 	lost := d.site.Targets[1:]
 	for _, n := range lost {
