@@ -24,7 +24,7 @@ import (
 
 // vet returns an error if the leader must not accept cmd from the node caller.
 func (n *Node) vet(ctx context.Context, caller redoubt.NodeID, cmd catalog.Command) error {
-	if _, interval := n.catalog.LockClock(); interval == 0 {
+	if !n.catalog.HasLocks() {
 		return nil
 	}
 	err := n.vetForLocks(ctx, caller, cmd)

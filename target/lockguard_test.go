@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
@@ -24,7 +25,10 @@ func newLockedFeed(t *testing.T, nodes int) *lockedFeed {
 	c, f := &clock{}, &lockedFeed{}
 	c.set(day1())
 	s := openSite(&site{t: t, now: c.now, logFile: 512 << 10, silent: time.Minute, cache: 1 << 10,
-		set: func(o *Options) { o.OnLockViolation = func(redoubt.GroupID, error) { f.violations.Add(1) } }}, nodes)
+		set: func(o *Options) {
+			scrubbing(o)
+			o.OnLockViolation = func(redoubt.GroupID, error) { f.violations.Add(1) }
+		}}, nodes)
 	f.feed = newFeed(t, s, c, seeded.Rand(t))
 	p, err := catalog.ParsePolicy("every=2m,1h=12h")
 	noErr(t, err)
@@ -192,4 +196,35 @@ func TestMovedShardOfALockedGroupIsComparedFirst(t *testing.T) {
 	if !from.store.locks.keeps(t.Context(), id) {
 		t.Fatal("the node would delete the only good copy of a shard")
 	}
+}
+
+func TestScrubKeepsLockedShardsThatTheCatalogHasDropped(t *testing.T) {
+	f := newLockedFeed(t, 3)
+	h := f.node(false)
+	before := h.store.Stats().Log.Shards
+	for _, cmd := range f.dropLast() {
+		f.must(cmd)
+	}
+	for range 2 { // The first pass may only note the shard.
+		f.s.scrubbed(h)
+	}
+	if got := h.store.Stats().Log.Shards; got != before {
+		t.Fatalf("%d of %d shards are left", got, before)
+	}
+}
+
+func TestDamagedLockRecordIsReportedAndRebuilt(t *testing.T) {
+	f := newLockedFeed(t, 3)
+	h := f.node(false)
+	h.stop()
+	path := filepath.Join(h.dir, "locks")
+	noErr(t, os.Truncate(path, 10))
+	h.start()
+	if n := f.violations.Load(); n != 1 {
+		t.Errorf("the damage was reported %d times", n)
+	}
+	f.s.eventually("the record is rebuilt", func() bool {
+		var records map[string][]lockRecord
+		return lockFormat.Read(vfs.OS, path, &records) == nil && len(records) == 1
+	})
 }

@@ -66,8 +66,7 @@ func (m *lockMemory) load() error {
 
 // observe records the catalog's locks whenever the lock clock has advanced.
 func (m *lockMemory) observe(ctx context.Context) {
-	clock, interval := m.catalog.LockClock()
-	if interval == 0 || clock == m.observed && !m.first.IsZero() {
+	if !m.catalog.HasLocks() || m.catalog.LockTime() == m.observed && !m.first.IsZero() {
 		return
 	}
 	// A catalog that is behind would show a group as protected long after that has ended.
@@ -170,6 +169,5 @@ func (m *lockMemory) contradicts(id segment.ID) error {
 // clockIsFast reports whether the lock clock has gained on both of this node's clocks. The monotonic
 // clock alone would not do, because it stops while a VM is paused. The caller holds mu.
 func (m *lockMemory) clockIsFast() bool {
-	clock, _ := m.catalog.LockClock()
-	return !m.first.IsZero() && clock-m.firstClock > max(time.Since(m.first), m.now().Sub(m.firstNow))+m.slack
+	return !m.first.IsZero() && m.catalog.LockTime()-m.firstClock > max(time.Since(m.first), m.now().Sub(m.firstNow))+m.slack
 }

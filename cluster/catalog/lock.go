@@ -175,6 +175,13 @@ func (c *Catalog) LockClock() (now, interval time.Duration) {
 	return c.s.locks.clock, c.s.locks.interval()
 }
 
+// HasLocks reports whether any group has a lock. It is cheaper than LockClock.
+func (c *Catalog) HasLocks() bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return len(c.s.locks.of) > 0
+}
+
 // LockTime returns the lock clock. It is cheaper than LockClock.
 func (c *Catalog) LockTime() time.Duration {
 	c.mu.RLock()
