@@ -32,8 +32,15 @@ func (a Archive) String() string {
 }
 
 // Archive returns the schedule of a group with these labels. Like RPO, it is cheap.
-func (s Set) Archive(group Labels) (a Archive) {
-	if words := strings.Fields(s.value(KeyArchive, group)); len(words) == 5 { // as String writes them
+func (s Set) Archive(group Labels) Archive { return parseArchive(s.value(KeyArchive, group)) }
+
+// WeakerThan reports whether a archives less often than b, or keeps its points for less time.
+func (a Archive) WeakerThan(b Archive) bool {
+	return b.Every != 0 && (a.Every == 0 || a.Every > b.Every || a.Keep < b.Keep)
+}
+
+func parseArchive(value string) (a Archive) {
+	if words := strings.Fields(value); len(words) == 5 { // as String writes them
 		a.At = words[0]
 		a.Every, _ = timeline.ParseSpan(words[2])
 		a.Keep, _ = timeline.ParseSpan(words[4])

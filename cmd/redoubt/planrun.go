@@ -26,7 +26,7 @@ Production and replication continue. End the test with "redoubt plan cleanup RUN
 			return advanceRun(c.Context(), a, (*admin.Client).StartPlan, &adminv1.StartPlanRequest{Name: args[0], Kind: "test", Point: at}, noWait)
 		}),
 	}
-	timeFlag(c.Flags(), &at, planPoint, "time", "point in time to test: a time such as -1h, latest, or bookmark:NAME (default: the latest time up to which all groups are replicated)")
+	timeFlag(c.Flags(), &at, planPoint, "time", "point in time to test: a time such as -1h, latest, latest-clean, or bookmark:NAME (default: the latest time up to which all groups are replicated)")
 	noWaitFlag(c, &noWait)
 	return c
 }
@@ -64,7 +64,7 @@ stopped or a step failed. Ctrl-C does not cancel the run.`,
 		}),
 	}
 	c.Flags().StringVar(&r.Kind, "kind", "", "kind of run: planned or unplanned (required)")
-	timeFlag(c.Flags(), &r.Point, planPoint, "point", "recovery point of an unplanned run: latest (default), a time such as -1h, or bookmark:NAME")
+	timeFlag(c.Flags(), &r.Point, planPoint, "point", "recovery point of an unplanned run: latest (default), latest-clean, a time such as -1h, or bookmark:NAME")
 	directionFlag(c, &r.Direction)
 	relays.flag(c)
 	noWaitFlag(c, &noWait)

@@ -26,13 +26,13 @@ const (
 	stormGrouping = 30 * time.Minute
 )
 
-// CodeMassEncryption is the health code of a suspected ransomware attack. It is announced at once,
+// codeMassEncryption is the health code of a suspected ransomware attack. It is announced at once,
 // whatever the hold time: it never flaps, and every second costs files.
-const CodeMassEncryption = "mass-encryption"
+const codeMassEncryption = "mass-encryption"
 
 // isUrgent reports whether the incident has news that must not wait.
 func (in *incident) isUrgent() bool {
-	return in.News != nil && slices.Contains(in.Problem.Critical, CodeMassEncryption) && !slices.Contains(in.AnnouncedCodes, CodeMassEncryption)
+	return in.News != nil && slices.Contains(in.Problem.Critical, codeMassEncryption) && !slices.Contains(in.AnnouncedCodes, codeMassEncryption)
 }
 
 // A batch collects the changes that share a message.

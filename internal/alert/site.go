@@ -22,8 +22,21 @@ type Cluster interface {
 	IsLeader() bool
 }
 
-// notifyingKinds are the kinds of events whose failures are announced. So are new requests.
-var notifyingKinds = []string{events.KindJob, events.KindPlan, events.KindCheck, events.KindRequest}
+// notifyingKinds are the kinds of events whose failures are announced.
+var notifyingKinds = []string{events.KindJob, events.KindPlan, events.KindCheck}
+
+// codedKinds are the kinds of events that are announced if they have a code of codeLevels. Protected
+// hosts cannot record any of these kinds.
+var codedKinds = []string{events.KindRequest, events.KindLock, events.KindDetection, events.KindArchive}
+
+var codeLevels = map[string]string{
+	events.CodeDeletionPending:   admin.HealthCritical,
+	events.CodeRequestPending:    admin.HealthWarning,
+	events.CodeLockViolated:      admin.HealthCritical,
+	events.CodeLockRecordLost:    admin.HealthWarning,
+	events.CodeCommandRefused:    admin.HealthWarning, // A change of leader can cause one.
+	events.CodeProtectionReduced: admin.HealthWarning,
+}
 
 // RunSite follows the event log and delivers the site's alerts whenever this node is the leader,
 // until ctx is done. It changes nothing while the site has no channel.
@@ -83,7 +96,7 @@ func (t *tracker) readLog() (caughtUp bool) {
 		t.progress.Cursor = head
 	}
 	if t.progress.Cursor < head {
-		r := events.Read(t.catalog, events.Query{After: t.progress.Cursor, Kinds: append([]string{events.KindHealth}, notifyingKinds...), Limit: eventsPerCommit})
+		r := events.Read(t.catalog, events.Query{After: t.progress.Cursor, Kinds: slices.Concat([]string{events.KindHealth}, notifyingKinds, codedKinds), Limit: eventsPerCommit})
 		for _, e := range r.Events {
 			t.observeEvent(e)
 		}
@@ -115,8 +128,8 @@ func (t *tracker) observeEvent(e events.Event) {
 		t.observe(subject{e.Object, e.Object, e.ID}, e.Time, problemOf(reasons))
 		return
 	}
-	if e.Kind == events.KindRequest && e.Outcome == events.Started {
-		t.observeRequest(e)
+	if slices.Contains(codedKinds, e.Kind) {
+		t.observeCoded(e)
 		return
 	}
 	if in := t.incidents[e.Object]; e.Outcome != events.Failed || e.Kind == events.KindCheck && in != nil && in.announcedCheck() {
@@ -132,13 +145,15 @@ func (t *tracker) observeEvent(e events.Event) {
 	t.incidents[s.key].Once = true
 }
 
-// observeRequest announces a new request once, even if it is approved or cancelled at once.
-func (t *tracker) observeRequest(e events.Event) {
-	r := events.Reason{Level: admin.HealthWarning, Code: events.CodeRequestPending, Text: e.Text, Hint: e.Hint}
-	if slices.Contains(e.Codes, events.CodeDeletionPending) {
-		r.Level, r.Code = admin.HealthCritical, events.CodeDeletionPending
+// observeCoded announces an event once, even if its cause ends at once. Repetitions that arrive
+// before the announcement share it, except that each request has its own.
+func (t *tracker) observeCoded(e events.Event) {
+	if len(e.Codes) == 0 || codeLevels[e.Codes[0]] == "" {
+		return
 	}
-	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
+	r := events.Reason{Text: e.Text, Hint: e.Hint}
+	r.Level, r.Code = codeLevels[e.Codes[0]], e.Codes[0]
+	s := subject{key: clip(strings.Join([]string{"event", e.Kind, r.Code, e.ID, e.Object}, " "), maxKey), object: e.Object}
 	t.observe(s, e.Time, problemOf([]events.Reason{r}))
 	t.incidents[s.key].Once = true
 }

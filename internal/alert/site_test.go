@@ -222,6 +222,23 @@ func TestAFailedJobIsAnnouncedOnce(t *testing.T) {
 	wantSubjects(t, web, "Critical: group/db: the job failback failed: no room")
 }
 
+func TestEventsWithACodeAreAnnouncedOnce(t *testing.T) {
+	web := inbox.Web(t, inbox.Options{})
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSite(t, &request{Url: web.Addr})
+		s.lead()
+		s.pass(time.Minute)
+		kept := events.Event{Time: time.Now(), Kind: events.KindLock, Object: "group/db", Outcome: events.Denied, Codes: []string{events.CodeLockViolated}, Text: "data is kept"}
+		fromHost := events.Event{Time: time.Now(), Kind: events.KindAction, Object: "group/web", Outcome: events.Denied, Codes: kept.Codes}
+		upload := events.Event{Time: time.Now(), Kind: events.KindArchive, Object: "group/mail", Outcome: events.Failed}
+		must(t, s.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) {
+			return events.Append(c, []events.Event{kept, fromHost, kept, upload})
+		}))
+		s.pass(5 * time.Minute)
+	})
+	wantSubjects(t, web, "Critical: group/db: data is kept")
+}
+
 func TestOverflowIsNeverSilent(t *testing.T) {
 	const extra = 3
 	broken, other := inbox.Web(t, inbox.Options{}), inbox.Web(t, inbox.Options{})

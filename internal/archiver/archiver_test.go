@@ -104,11 +104,21 @@ func testIdleGroup(s *site) {
 		}
 		s.warns("g")
 	}
+	s.set(func() { s.schedule.Keep += day })
+	s.after(day)
+	s.set(func() { s.schedule.Keep -= day })
+	s.after(day)
 	s.set(func() { s.schedule = policy.Archive{} })
-	s.after(10 * day)
+	s.after(8 * day)
 	s.warns("g")
-	if !slices.ContainsFunc(s.events, func(e events.Event) bool { return e.Action == "stop" }) {
-		s.Error("no event says that the group lost its schedule")
+	var alerts []string
+	for _, e := range s.events {
+		if slices.Contains(e.Codes, events.CodeProtectionReduced) {
+			alerts = append(alerts, e.Action)
+		}
+	}
+	if want := []string{"reduce", "stop"}; !slices.Equal(alerts, want) {
+		s.Errorf("the changes of the schedule raised the alerts %q, want %q", alerts, want)
 	}
 }
 

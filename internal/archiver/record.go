@@ -30,6 +30,10 @@ type record struct {
 	Scheduled time.Time `json:"scheduled,omitzero"` // since when the group has a schedule; zero: it has none
 	Current   time.Time `json:"current,omitzero"`   // when the last successful scheduled upload chose its point
 
+	// The schedule that the policies last asked for, from which the next one may fall short.
+	Every time.Duration `json:"every,omitempty"`
+	Keep  time.Duration `json:"keep,omitempty"`
+
 	Verification verification `json:"verification,omitzero"`
 }
 

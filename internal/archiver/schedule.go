@@ -3,6 +3,7 @@ package archiver
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -140,8 +141,9 @@ func (s *scheduler) round(ctx context.Context) error {
 			continue // Health reports the document, and the other groups go on.
 		}
 		mine[g.UUID] = true
-		schedule := effective(schedules(&g), &g, set)
-		if r.Scheduled.IsZero() != (schedule.Every == 0) {
+		wanted := schedules(&g)
+		schedule := effective(wanted, &g, set)
+		if r.Scheduled.IsZero() != (schedule.Every == 0) || r.Every != wanted.Every || r.Keep != wanted.Keep {
 			changed = append(changed, g)
 		}
 		due = append(due, s.dueTasks(&g, r, schedule, set)...)
@@ -196,18 +198,34 @@ func (r *record) due(schedule policy.Archive, now time.Time) bool {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// noteSchedules records that groups have gained or lost their schedule. Lateness counts from the gain.
+// noteSchedules records that the schedules of groups have changed. Lateness counts from when a group
+// gained its schedule. A host can weaken a schedule by changing its labels, so that raises an alert.
 func (s *scheduler) noteSchedules(ctx context.Context, set *settings, groups []catalog.Group, schedules func(*catalog.Group) policy.Archive) error {
 	for _, g := range groups[:min(len(groups), 64)] { // The rest follow in the next rounds.
-		var since time.Time
-		if effective(schedules(&g), &g, set).Every != 0 {
-			since = s.o.Now()
-		}
-		if err := s.update(ctx, set, g.UUID, func(r *record) { r.Scheduled = since }); err != nil {
+		wanted := schedules(&g)
+		var was policy.Archive
+		var stopped bool
+		err := s.update(ctx, set, g.UUID, func(r *record) {
+			scheduled := effective(wanted, &g, set).Every != 0
+			was, stopped = policy.Archive{Every: r.Every, Keep: r.Keep}, !scheduled && !r.Scheduled.IsZero()
+			if r.Every, r.Keep = wanted.Every, wanted.Keep; !scheduled {
+				r.Scheduled = time.Time{}
+			} else if r.Scheduled.IsZero() {
+				r.Scheduled = s.o.Now()
+			}
+		})
+		if err != nil {
 			return err
 		}
-		if since.IsZero() { // A host can cause this by changing its labels, so it leaves a trace.
-			s.report(events.Event{Action: "stop", Object: "group/" + string(g.ID), Text: "the group is no longer archived on a schedule"}, nil)
+		e := events.Event{Action: "stop", Object: "group/" + string(g.ID), Text: "the group is no longer archived on a schedule"}
+		if wanted.WeakerThan(was) {
+			e.Codes, e.Hint = []string{events.CodeProtectionReduced}, "to see which policies and labels apply, run redoubt policy explain "+string(g.ID)
+			if wanted.Every != 0 {
+				e.Action, e.Text = "reduce", fmt.Sprintf("the group's archive schedule is now %q, and was every %s for %s", wanted, timeline.FormatSpan(was.Every), timeline.FormatSpan(was.Keep))
+			}
+		}
+		if stopped || e.Codes != nil {
+			s.report(e, nil)
 		}
 	}
 	return nil

@@ -49,7 +49,8 @@ type Watcher struct {
 	window     window
 	complaints complaint.Causes
 
-	latest sync.Map // the progress of each track after its last step, by group
+	latest  sync.Map // the progress of each track after its last step, by group
+	failing sync.Map // the last error of each track that has more than maxFailures, by group
 }
 
 // New returns a Watcher, which does nothing until Run is called.
@@ -77,6 +78,13 @@ func (w *Watcher) Status(g *catalog.Group, all suspicion.List) (Status, error) {
 	}
 	now := w.o.Now()
 	return Status{Off: w.o.Exempt()(g), Examined: p.Examined, Level: p.level(now), Limit: p.limit(all, now)}, err
+}
+
+// Failing returns an error if this node owns the group, and keeps failing to examine its writes.
+func (w *Watcher) Failing(id redoubt.GroupID) error {
+	v, _ := w.failing.Load(id)
+	err, _ := v.(error)
+	return err
 }
 
 // Run examines new writes until ctx is cancelled.
@@ -120,6 +128,7 @@ func (w *Watcher) due() (due []catalog.Group) {
 		if tracks[id] != t {
 			t.releaseAll()
 			w.latest.Delete(id)
+			w.failing.Delete(id)
 		}
 	}
 	w.tracks = tracks
@@ -170,6 +179,7 @@ func (w *Watcher) step(ctx context.Context, g *catalog.Group, t *track, samples 
 		return err
 	}
 	t.seen, t.pending, t.failures = g.Committed, false, 0
+	w.failing.Delete(g.ID)
 	return nil
 }
 
@@ -215,6 +225,7 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 
 func (w *Watcher) failed(g *catalog.Group, t *track, err error) {
 	if t.failures++; t.failures > maxFailures {
+		w.failing.Store(g.ID, err)
 		w.complaints.Warn(w.o.Logger, w.o.Now(), string(g.ID), "the detection of mass encryption keeps failing, and may miss writes", "group", g.ID, "err", err, "hint", redoubt.Hint(err))
 	}
 }

@@ -40,8 +40,10 @@ const (
 	// KindVerification is a finished comparison of the sites, or the computed hash of a point.
 	KindVerification = "verification"
 	// KindLock is a change of a group's retention lock, including the end of its grace period. Old
-	// and New describe the lock.
+	// and New describe the lock. With another outcome than OK, a node has defended a lock, or cannot.
 	KindLock = "lock"
+	// KindDetection says that a policy has turned the detection of mass encryption off for a group.
+	KindDetection = "detection"
 	// KindQuorum says that Node has started, or has lost or regained contact with a leader.
 	KindQuorum = "quorum"
 	// KindRequest is about a call that waits for a delay or for approval. Action is its method, ID
@@ -49,8 +51,8 @@ const (
 	KindRequest = "request"
 	// KindAlert is about the delivery of alerts.
 	KindAlert = "alert"
-	// KindArchive is work on the archive. Action is upload, verify, collect, or stop if a group has
-	// lost its schedule. New is the position of the point, and ID its name in the archive.
+	// KindArchive is work on the archive. Action is upload, verify, collect, or stop or reduce for a
+	// change of a group's schedule. New is the position of the point, and ID its name in the archive.
 	KindArchive = "archive"
 	// KindLog is about the log itself, such as the deletion of its oldest events.
 	KindLog = "log"
@@ -58,7 +60,7 @@ const (
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindQuorum, KindRequest, KindAlert, KindArchive, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindLog}
 }
 
 // Actions of KindHealth.
@@ -67,10 +69,14 @@ const (
 	ActionRemove = "remove"
 )
 
-// Codes of the first event of a request.
+// Codes of events that raise an alert, although they are neither failures nor changes of health.
 const (
-	CodeDeletionPending = "deletion-pending" // it deletes many recovery points, or changes the safeguards
-	CodeRequestPending  = "request-pending"  // any other
+	CodeDeletionPending   = "deletion-pending"   // a new request deletes many recovery points, or changes the safeguards
+	CodeRequestPending    = "request-pending"    // any other new request
+	CodeLockViolated      = "lock-violated"      // the catalog contradicts a retention lock
+	CodeLockRecordLost    = "lock-record-lost"   // a node cannot read its own record of locks
+	CodeCommandRefused    = "command-refused"    // the leader has refused another node's command to protect locks
+	CodeProtectionReduced = "protection-reduced" // a group is archived less, or no longer examined for mass encryption
 )
 
 // Health levels, as package admin spells them.

@@ -121,7 +121,7 @@ func (r *Recorder) Record(e Event) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e.Kind == KindAction && e.Outcome != OK {
+	if (e.Kind == KindAction || e.Kind == KindLock) && e.Outcome != OK {
 		f := failure{e.Person, e.Outcome}
 		if r.failures[f] == 0 && len(r.failures) >= maxCallers {
 			f.person = ""

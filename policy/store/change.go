@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,7 +16,14 @@ type Order struct {
 	By      string
 	DryRun  bool // only tell what it would change
 	Shorten bool // also if points go sooner; without it that is ErrState
+	// RefuseReductions makes a change fail with a *ReductionError if policy.Reduction objects to it.
+	RefuseReductions bool
 }
+
+// A ReductionError says what a change that was refused would have done.
+type ReductionError struct{ Summary string }
+
+func (e *ReductionError) Error() string { return "the change would " + e.Summary }
 
 // Change is what an operator's command does to one key of one group.
 type Change struct {
@@ -57,7 +65,7 @@ func (s *Store) change(ctx context.Context, op, object string, o Order, edit fun
 		if o.DryRun {
 			return nil, nil
 		}
-		return docs, o.guard(op, object, changes)
+		return docs, cmp.Or(o.guard(op, object, changes), o.checkReductions(changes))
 	})
 	return changes, err
 }
@@ -89,4 +97,20 @@ func (o Order) guard(op, object string, changes []Change) error {
 	}
 	return &redoubt.Error{Op: op, Object: object, Err: fmt.Errorf("the change shortens the retention of group %s from %s to %s%s: %w", c.Group, c.From, c.To, others, redoubt.ErrState),
 		Hint: fmt.Sprintf("nothing was changed; --dry-run lists the affected groups, and \"redoubt retention plan %s --policy %s\" lists the recovery points that would be deleted; add --shorten to proceed", c.Group, c.To)}
+}
+
+func (o Order) checkReductions(changes []Change) error {
+	var all []string
+	for _, c := range changes {
+		if r := policy.Reduction(c.Group, c.Key, c.From, c.To); r != "" {
+			all = append(all, r)
+		}
+	}
+	switch {
+	case !o.RefuseReductions || len(all) == 0:
+		return nil
+	case len(all) == 1:
+		return &ReductionError{all[0]}
+	}
+	return &ReductionError{fmt.Sprintf("%s, and reduce archiving or detection in %d more cases", all[0], len(all)-1)}
 }

@@ -109,6 +109,7 @@ var tiers = []*group{
 				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestASecondPersonMustApprove
 				TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
 				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
+				TestCallsThatNeedApprovalAreHeld TestABranchIsDroppedAfterTheDelay TestLatestCleanInChecksPlansAndRescue
 				TestEncryptionIsDetectedAndUndone
 				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
 				TestKeysFromUpgradeToRescue TestSiteInitPrintsTheRecoveryKeyOnce

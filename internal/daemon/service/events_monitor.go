@@ -61,7 +61,7 @@ func (s *Service) monitor(ctx context.Context) {
 		}
 		if c := t.Node.Catalog(); err == nil && c.Index() != index {
 			index = c.Index()
-			err = tracker.Activities(round, time.Now(), activities(c))
+			err = tracker.Activities(round, time.Now(), activities(c, t.Policies.DetectionOff()))
 		}
 		if began := time.Now(); err == nil && began.Sub(since) >= leaderGrace {
 			view := s.observeHealth(round)
@@ -160,8 +160,8 @@ func (s *Service) observeHealth(ctx context.Context) map[string]events.Observati
 	return view
 }
 
-// activities returns the jobs, runs, checks and verifications in the catalog, by object.
-func activities(c *catalog.Catalog) map[string][]events.Activity {
+// activities returns the jobs, runs, checks, verifications, locks and exemptions from detection, by object.
+func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[string][]events.Activity {
 	all := map[string][]events.Activity{}
 	for _, o := range c.Operations(catalog.OperationFilter{}) {
 		start := events.Event{Time: time.Unix(0, o.Began), Node: string(o.Holder), Person: o.By, Kind: events.KindJob, Action: o.Kind,
@@ -196,6 +196,9 @@ func activities(c *catalog.Catalog) map[string][]events.Activity {
 		}
 		if lock := lockActivities(c, g.ID); lock != nil {
 			all[object] = append(all[object], lock...)
+		}
+		if detectionOff(&g) {
+			all[object] = append(all[object], detectionOffActivity(g.ID))
 		}
 		for _, v := range c.Verifications(g.ID) {
 			all[object] = append(all[object], events.Activity{Key: fmt.Sprint("verify ", v.Finished), Host: g.Source, Event: verificationEvent(g.ID, &v)})

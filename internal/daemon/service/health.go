@@ -95,7 +95,7 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 	if s.target != nil && g.GetRole() == states.RoleTarget {
 		b.Source = append(s.target.suspicionReasons(id), b.Source...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
-		b.Site = slices.Concat(b.Site, s.waitingForHost(g), s.leftovers(id), reasons(s.noNewPoints(id)), s.unfit(id),
+		b.Site = slices.Concat(b.Site, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), reasons(s.noNewPoints(id)), s.unfit(id),
 			reasons(s.target.Store.Clocks(id)), reasons(s.target.Store.Share(id)), reasons(s.unreachable(id)))
 	}
 	if s.source == nil || g.GetRole() != states.RoleSource {

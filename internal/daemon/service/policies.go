@@ -55,7 +55,7 @@ func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest
 
 // PutPolicy stores a policy.
 func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
-	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten()})
+	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (s *policies) ListPolicies(ctx context.Context, _ *adminv1.ListPoliciesRequ
 
 // DeletePolicy ends a policy.
 func (s *policies) DeletePolicy(ctx context.Context, r *adminv1.DeletePolicyRequest) (*adminv1.DeletePolicyResponse, error) {
-	changes, err := s.target.Policies.Delete(ctx, r.GetName(), store.Order{By: caller(ctx), DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
+	changes, err := s.target.Policies.Delete(ctx, r.GetName(), store.Order{By: caller(ctx), DryRun: r.GetDryRun(), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
 	return &adminv1.DeletePolicyResponse{Changes: policyChanges(changes)}, err
 }
 
@@ -183,7 +183,7 @@ func (s *policies) LabelHost(ctx context.Context, r *adminv1.LabelHostRequest) (
 	if i := slices.IndexFunc(hosts, func(h enrol.Host) bool { return h.Role == pki.RoleSource && cmp.Or(h.Alias, h.Name) == name }); i >= 0 {
 		name = hosts[i].Name // its groups know it by the one in its certificate
 	}
-	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten()})
+	labels, changes, err := s.target.Policies.Label(ctx, name, r.GetSet(), r.GetRemove(), store.Order{DryRun: r.GetDryRun(), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
 	out := &adminv1.LabelHostResponse{Labels: labels, Changes: policyChanges(changes)}
 	if !s.target.Policies.Heard(name) {
 		out.Warnings = []string{"no host named " + name + " has requested its policies yet; check the name"}

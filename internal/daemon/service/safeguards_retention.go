@@ -42,10 +42,24 @@ func guardSetRetention(ctx context.Context, c *guardedCall) (connect.AnyResponse
 	}, connect.NewResponse(&adminv1.SetRetentionResponse{Policy: to.String()}))
 }
 
-// guardPolicyChange lets the change through. The policy store holds back any shorter retention
-// that follows from it, so what waits is a request to accept that.
+type lacksApprovalKey struct{}
+
+// lacksApproval reports whether a change of policies or labels must not reduce archiving or detection.
+func lacksApproval(ctx context.Context) bool { return ctx.Value(lacksApprovalKey{}) != nil }
+
+// guardPolicyChange lets the change through, unless it reduces archiving or detection and so needs
+// approval. The policy store holds back any shorter retention that follows from it, so what waits
+// is a request to accept that.
 func guardPolicyChange(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	out, err := c.next(ctx)
+	attempt := ctx
+	if len(c.rules.Approvers) > 0 {
+		attempt = context.WithValue(ctx, lacksApprovalKey{}, true)
+	}
+	out, err := c.next(attempt)
+	if reduction, ok := errors.AsType[*store.ReductionError](err); ok {
+		// Its author repeats the call, so that it comes through here again.
+		out, err = c.approved(ctx, requests.Request{Summary: reduction.Summary, Repeat: true})
+	}
 	if err != nil || !c.rules.On() {
 		return out, err
 	}

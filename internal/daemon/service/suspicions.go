@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/alert"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/target/history"
 )
@@ -106,10 +106,27 @@ func (t *Target) suspicionReasons(id redoubt.GroupID) []*adminv1.HealthReason {
 	if i < 0 {
 		return nil
 	}
-	return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: alert.CodeMassEncryption,
+	return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: "mass-encryption",
 		Text: fmt.Sprintf("the disks may be under attack by ransomware: writes that look like mass encryption were detected at %s, and the last clean recovery point is %s",
 			all[i].Detected.UTC().Format(time.RFC3339), all[i].Clean),
 		Hint: fmt.Sprintf("check the files on the host; to open the disks as they were before, run `redoubt failover test %s --at latest-clean`; for details, run redoubt suspicion list %[1]s", id)}}
+}
+
+// detectionReasons returns the health reason of a group whose writes this node fails to examine.
+func (t *Target) detectionReasons(id redoubt.GroupID) []*adminv1.HealthReason {
+	err := t.Detector.Failing(id)
+	if err == nil {
+		return nil
+	}
+	return []*adminv1.HealthReason{{Level: admin.HealthWarning, Code: "detection-failing",
+		Text: "the detection of mass encryption keeps failing, and may miss an attack: " + err.Error(), Hint: redoubt.Hint(err)}}
+}
+
+// detectionOffActivity makes the event log record that detection was turned off, whatever caused it.
+func detectionOffActivity(id redoubt.GroupID) events.Activity {
+	return events.Activity{Key: "detection", Event: events.Event{Time: time.Now(), Kind: events.KindDetection, Action: events.ActionChange,
+		Object: "group/" + string(id), New: "off", Outcome: events.OK, Codes: []string{events.CodeProtectionReduced},
+		Text: "a policy has turned the detection of mass encryption off", Hint: "to see which policies apply, run redoubt policy explain " + string(id)}}
 }
 
 // markSuspicions adds the suspicions that were not dismissed to a listing of points.

@@ -1,0 +1,120 @@
+package systest
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
+	"github.com/redoubt-dr/redoubt/internal/oracle"
+)
+
+func callOf[Q, R any](method func(context.Context, *Q) (*R, error), q *Q) func(context.Context) error {
+	return func(ctx context.Context) error { _, err := method(ctx, q); return err }
+}
+
+func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
+	b := bareBed(t)
+	t1, host := b.site.Targets[0], b.site.Source
+	b.enrol(t1, "site", "init")
+	run := func(args ...string) { b.Helper(); b.must(b.site.Call(b.ctx, t1, nil, args...)) }
+	as := func(name string, args ...string) (string, error) {
+		return b.site.Run(b.ctx, append(args, "--server", t1.Addr, "--identity", filepath.Join(b.dir, name))...)
+	}
+	ok := func(_ string, err error) { b.Helper(); b.must(err) }
+	for _, name := range []string{"alice", "bob"} {
+		ok(as(name, "join", b.token(t1, "--role", "operator", "--name", name)))
+	}
+	b.enrol(host, "join", b.token(t1, "--name", host.Name))
+	image := filepath.Join(b.dir, "image")
+	b.must(site.MakeRaw(image, 4<<20, 1))
+	b.must(b.site.Call(b.ctx, host, nil, "protect", image, "--group", groupName))
+	b.inStateAt(t1, "Protected")
+	file := func(name, text string) string {
+		path := filepath.Join(b.dir, name)
+		b.must(os.WriteFile(path, []byte(text), 0o600))
+		return path
+	}
+	web := inbox.Web(t, inbox.Options{})
+	run("alert", "setup", "--webhook", file("url", web.Addr), "--hold", "1s")
+	run("host", "label", host.Name, "env=prod")
+	run("policy", "put", file("vault", "name: vault\nmatch: {hosts: {env: prod}}\narchive: {every: 1d, keep: 30d}\n"))
+	run("retention", "lock", groupName, "1d", "--yes")
+	ok(as("alice", "safeguards", "set", "--approvers", "alice,bob"))
+	ok(as("bob", "approve", b.heldRequests(t1)[0].Id))
+	b.requestsEnd(t1, "SetSafeguards done")
+
+	// A policy that protects more needs no approval. One that protects less does, and still raises its alert.
+	ok(as("alice", "policy", "put", file("vault", "name: vault\nmatch: {hosts: {env: prod}}\narchive: {every: 1d, keep: 60d}\n")))
+	blind := []string{"policy", "put", file("blind", fmt.Sprintf("name: blind\ndetection_off: [%s]\n", groupName))}
+	b.failsWith("turn off the detection of mass encryption in group " + groupName)(as("alice", blind...))
+	ok(as("bob", "approve", b.heldRequests(t1)[0].Id))
+	ok(as("alice", blind...))
+	b.eventually("the alert", func() bool {
+		return slices.ContainsFunc(web.Accepted(), func(m inbox.Message) bool { return strings.Contains(m.Body, "protection-reduced") })
+	})
+
+	c, err := admin.Dial("unix:"+t1.AdminSocket(), nil)
+	b.must(err)
+	defer c.Close()
+	calls := map[string]func(context.Context) error{
+		"AddNode":         callOf(c.AddNode, &adminv1.AddNodeRequest{Name: "t2"}),
+		"RemoveNode":      callOf(c.RemoveNode, &adminv1.RemoveNodeRequest{Name: "t1"}),
+		"ReplaceNode":     callOf(c.ReplaceNode, &adminv1.ReplaceNodeRequest{Old: "t1", With: "t2"}),
+		"ApproveHost":     callOf(c.ApproveHost, &adminv1.ApproveHostRequest{Name: "bob"}),
+		"RotateAuthority": callOf(c.RotateAuthority, &adminv1.RotateAuthorityRequest{}),
+		"ConfirmClock":    callOf(c.ConfirmClock, &adminv1.ConfirmClockRequest{Group: groupName}),
+		"UnlockRetention": callOf(c.UnlockRetention, &adminv1.UnlockRetentionRequest{Group: groupName}),
+		"SetLockSettings": callOf(c.SetLockSettings, &adminv1.SetLockSettingsRequest{Max: "1d"}),
+		"InitKeys":        callOf(c.InitKeys, &adminv1.InitKeysRequest{Recovery: &adminv1.NewRecoveryKey{}}),
+		"RotateKeys":      callOf(c.RotateKeys, &adminv1.RotateKeysRequest{Lost: true}),
+		"SetArchive":      callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: web.Addr + "/bucket"}),
+		"RemoveArchive":   callOf(c.RemoveArchive, &adminv1.RemoveArchiveRequest{}),
+		"AcceptEvents":    callOf(c.AcceptEvents, &adminv1.AcceptEventsRequest{Reason: "a test"}),
+		"PutPolicy":       callOf(c.PutPolicy, &adminv1.PutPolicyRequest{Text: []byte("name: vault\narchive: {every: 1d, keep: 2d}\n")}),
+		"DeletePolicy":    callOf(c.DeletePolicy, &adminv1.DeletePolicyRequest{Name: "vault"}),
+		"LabelHost":       callOf(c.LabelHost, &adminv1.LabelHostRequest{Name: host.Name, Remove: []string{"env"}}),
+	}
+	for method, call := range calls {
+		if err := call(b.ctx); err == nil || !strings.Contains(err.Error(), "waits for approval by two") {
+			t.Errorf("%s: got %v, want a request", method, err)
+		}
+	}
+	if held := b.heldRequests(t1); len(held) != len(calls) {
+		t.Errorf("%d calls left the requests %v", len(calls), held)
+	}
+}
+
+func TestABranchIsDroppedAfterTheDelay(t *testing.T) {
+	b := newBedWith(t, site.Options{}, oracle.DefaultMix(), tinyDisk)
+	n := b.site.Targets[0]
+	run := func(args ...string) { b.Helper(); b.must(b.site.Call(b.ctx, n, nil, args...)) }
+	hostBranches := func() []*adminv1.Branch {
+		r := &adminv1.ListBranchesResponse{}
+		b.must(b.site.Call(b.ctx, b.site.Source, r, "branch", "list", groupName))
+		return slices.DeleteFunc(r.Branches, func(x *adminv1.Branch) bool { return x.KeptBy == "history" })
+	}
+	b.safe()
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
+	b.change(20)
+	run("failover", "unplanned", groupName)
+	run("failover", "commit", groupName)
+	run("reverse", groupName, "--wait")
+	branches := hostBranches()
+	if len(branches) != 1 {
+		t.Fatalf("the host has the branches %v", branches)
+	}
+	run("safeguards", "set", "--delay", "2s")
+	run("branch", "drop", groupName, branches[0].Id)
+	b.requestsEnd(n, "DropBranch done")
+	if left := hostBranches(); len(left) > 0 {
+		t.Errorf("the host still has the branches %v", left)
+	}
+}
