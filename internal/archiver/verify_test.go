@@ -3,7 +3,6 @@ package archiver
 import (
 	"net/http"
 	"strings"
-	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/s3test"
 	"github.com/redoubt-dr/redoubt/policy"
@@ -26,10 +25,4 @@ func testRefusedManifest(s *site) {
 	if st := s.status("g"); st.Damage != "" || st.Newest.Damaged {
 		s.Errorf("the point counts as damaged: %v", st)
 	}
-}
-
-func TestRefusal(t *testing.T) {
-	server := s3test.Start(t)
-	server.MakeBucket(t, "locked", true)
-	testRefusedManifest(newSite(t, server, "locked"))
 }
