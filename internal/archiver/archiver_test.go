@@ -28,6 +28,7 @@ func TestArchiver(t *testing.T) {
 	for name, test := range map[string]func(*site){
 		"setup": testSetup, "idle": testIdleGroup, "failing": testFailingGroups, "bookmark": testStaleBookmark, "requests": testRequests,
 		"damage": testDamage, "rotation": testRotation, "rebuilt": testRebuiltSite, "expiry": testExpiry, "late": testLateUpload,
+		"rollback": testRollback, "other": testArchiveOfOtherSite,
 		"refused": testRefusedManifest,
 	} {
 		t.Run(name, func(t *testing.T) { test(newSite(t, server, "locked/"+name)) })

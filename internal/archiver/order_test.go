@@ -2,19 +2,10 @@ package archiver
 
 import (
 	"strings"
-	"testing"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
 )
-
-func TestChangesOfHistory(t *testing.T) {
-	server := s3test.Start(t)
-	server.MakeBucket(t, "locked", true)
-	t.Run("rollback", func(t *testing.T) { testRollback(newSite(t, server, "locked/rollback")) })
-	t.Run("other site", func(t *testing.T) { testArchiveOfOtherSite(newSite(t, server, "locked/other")) })
-}
 
 func testRollback(s *site) {
 	newestIs := func(want string) {
