@@ -3,6 +3,7 @@ package systest
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,15 @@ func TestLatestCleanInChecksPlansAndRescue(t *testing.T) {
 	n := b.site.Targets[0]
 	b.encryptLedger(0, 32)
 	clean := b.keptPoint()
+
+	for at, suspect := range map[string]bool{"latest": true, "latest-clean": false} {
+		r := &adminv1.TestFailoverResponse{}
+		b.must(b.site.Call(b.ctx, n, r, "failover", "test", groupName, "--at", at))
+		if strings.Contains(strings.Join(r.Warnings, "\n"), "mass encryption") != suspect {
+			t.Errorf("a test failover to %s has the warnings %q", at, r.Warnings)
+		}
+		b.must(b.site.Call(b.ctx, n, nil, "failover", "cleanup", groupName, r.Export.Id))
+	}
 
 	check := &adminv1.RunCheckResponse{}
 	b.must(b.site.Call(b.ctx, n, check, "check", "run", groupName, "--script", "passes", "--at", "latest-clean"))

@@ -110,6 +110,9 @@ func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoub
 	if err := t.Store.LostData(ctx, id, p); err != nil {
 		warnings = append(warnings, fmt.Sprintf("recovery point %s cannot be read completely, so do not commit a failover to it: %s", p, errtext.Describe(err)))
 	}
+	if s := t.suspicionOf(id, p); s != nil {
+		warnings = append(warnings, fmt.Sprintf("recovery point %s contains writes that look like mass encryption (suspicion %d); the last clean point is %s", p, s.Number, s.Clean))
+	}
 	return warnings
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/target/history"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // ListSuspicions lists the suspicions of mass encryption of one group or of all.
@@ -155,22 +156,29 @@ func (t *Target) suspicionEvents(id redoubt.GroupID, b history.Buckets) (out []h
 	return out
 }
 
-// cleanReason explains why latest-clean chose the point p among those up to base.
-func (t *Target) cleanReason(id redoubt.GroupID, base, p redoubt.Position) string {
+// suspicionOf returns the earliest open suspicion whose writes the point p contains, or nil.
+func (t *Target) suspicionOf(id redoubt.GroupID, p redoubt.Position) *suspicion.Suspicion {
 	g, all := t.suspicionsOf(id)
-	past, _ := t.Node.Catalog().Timeline(id)
-	past.Suspicions = all.Open()
-	first, found := past.Suspected(g.Lineage.Path(base))
-	for _, s := range all {
-		if found && s.Suspicion == first {
-			why := fmt.Sprintf("it precedes the writes that raised suspicion %d at %s", s.Number, s.Detected.UTC().Format(time.RFC3339))
-			if p != s.Clean {
-				why += fmt.Sprintf(", whose clean point %s is no longer kept", s.Clean)
-			}
-			return why
+	past := timeline.Timeline{Suspicions: all.Open()}
+	first, found := past.Suspected(g.Lineage.Path(p))
+	for i := range all {
+		if found && all[i].Suspicion == first {
+			return &all[i]
 		}
 	}
-	switch st, _ := t.Detector.Status(g, all); {
+	return nil
+}
+
+// cleanReason explains why latest-clean chose the point p among those up to base.
+func (t *Target) cleanReason(id redoubt.GroupID, base, p redoubt.Position) string {
+	if s := t.suspicionOf(id, base); s != nil {
+		why := fmt.Sprintf("it precedes the writes that raised suspicion %d at %s", s.Number, s.Detected.UTC().Format(time.RFC3339))
+		if p != s.Clean {
+			why += fmt.Sprintf(", whose clean point %s is no longer kept", s.Clean)
+		}
+		return why
+	}
+	switch st, _ := t.Detector.Status(t.suspicionsOf(id)); {
 	case st.Off:
 		return "it is the latest point, and was not examined because a policy turns detection off for this group"
 	case st.Examined.IsZero():
