@@ -244,7 +244,7 @@ func (u Rules) Describe(r *Request, due time.Time) (text, hint string) {
 	}
 	switch n, from := u.Missing(r); {
 	case n > len(from):
-		waits = append(waits, "for approvals that nobody is left to give")
+		waits = append(waits, "for approvals, but too few approvers are left")
 	case n > 0:
 		waits = append(waits, "for approval by "+[]string{"one", "two"}[n-1]+" of "+strings.Join(from, ", "))
 		hint = fmt.Sprintf("approve it with `redoubt approve %[1]s`, or refuse it with `redoubt request cancel %[1]s`", r.ID)
@@ -268,7 +268,7 @@ func (s *Store) Approve(ctx context.Context, id, person string) (r *Request, err
 			return err
 		}
 		n, from := ch.Missing(r)
-		ask := "ask one of these people: " + cmp.Or(strings.Join(from, ", "), "nobody is left; see docs/guides/approvals.md")
+		ask := "ask one of these people: " + cmp.Or(strings.Join(from, ", "), "no approver is left; see docs/guides/approvals.md")
 		switch {
 		case s.expired(r):
 			return refuse(redoubt.ErrState, "its author must run the command again", "the request has expired")
