@@ -55,7 +55,7 @@ test-platform: deps ## run tests with libvirt, a booted Debian, the packages and
 	@$(TESTRUN) platform
 
 .PHONY: test-share
-test-share: deps ## run the platform tests affected by changes since BASE, and a rotating part of the others (root)
+test-share: deps ## run the platform tests affected by changes since BASE, and a rotating part of the others and of make race (root)
 	@$(TESTRUN) share
 
 .PHONY: test-all

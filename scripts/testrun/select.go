@@ -86,9 +86,9 @@ func selectJobs(tests []*test, target string) ([]job, error) {
 		if err != nil {
 			return nil, err
 		}
-		share := c.share(tests)
+		share, raceShare := c.share(tests), c.raceShare(tests)
 		add(false, func(t *test) bool { return slices.Contains(share, t) })
-		add(true, func(t *test) bool { return runsUnderRace(t) && t.name == raceSlow[c.number%len(raceSlow)] })
+		add(true, func(t *test) bool { return slices.Contains(raceShare, t) })
 	default:
 		return nil, fmt.Errorf("unknown target %q", target)
 	}

@@ -65,6 +65,31 @@ func TestRotationRunsEachTestOnce(t *testing.T) {
 	}
 }
 
+func TestRaceShareRotatesAndFollowsTheChange(t *testing.T) {
+	var tests []*test
+	for _, name := range append([]string{"TestChanged", "TestA", "TestB", "TestC", "TestD", "TestE"}, raceSlow...) {
+		tests = append(tests, &test{pkg: "journal", name: name, file: name + ".go", group: &group{tier: unit}})
+	}
+	commits := raceRotation * len(raceSlow)
+	runs := map[string]int{}
+	for number := range commits {
+		for _, x := range (change{number: number, files: []string{"TestChanged.go", raceSlow[0] + ".go"}}).raceShare(tests) {
+			runs[x.name]++
+		}
+	}
+	for _, x := range tests {
+		want := commits / raceRotation
+		if x.name == "TestChanged" {
+			want = commits
+		} else if slices.Contains(raceSlow, x.name) {
+			want = commits / len(raceSlow)
+		}
+		if runs[x.name] != want {
+			t.Errorf("%s ran in %d of %d commits, want %d", x.name, runs[x.name], commits, want)
+		}
+	}
+}
+
 func TestShareFollowsTheChange(t *testing.T) {
 	vm := &test{file: "systest/vmlife_test.go", group: &group{tier: platform, code: []string{"internal/vm/"}}}
 	for file, want := range map[string]bool{

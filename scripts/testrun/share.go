@@ -14,6 +14,9 @@ import (
 // the broken builds.
 const rotation = 10
 
+// raceRotation is the same for the tests that run under the race detector.
+const raceRotation = 4
+
 // change is what CI tests.
 type change struct {
 	files  []string // that differ from the base
@@ -32,6 +35,27 @@ func (c change) share(tests []*test) []*test {
 		hasTurn := seen[t.group.tier]%rotation == c.number%rotation
 		seen[t.group.tier]++
 		if hasTurn || t.group.tier == platform && c.touches(t) {
+			share = append(share, t)
+		}
+	}
+	return share
+}
+
+// raceShare returns the tests that CI runs under the race detector: those whose file
+// changed, and this commit's turn of the others. Slow tests run only in their turn.
+func (c change) raceShare(tests []*test) []*test {
+	var share []*test
+	seen := 0
+	for _, t := range tests {
+		if !runsUnderRace(t) {
+			continue
+		}
+		chosen := seen%raceRotation == c.number%raceRotation || slices.Contains(c.files, t.file)
+		if i := slices.Index(raceSlow, t.name); i >= 0 {
+			chosen = i == c.number%len(raceSlow)
+		}
+		seen++
+		if chosen {
 			share = append(share, t)
 		}
 	}
