@@ -87,6 +87,8 @@ func archiveState(g *adminv1.GroupArchive) string {
 		return "late"
 	case g.Newest == nil:
 		return "first upload"
+	case g.Schedule == "":
+		return "not scheduled"
 	}
 	return "ok"
 }

@@ -74,11 +74,16 @@ func (a *Archive) groupTag(group redoubt.GroupID) string {
 	return tag(a.nameKey, "group "+string(group)) + "-"
 }
 
-// number returns a field of a manifest's name, which is GROUP-SEQUENCE-UNTIL-ID-TAG.
-func (o original) number(field int) (n uint64) {
-	if fields := strings.Split(path.Base(o.name), "-"); field < len(fields) {
-		n, _ = strconv.ParseUint(fields[field], 10, 63) // the name is authenticated
+// field returns a field of a manifest's name, which is GROUP-SEQUENCE-UNTIL-ID-TAG.
+func (o original) field(i int) string {
+	if fields := strings.Split(path.Base(o.name), "-"); i < len(fields) {
+		return fields[i]
 	}
+	return ""
+}
+
+func (o original) number(field int) uint64 {
+	n, _ := strconv.ParseUint(o.field(field), 10, 63) // the name is authenticated
 	return n
 }
 
@@ -190,6 +195,18 @@ func (a *Archive) getManifest(ctx context.Context, v listed) (*manifest, int64, 
 func (a *Archive) Points(ctx context.Context, group redoubt.GroupID) ([]Point, error) {
 	l, err := a.List(ctx, group)
 	return l.Points, cmp.Or(err, l.Damage)
+}
+
+// PointIDs returns the IDs of the group's points that the bucket lists. It reads no manifest.
+func (a *Archive) PointIDs(ctx context.Context, group redoubt.GroupID) (map[string]bool, error) {
+	names, _, err := a.bucket.originals(ctx, a.pointPrefix(group), a.nameKey)
+	ids := map[string]bool{}
+	for _, name := range names {
+		if len(name.versions) > 0 {
+			ids[name.field(3)] = true
+		}
+	}
+	return ids, err
 }
 
 // A Listing is the result of Points, for callers that draw conclusions from the absence of a point.

@@ -29,7 +29,7 @@ func TestArchiver(t *testing.T) {
 		"setup": testSetup, "idle": testIdleGroup, "failing": testFailingGroups, "bookmark": testStaleBookmark, "requests": testRequests,
 		"damage": testDamage, "rotation": testRotation, "rebuilt": testRebuiltSite, "expiry": testExpiry, "late": testLateUpload,
 		"rollback": testRollback, "other": testArchiveOfOtherSite,
-		"refused": testRefusedManifest,
+		"refused": testRefusedManifest, "emptied": testEmptiedBucket, "unprotected": testUnprotectedGroup,
 	} {
 		t.Run(name, func(t *testing.T) { test(newSite(t, server, "locked/"+name)) })
 	}

@@ -35,6 +35,7 @@ type record struct {
 	Keep  time.Duration `json:"keep,omitempty"`
 
 	Verification verification `json:"verification,omitzero"`
+	FoundMissing time.Time    `json:"found_missing,omitzero"` // when a point was last marked as missing
 }
 
 // A point is an archived recovery point.
@@ -46,7 +47,11 @@ type point struct {
 	Until    time.Time        `json:"until"`
 	Uploaded uint64           `json:"uploaded"`
 	Damaged  bool             `json:"damaged,omitempty"`
+	Missing  bool             `json:"missing,omitempty"` // the bucket does not list it
 }
+
+// sound reports whether nothing is known to be wrong with the point.
+func (p point) sound() bool { return !p.Damaged && !p.Missing }
 
 // A request is a point that is to be archived.
 type request struct {
@@ -87,7 +92,7 @@ func (r *record) add(p point, now time.Time) {
 	switch {
 	case i < 0:
 		r.Points = append(r.Points, p)
-	case r.Points[i].Damaged || p.Until.After(r.Points[i].Until):
+	case !r.Points[i].sound() || p.Until.After(r.Points[i].Until):
 		r.Points[i] = p
 	}
 	slices.SortStableFunc(r.Points, func(a, b point) int { return a.Time.Compare(b.Time) })

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -69,7 +70,7 @@ func (a *Archiver) Points(id redoubt.GroupID) (out []*adminv1.ArchivedPoint) {
 }
 
 func (p point) message() *adminv1.ArchivedPoint {
-	return &adminv1.ArchivedPoint{Id: p.ID, Point: p.Position.String(), Time: stamp(p.Time), Archived: stamp(p.Archived), LockedUntil: stamp(p.Until), UploadedBytes: p.Uploaded, Damaged: p.Damaged}
+	return &adminv1.ArchivedPoint{Id: p.ID, Point: p.Position.String(), Time: stamp(p.Time), Archived: stamp(p.Archived), LockedUntil: stamp(p.Until), UploadedBytes: p.Uploaded, Damaged: !p.sound()}
 }
 
 // Groups returns a function that gives a group's status, or nil if the archive does not concern it.
@@ -81,7 +82,10 @@ func (a *Archiver) Groups() func(*catalog.Group) *adminv1.GroupArchive {
 		if unreadable != nil || err != nil {
 			return nil
 		}
-		wanted := schedules(g)
+		var wanted policy.Archive
+		if g.State != catalog.StateUnprotected {
+			wanted = schedules(g)
+		}
 		if !s.Value.active() {
 			if wanted.Every == 0 {
 				return nil
@@ -110,8 +114,12 @@ func (r *record) status(g *catalog.Group, wanted policy.Archive, s *settings, no
 	if f := r.Verification.Failure; f.Count >= maxFailures && s.VerifyEvery != 0 {
 		out.VerifyError = f.Text
 	}
+	missing := r.missing(now)
+	if missing > 0 && (r.newest().Missing || now.Sub(r.FoundMissing) < missingWarning) {
+		out.Damage = cmp.Or(out.Damage, missingText(missing))
+	}
 	if len(r.Points) > 0 {
-		out.Newest, out.Points = r.newest().message(), uint32(len(r.kept(now)))
+		out.Newest, out.Points = r.newest().message(), uint32(len(r.kept(now))-missing)
 	}
 	for _, q := range r.Requests {
 		out.Queued = append(out.Queued, q.Position.String())

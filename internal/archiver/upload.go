@@ -31,7 +31,12 @@ func generation(keep time.Duration) time.Duration { return min(keep/10, maxGener
 
 // uploadRequested archives a point that an operator has asked for.
 func (a *Archiver) uploadRequested(ctx context.Context, c *connection, g *catalog.Group, q request) error {
-	p, rewritten, err := a.upload(ctx, c, g, q)
+	var p *point
+	var rewritten bool
+	err := a.findMissing(ctx, c, g)
+	if err == nil {
+		p, rewritten, err = a.upload(ctx, c, g, q)
+	}
 	return a.finishUpload(ctx, c, g, q, p, err, func(r *record) {
 		if r.note(p, rewritten, err, a.o.Now()); err == nil || r.Failure.Count >= maxFailures {
 			r.Requests = slices.DeleteFunc(r.Requests, func(x request) bool { return x.Position == q.Position && x.Requested.Equal(q.Requested) })
@@ -44,6 +49,9 @@ func (a *Archiver) uploadScheduled(ctx context.Context, c *connection, g *catalo
 	var p *point
 	var rewritten bool
 	q, err := a.choose(ctx, g, schedule)
+	if err == nil {
+		err = a.findMissing(ctx, c, g)
+	}
 	if err == nil {
 		var r *record
 		if r, err = a.readRecord(&c.settings, g.UUID); err == nil && !r.covers(q, schedule.Every) {
@@ -74,7 +82,7 @@ func (a *Archiver) choose(ctx context.Context, g *catalog.Group, schedule policy
 func (r *record) covers(q request, every time.Duration) bool {
 	needed := q.Requested.Add(max(q.Keep-generation(q.Keep), 2*every))
 	return !r.Verification.Rewrite && slices.ContainsFunc(r.Points, func(p point) bool {
-		return p.Position == q.Position && !p.Damaged && !p.Until.Before(needed)
+		return p.Position == q.Position && p.sound() && !p.Until.Before(needed)
 	})
 }
 

@@ -28,12 +28,16 @@ type verdict struct {
 
 // verify reads back the day's share of a group's newest point, and samples one older point.
 func (a *Archiver) verify(ctx context.Context, c *connection, g *catalog.Group) error {
+	failed := a.findMissing(ctx, c, g)
 	r, err := a.readRecord(&c.settings, g.UUID)
 	if err != nil || len(r.Points) == 0 {
 		return err
 	}
 	newest := r.newest()
-	found, failed := a.readBack(ctx, c, g, r)
+	var found verdict
+	if failed == nil {
+		found, failed = a.readBack(ctx, c, g, r)
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -96,7 +100,7 @@ func (a *Archiver) readBack(ctx context.Context, c *connection, g *catalog.Group
 		return v, err
 	}
 	// A point that expires during its verification could be deleted meanwhile.
-	older := slices.DeleteFunc(r.kept(a.o.Now().Add(timeline.Day)), func(p point) bool { return p.ID == newest.ID || p.Damaged })
+	older := slices.DeleteFunc(r.kept(a.o.Now().Add(timeline.Day)), func(p point) bool { return p.ID == newest.ID || !p.sound() })
 	if len(older) > 0 {
 		err = check(older[r.Verification.Count%len(older)], archive.VerifyOptions{Parts: olderShare * parts})
 		return v, err
