@@ -91,7 +91,10 @@ func TestKeysFromUpgradeToRescue(t *testing.T) {
 		return nil
 	})
 	b.change(10) // the host keeps these writes until the nodes can store them
-	b.failsWith("key")(b.site.Run(b.ctx, "--socket", t1.AdminSocket(), "export", "--to", filepath.Join(b.dir, "none"), groupName+"/a"))
+	b.failsWith("redoubt key ")(b.site.Run(b.ctx, "--socket", t1.AdminSocket(), "export", "--to", filepath.Join(b.dir, "none"), groupName+"/a"))
+	if _, err := b.keyCommand(t1, "rotate", "--lost"); strings.Count(fmt.Sprint(err), "redoubt key verify") != 1 {
+		t.Errorf("want the hint once, got %v", err)
+	}
 	b.must(b.site.Call(b.ctx, t1, nil, "key", "verify", "--key", second))
 	last := b.safe()
 	b.whole(t2)

@@ -35,7 +35,7 @@ func because(ctx context.Context, c *admin.Client, err error) error {
 	if len(why) == 0 {
 		return err
 	}
-	if h := redoubt.Hint(err); h != "" {
+	if h := redoubt.Hint(err); !strings.Contains(strings.Join(why, "; "), h) { // This also skips an empty hint.
 		why = append(why, h)
 	}
 	out := redoubt.Error{Op: "get an answer from", Object: st.GetNode().GetName(), Err: err}

@@ -65,3 +65,21 @@ func (r *Ring) loadIdentity() {
 	}
 	r.accept()
 }
+
+// CheckKeyFile returns an error if the key file no longer has the key with which the node started.
+// The node still works then, but depends on another node or the recovery key after a restart.
+func (r *Ring) CheckKeyFile() error {
+	s := r.current()
+	if s.identity == nil || s.held == nil { // Status reports this, unless the site has no keys.
+		return nil
+	}
+	id, err := ReadKeyFile(r.o.KeyFile)
+	if err == nil && id.Text() != s.identity.Text() {
+		err = errors.New("it contains another key")
+	}
+	if err == nil {
+		return nil
+	}
+	return &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: err,
+		Hint: "restore the file; or delete it, and restart this node while another one is running; if there is none, restart it and run: redoubt key verify --key FILE"}
+}

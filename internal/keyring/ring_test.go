@@ -192,6 +192,22 @@ func TestLostKeyFilesAreRecovered(t *testing.T) {
 	})
 }
 
+func TestChangedKeyFileIsNoticedWithoutRestart(t *testing.T) {
+	withSite(t, func(s *testSite) {
+		a, _, _, _ := s.encrypted()
+		saved, err := os.ReadFile(a.keyFile())
+		s.must(err)
+		s.must(os.Remove(a.keyFile()))
+		s.fails(a.CheckKeyFile(), os.ErrNotExist)
+		for text, want := range map[string]bool{"damaged": false, newIdentity(t).Text(): false, string(saved): true} {
+			s.must(os.WriteFile(a.keyFile(), []byte(text), 0o600))
+			if err := a.CheckKeyFile(); (err == nil) != want {
+				s.Errorf("the file is the original: %v, but the check returned %v", want, err)
+			}
+		}
+	})
+}
+
 func TestRotationTakesEffectWhenTheNewKeyIsVerified(t *testing.T) {
 	withSite(t, func(s *testSite) {
 		a, b, oldID, oldKey := s.encrypted()

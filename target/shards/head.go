@@ -3,9 +3,11 @@ package shards
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
@@ -62,7 +64,15 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			}
 		}
 	}
-	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: last, Hint: "check that enough nodes are running: redoubt node list"}
+	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: last, Hint: readHint(last, "check that enough nodes are running: redoubt node list")}
+}
+
+// readHint returns the hint for a failed read: the usual one, unless a node lacks the encryption key.
+func readHint(err error, usual string) string {
+	if err != nil && strings.Contains(err.Error(), secret.ErrNoKey.Error()) { // other nodes report only a text
+		return "the data is intact, but nodes lack the site's keys; to see how they get them back, run: redoubt key status"
+	}
+	return usual
 }
 
 // parseHead parses a head and checks that it is the segment's.

@@ -78,7 +78,8 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 				b, derr = s.readShard(ctx, sr, sg, i, from, part) // its node was thought to be down: the last resort
 			}
 			if derr != nil {
-				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: errors.Join(derr, err), Hint: "too few of the segment's shards can be read; start the nodes that are down"}
+				err = errors.Join(derr, err)
+				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, "too few of the segment's shards can be read; start the nodes that are down")}
 			}
 		}
 		if part == n {

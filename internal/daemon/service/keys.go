@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
@@ -140,16 +141,18 @@ func keyOf(b []byte, field string) (k secret.Key, _ error) {
 	return secret.Key(b), nil
 }
 
-// missingKeys reports that this node cannot read or store encrypted data.
+// missingKeys reports that this node cannot read or store encrypted data, now or after a restart.
 func (t *Target) missingKeys() []*adminv1.HealthReason {
 	if t.Keys == nil {
 		return nil
 	}
-	err := t.Keys.Status().Problem
-	if err == nil {
-		return nil
+	if err := t.Keys.Status().Problem; err != nil {
+		return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: "key-missing", Text: err.Error(), Hint: redoubt.Hint(err)}}
 	}
-	return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: "key-missing", Text: err.Error(), Hint: redoubt.Hint(err)}}
+	if err := t.Keys.CheckKeyFile(); err != nil {
+		return []*adminv1.HealthReason{{Level: admin.HealthWarning, Code: "key-file", Text: "this node could not open its keys after a restart: " + errtext.Describe(err), Hint: redoubt.Hint(err)}}
+	}
+	return nil
 }
 
 // keyFindings reminds of a recovery key that may never have been saved. Health reports missing keys.
