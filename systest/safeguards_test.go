@@ -64,6 +64,13 @@ func TestDeletionsWaitAndCanBeUndone(t *testing.T) {
 	b.change(50)
 	b.safe()
 
+	tooLong, preview := filepath.Join(b.dir, "lock.yaml"), &adminv1.PreviewPolicyResponse{}
+	b.must(os.WriteFile(tooLong, []byte("name: p\nretention_lock: 91d\n"), 0o600))
+	b.must(b.site.Call(b.ctx, n, preview, "policy", "dry-run", tooLong))
+	if !strings.Contains(strings.Join(preview.Warnings, "\n"), "at most 90d") {
+		t.Errorf("a lock above the site's maximum has the warnings %q", preview.Warnings)
+	}
+
 	// With a short delay, everything happens in the end.
 	run("safeguards", "set", "--delay", "2s")
 	putPolicy(long)
@@ -190,8 +197,10 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	if out := ok(alice("--json", "safeguards", "set", "--approvers", "alice,bob,carol")); !strings.Contains(out, "operator/carol has not joined") || strings.Contains(out, "bob has not joined") {
 		t.Errorf("a keeper was named as an operator, and the response is %s", out)
 	}
-	if out := ok(bob("--json", "safeguards", "set", "--no-approvers")); !strings.Contains(out, "this cancelled request") {
-		t.Errorf("the response does not mention the cancelled request: %s", out)
+	for _, change := range []string{"--approvers=alice,bob", "--no-approvers"} {
+		if out := ok(bob("--json", "safeguards", "set", change)); !strings.Contains(out, "this cancelled request") {
+			t.Errorf("the response to %s does not mention the cancelled request: %s", change, out)
+		}
 	}
 	ok(alice("safeguards", "set", "--approvers", "alice,bob,keeper/carol"))
 	shows("approvers  none")

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // HostPolicies is what a Service asks of the site policies that a source has.
@@ -81,6 +82,11 @@ func (s *policies) lacks(p *policy.Policy) (out []string) {
 	active := slices.DeleteFunc(s.target.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool { return n.State != catalog.NodeActive })
 	if len(active) < k+m {
 		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, but the site has %d: new groups are not replicated until there are enough nodes", k, m, k+m, len(active)))
+	}
+	lock, _ := timeline.ParseSpan(p.Values[policy.KeyRetentionLock]) // empty means no lock
+	if limit := s.target.Node.Catalog().LockSettings().Max; lock > limit {
+		out = append(out, fmt.Sprintf("%s is %s, but the site allows at most %s, so this policy locks nothing; shorten it, or raise the maximum with redoubt retention lock-settings",
+			policy.KeyRetentionLock, timeline.FormatSpan(lock), timeline.FormatSpan(limit)))
 	}
 	for _, c := range p.Checks {
 		if !s.target.Checker.Has(c.Script) {

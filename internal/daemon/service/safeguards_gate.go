@@ -150,9 +150,13 @@ func (c *guardedCall) supersedeIf(ctx context.Context, match func(*requests.Requ
 	}
 	cancelled, err := c.requestStore.CancelAll(ctx, match, c.author(ctx), "a later command changed the same setting")
 	for _, r := range cancelled {
-		addWarning(out, fmt.Sprintf("this cancelled request %s of %s to %s", r.ID, r.By, r.Summary))
+		addWarning(out, cancelledWarning(r))
 	}
 	return out, err
+}
+
+func cancelledWarning(r *requests.Request) string {
+	return fmt.Sprintf("this cancelled request %s of %s to %s", r.ID, r.By, r.Summary)
 }
 
 // approved carries the call out if the site has no approvers, or if they have approved this very

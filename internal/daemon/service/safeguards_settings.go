@@ -155,11 +155,20 @@ func guardSetSafeguards(ctx context.Context, c *guardedCall) (connect.AnyRespons
 	case len(now.Approvers) == 0 && r.Delay == 0:
 		return c.supersede(ctx, key)
 	}
+	earlier, err := c.requestStore.All()
+	if err != nil {
+		return nil, err
+	}
 	stored, err := c.submit(ctx, c.method, q, r)
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.SetSafeguardsResponse{Safeguards: safeguardsMessage(now)}
+	for _, old := range earlier { // Only one change of the safeguards can be pending.
+		if old.State == requests.Pending && old.Key == key && old.ID != stored.ID {
+			out.Warnings = append(out.Warnings, cancelledWarning(old))
+		}
+	}
 	for _, name := range want.Approvers {
 		if _, err := c.site.Registrar.Find(name); errors.Is(err, redoubt.ErrNotFound) && !slices.Contains(now.Approvers, name) {
 			out.Warnings = append(out.Warnings, name+" has not joined this site; check the name and the role, unless that person signs in to the console or has a certificate that was issued by hand")
