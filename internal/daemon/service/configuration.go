@@ -2,13 +2,16 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
@@ -104,7 +107,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 			out.Warnings = []string{err.Error()}
 		}
 		if r.GetAskSite() {
-			if err := s.node.Groups.Sync(ctx); err != nil {
+			if err := s.askSite(ctx); err != nil {
 				out.Warnings = append(out.Warnings, "cannot ask the secondary site which of this host's groups are not configured here and need redoubt group adopt: "+err.Error())
 			}
 		}
@@ -116,6 +119,18 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		return nil, &redoubt.Error{Op: "find group", Object: r.GetGroup(), Err: redoubt.ErrNotFound, Hint: "a group is configured on the host that has its disks; run `redoubt config show` on that host to list its groups"}
 	}
 	return out, nil
+}
+
+// askSite fetches this host's groups from the site. The nodes refuse a host that has just joined
+// with a new key until they have applied the change, so it retries refusals for a few seconds.
+func (s *configuration) askSite(ctx context.Context) error {
+	retry := backoff.Delay{Min: 100 * time.Millisecond, Max: time.Second}
+	for left := 5; ; left-- {
+		err := s.node.Groups.Sync(ctx)
+		if left == 0 || !errors.Is(err, redoubt.ErrDenied) || retry.Wait(ctx) != nil {
+			return err
+		}
+	}
 }
 
 func (s *configuration) configured(g registry.Group) *adminv1.ConfiguredGroup {
