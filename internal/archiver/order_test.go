@@ -34,8 +34,10 @@ func testArchiveOfOtherSite(old *site) {
 		s.must(err)
 		return strings.Contains(strings.Join(r.Warnings, " "), "--key")
 	}
-	if warned(old) || warned(old) {
-		old.Error("a site was warned of its own archive")
+	for range 2 { // the second setup finds the archive of the first
+		if warned(old) {
+			old.Error("a site was warned of its own archive")
+		}
 	}
 	if !warned(newSite(old.T, old.server, old.bucket)) {
 		old.Error("a rebuilt site was not told that it starts a second archive")
