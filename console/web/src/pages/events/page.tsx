@@ -16,7 +16,21 @@ import { Integrity } from "./integrity";
 import { type Filter, type Found, pageSize, search } from "./search";
 
 const anyOf = (values: string[]) => ({ "": "Any", ...Object.fromEntries(values.map((v) => [v, sentence(v)])) });
-const kinds = anyOf(["health", "action", "job", "plan", "check", "verification", "lock", "detection", "quorum", "request", "alert", "archive", "log"]);
+const kinds = anyOf([
+  "health",
+  "action",
+  "job",
+  "plan",
+  "check",
+  "verification",
+  "lock",
+  "detection",
+  "quorum",
+  "request",
+  "alert",
+  "archive",
+  "log",
+]);
 const outcomes = anyOf(["ok", "failed", "denied", "cancelled", "started"]);
 
 export function Events() {
