@@ -47,6 +47,12 @@ var (
 	errUnproven    = errors.New("it is not proven that the shard can go")
 )
 
+// guardFunc makes a function a gc.Guard.
+type guardFunc func(context.Context, segment.ID) bool
+
+// Keeps calls f.
+func (f guardFunc) Keeps(ctx context.Context, id segment.ID) bool { return f(ctx, id) }
+
 // keeps reports whether the shard must stay.
 func (lg *lockGuard) keeps(ctx context.Context, id segment.ID) bool {
 	if err := lg.memory.contradicts(id); err != nil {

@@ -89,13 +89,13 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 	s.shards = shards.New(shards.Options{Self: o.ID, Log: s.log, Peers: s.peers, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, HeadBytes: o.HeadBytes,
 		Rotten: func(id segment.ID, forget func() error) error { return s.repair.Rotten(id, forget) },
 		Help:   func(ctx context.Context, n int64) (func(), error) { return s.repair.Help(ctx, n) }})
-	keep := func(ctx context.Context, id segment.ID) bool { return s.locks.keeps(ctx, id) }
+	keep := guardFunc(func(ctx context.Context, id segment.ID) bool { return s.locks.keeps(ctx, id) })
 	s.repair = repair.New(ctx, repair.Options{Self: o.ID, Log: s.log, Shards: s.shards, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick,
 		Most: o.RepairBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle, Keep: keep})
 	s.scrub = scrub.New(ctx, scrub.Options{Self: o.ID, Dir: o.Dir, FS: o.FS, Log: s.log, Index: s.idx, Catalog: s.catalog, Cluster: s.node, Repair: s.repair,
 		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace, Keep: keep})
 	s.views = view.New(ctx, view.Options{Shards: s.shards, Index: s.idx, Catalog: s.catalog, Logger: o.Logger, CacheBytes: o.CacheBytes, Go: s.tasks.goIfOpen})
-	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace(), Keep: keep})
+	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace(), Guard: keep})
 	s.history = history.New(history.Options{Catalog: s.catalog, Cluster: s.node, Shards: s.shards, Index: s.idx, Now: o.Now, Uptime: o.Uptime})
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/bench/stats"
@@ -19,9 +20,17 @@ func (t *timings) add(side int, seconds float64, u used) {
 	t.seconds[side], t.cpu[side] = append(t.seconds[side], seconds), append(t.cpu[side], u.cpu())
 }
 
+// ratios returns the encrypted rate as a share of the unencrypted one, for each pair of measurements.
+func (t *timings) ratios() (ratios []float64) {
+	for i, plain := range t.seconds[0] {
+		ratios = append(ratios, plain/t.seconds[1][i])
+	}
+	return ratios
+}
+
 // compareEncryption runs each job on unencrypted and encrypted sites by turns.
 func compareEncryption(ctx context.Context, o options, dir string, jobs []job, w io.Writer) error {
-	fmt.Fprintln(w, "| data | operation | unencrypted MB/s | encrypted MB/s | ratio | target | CPU s/GB unencrypted | encrypted |\n|---|---|---|---|---|---|---|---|")
+	fmt.Fprintln(w, "| data | operation | unencrypted MB/s | encrypted MB/s | median ratio (range) | target | CPU s/GB unencrypted | encrypted |\n|---|---|---|---|---|---|---|---|")
 	var missed []string
 	for _, j := range jobs {
 		var in timings
@@ -49,9 +58,11 @@ func compareEncryption(ctx context.Context, o options, dir string, jobs []job, w
 			}
 			mb := float64(j.bytes) / 1e6
 			plain, encrypted := mb/stats.Median(t.seconds[0]), mb/stats.Median(t.seconds[1])
-			fmt.Fprintf(w, "| %s | %s | %.0f | %.0f | %.2f | %.2f | %.2f | %.2f |\n", j.name, names[i], plain, encrypted, encrypted/plain, encryptionGoal,
+			ratios := t.ratios()
+			fmt.Fprintf(w, "| %s | %s | %.0f | %.0f | %.2f (%.2f to %.2f) | %.2f | %.2f | %.2f |\n", j.name, names[i], plain, encrypted,
+				stats.Median(ratios), slices.Min(ratios), slices.Max(ratios), encryptionGoal,
 				stats.Median(t.cpu[0])/mb*1e3, stats.Median(t.cpu[1])/mb*1e3)
-			if encrypted < encryptionGoal*plain {
+			if stats.Median(ratios) < encryptionGoal {
 				missed = append(missed, j.name+": "+names[i])
 			}
 		}

@@ -35,7 +35,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Collector. All but Keep are required.
+// Options of a Collector. All but Guard are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Log     *segment.Log   // its shards
@@ -45,8 +45,13 @@ type Options struct {
 	Tick    time.Duration // between two looks at what the catalog has let go
 	Pace    *pace.Pacer   // of what is written to give space back
 
-	// Keep reports whether a shard must stay although it is dead.
-	Keep func(context.Context, segment.ID) bool
+	Guard Guard
+}
+
+// A Guard reports whether a shard must stay although it is dead. It is an interface, and not a
+// function, because released programs may compare Options.
+type Guard interface {
+	Keeps(context.Context, segment.ID) bool
 }
 
 // Collector gives back the space of shards that the catalog names no more. Methods
@@ -196,7 +201,7 @@ func (c *Collector) discard(ctx context.Context, ids []segment.ID) error {
 		return err
 	}
 	ids = slices.DeleteFunc(ids, func(id segment.ID) bool {
-		return !Dead(c.o.Catalog, id) || c.o.Keep != nil && c.o.Keep(ctx, id)
+		return !Dead(c.o.Catalog, id) || c.o.Guard != nil && c.o.Guard.Keeps(ctx, id)
 	})
 	c.discarded.Add(uint64(len(ids)))
 	return c.o.Log.Discard(ids...)
