@@ -122,6 +122,9 @@ func (g *Group) close() error {
 	if g.exports.server != nil {
 		err = errors.Join(err, g.exports.server.Close())
 	}
+	if l := g.exports.local; l != nil {
+		l.Close() // the server does not know the listener until its goroutine has started
+	}
 	if g.disks != nil {
 		closed := g.disks.Close()
 		if closed == nil && g.disks.Err() == nil && g.journal.Err() == nil {
