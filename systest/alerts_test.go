@@ -233,10 +233,10 @@ func (b *alertBed) keepsSecrets(secrets ...string) {
 		text, err := os.ReadFile(n.LogPath())
 		search("the log of "+n.Name, text, err)
 	}
-	for command, n := range map[string]*site.Node{"events": b.site.Targets[0], "alert list": b.site.Targets[0], "alert deliveries": b.site.Source} {
+	for command, n := range map[string]*site.Node{"events --limit 1000": b.site.Targets[0], "alert list": b.site.Targets[0], "alert deliveries": b.site.Source} {
 		args := append([]string{"--json", "--socket", n.AdminSocket()}, strings.Fields(command)...)
 		text, err := exec.CommandContext(b.ctx, filepath.Join(binDir, "redoubt"), args...).Output()
-		if search(command, text, err); command == "events" && !strings.Contains(string(text), "PutAlertChannel") {
+		if search(command, text, err); strings.HasPrefix(command, "events") && !strings.Contains(string(text), "PutAlertChannel") {
 			b.Errorf("the events lack the setup of the channels: %s", text)
 		}
 	}
