@@ -47,7 +47,8 @@ func TestFiveMinutes(t *testing.T) {
 			f.recovers("host1", sum, "--at", "bookmark:later")
 			f["t1"].await("redoubt status | grep -E '" + group + " +target +Protected +Normal'")
 
-			f["t3"].says("dpkg --purge redoubt && ! ls -R /etc/redoubt", "deleting /etc/redoubt/identity/authority-")
+			// A purge keeps the recovery points, and therefore the key that decrypts them.
+			f["t3"].says("dpkg --purge redoubt && test \"$(find /etc/redoubt -type f)\" = /etc/redoubt/identity/storage.key", "deleting /etc/redoubt/identity/authority-")
 		})
 	}
 }
