@@ -19,7 +19,7 @@ declare -A platform=(
 	[libvirtd]=libvirt-daemon-system [virsh]=libvirt-clients [dnsmasq]=dnsmasq-base [/usr/share/OVMF/OVMF_CODE_4M.fd]=ovmf
 	[virt-install]=virtinst [swtpm_setup]=swtpm-tools [xorrisofs]=xorriso [mcopy]=mtools [gcc]=gcc
 	[guestfish]=libguestfs-tools [/usr/lib/x86_64-linux-gnu/guestfs/supermin.d/packages-xfs]=libguestfs-xfs
-	[mkfs.ntfs]=ntfs-3g [mkfs.vfat]=dosfstools [vgcreate]=lvm2 [depmod]=kmod [zstd]=zstd [ar]=binutils
+	[mkfs.ntfs]=ntfs-3g [mkfs.vfat]=dosfstools [vgcreate]=lvm2 [depmod]=kmod [pgrep]=procps [zstd]=zstd [ar]=binutils
 )
 case ${1:-} in
 --only) package=() && shift ;;

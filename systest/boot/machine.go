@@ -147,13 +147,27 @@ func (m *Machine) PowerOff(ctx context.Context) error {
 	if err := m.nspawn.Process.Signal(syscall.SIGTERM); err != nil { // the power button
 		return err
 	}
-	select {
-	case <-m.ended:
-		m.nspawn, m.init = nil, ""
-		m.cgroup.remove()
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("power off: %w:\n%s", ctx.Err(), m.Console())
+	for {
+		select {
+		case <-m.ended:
+			m.nspawn, m.init = nil, ""
+			m.cgroup.remove()
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("power off: %w:\n%s", ctx.Err(), m.Console())
+		case <-time.After(time.Minute):
+			m.killIfRedoubtHasStopped()
+		}
+	}
+}
+
+// killIfRedoubtHasStopped ends a container whose systemd hangs at the end of a shutdown. It leaves
+// one alone in which redoubtd still runs, because that would hide a fault of the daemon.
+func (m *Machine) killIfRedoubtHasStopped() {
+	const noMatch = 1 // pgrep's exit code
+	exit, failed := errors.AsType[*exec.ExitError](exec.Command("pgrep", "--ns", m.init, "--nslist", "pid", "--exact", "redoubtd").Run())
+	if pid, err := strconv.Atoi(m.init); err == nil && failed && exit.ExitCode() == noMatch {
+		_ = unix.Kill(pid, unix.SIGKILL) // it may just have ended
 	}
 }
 
