@@ -18,8 +18,8 @@ type Timeline struct {
 	Pins      []Pin
 	Marks     []Mark     // bookmarks below the horizons
 	Lock      []LockTier // of the group's retention lock
-	// Suspicions are the open ones. Only a PointSpec with Clean needs them, and whoever resolves
-	// one must set them.
+	// Suspicions are the group's open suspicions of mass encryption. The caller must set this field
+	// before it resolves a PointSpec with Clean; nothing else reads it.
 	Suspicions []Suspicion
 	// Production is the point over which production at the secondary lies; zero: it
 	// is at the primary.

@@ -17,7 +17,7 @@ import (
 const (
 	earlyPin      = "before-unusual-writes"
 	earlyPinShare = 0.25
-	earlyPinFor   = 7 * timeline.Day // in case nobody removes it
+	earlyPinFor   = 7 * timeline.Day // in case the detector fails to remove it
 )
 
 // judge raises or updates a suspicion if the level is over the limit, and pins clean points.

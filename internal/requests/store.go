@@ -127,7 +127,7 @@ func (s *Store) amend(ctx context.Context, decide func(*change) error) error {
 }
 
 // edit returns a copy of a request that is in the given state. The function save stores the copy,
-// and fails the command if somebody else has changed the request meanwhile.
+// and fails the command if another caller has changed the request meanwhile.
 func (ch *change) edit(op, id string, want State) (r *Request, save func(), err error) {
 	d := ch.c.Document(requestTable.Kind, id)
 	switch r, err = requestTable.Decode(d); {

@@ -89,8 +89,8 @@ func (s *heldRequests) wantedSafeguards(now requests.Settings, q *adminv1.SetSaf
 }
 
 // checkApprovers returns the names as a sorted list of ROLE/NAME, if they are different people as
-// far as the site can tell. Whoever makes a token can use it, so an identity that another person
-// has invited does not count. Those in known have been checked before.
+// far as the site can tell. An identity whose token another person created does not count, because
+// that person could have used the token. The names in known have been checked before.
 func (s *heldRequests) checkApprovers(names, known []string) (approvers []string, _ error) {
 	if len(names) < 2 || len(names) > requests.MaxApprovers {
 		return nil, badSafeguards(redoubt.ErrInvalid, "name at least two people; with three, approval still works while one is away", "a site needs 2 to %d approvers", requests.MaxApprovers)
