@@ -19,7 +19,7 @@ type importRule struct {
 }
 
 // libraries are the bottom layer, which every other package may import.
-var libraries = []string{".", "internal/base", "internal/document", "internal/states"}
+var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/internals/architecture.md.
@@ -27,6 +27,7 @@ var importTable = []importRule{
 	{".", nil},
 	{"internal/base", []string{"."}},
 	{"internal/states", nil},
+	{"internal/capture", []string{"."}},
 	{"internal/guestfs", libraries},
 	{"internal/filetree", with(libraries, "admin/v1")},
 	{"internal/push", libraries},

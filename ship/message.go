@@ -44,6 +44,9 @@ type Hello struct {
 	// Acked is, with GivenUp, the last LSN that the sender was told is stored. What records up to it
 	// have changed would not come again in the gap. Set by the Sender.
 	Acked redoubt.LSN `json:"acked,omitempty"`
+	// Cuts says that only baselines and bookmarks are recovery points: the records between them are
+	// the blocks of a snapshot, in no meaningful order.
+	Cuts bool `json:"cuts,omitempty"`
 	// Life is that of a source's journal; nil: an earlier version.
 	Life *Life `json:"life,omitempty"`
 	// Run, if not 0, says that lower runs count no more. Set by the Sender.

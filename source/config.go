@@ -95,6 +95,9 @@ type GroupConfig struct {
 	// Lease is after how long without an answer of the secondary this side takes no
 	// writes, until there is one; 0: it writes on.
 	Lease time.Duration
+	// CaptureEvery is the time between two cuts of a machine that keeps its own disks. The group's
+	// Tenant must then implement capture.Machine. 0: clients write through NBD.
+	CaptureEvery time.Duration
 	// BookmarkEvery is the time between two scheduled bookmarks; 0: none.
 	BookmarkEvery time.Duration
 	PollInterval  time.Duration // how often a fenced source asks; default 1 s
@@ -125,6 +128,9 @@ type DiskConfig struct {
 	Name string
 	Path string
 	Raw  bool // the content is the disk's own, also if it begins like a file of a virtual machine
+	// CapturedSize is not 0 for a disk that is read from the cuts of the group's machine. It is the
+	// size in bytes when the disk was configured. Path is then only shown to the operator.
+	CapturedSize uint64
 }
 
 func (c *GroupConfig) validate() error {

@@ -1,0 +1,84 @@
+// Package capture is the interface between a group and a hypervisor whose machine keeps its own
+// disks. Package source turns the cuts of a Machine into recovery points, and internal/vm/snapshot
+// implements Machine for libvirt. See docs/internals/capture.md.
+package capture
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// ErrBusy is wrapped by an error that ends without help: the machine is starting, stopping or
+// migrating, or another program has a job on it.
+var ErrBusy = errors.New("the VM is busy")
+
+// Machine is a virtual machine on this host, running or off. Calls do not overlap, and at most
+// one Cut or Storage is open at a time.
+type Machine interface {
+	// Cut freezes a view of the named disks at one instant, while the guest goes on writing.
+	//
+	// since is the ID of an earlier cut, or empty. The machine tracks changes from both that cut and
+	// the new one, and forgets all others, so a caller that crashes can name either. A disk that the
+	// machine does not have is left out of the cut.
+	Cut(ctx context.Context, since string, disks []string) (Cut, error)
+	// Unchanged reports whether it is certain that none of the disks has been written, resized or
+	// replaced since a cut. It is cheap and does not disturb other users of the machine.
+	Unchanged(ctx context.Context, since string, disks []string) bool
+	// Open opens the named disks for writing. It fails unless the machine is off, and keeps it
+	// from starting where the storage has locks. A disk that the machine does not have is left out.
+	Open(ctx context.Context, disks []string) (Storage, error)
+}
+
+// Cut is a frozen view of a machine's disks. It may end by itself at any time, for example when
+// its scratch space runs low. Reads then fail; they never return other data.
+type Cut interface {
+	ID() string
+	// Time is not later than the instant that the view shows.
+	Time() time.Time
+	// Disk returns the view of a disk, or nil.
+	Disk(name string) View
+	// Yield is closed when the caller should close the cut: it has been open for long enough, or
+	// another program waits for the machine.
+	Yield() <-chan struct{}
+	// Check returns an error if what has been read may not be one state of the disks. That happens
+	// only if the machine was off, and its disks were written meanwhile.
+	Check() error
+	Close() error
+}
+
+// Reader reads a disk as its guest sees it. Its methods may be called concurrently.
+type Reader interface {
+	Size() uint64
+	ReadAt(p []byte, off uint64) error
+	// NextData returns the next range at or after from that may hold anything but zeros. If it
+	// cannot tell, that is the rest of the disk.
+	NextData(from uint64) (redoubt.Extent, bool)
+}
+
+// View is one disk of a Cut.
+type View interface {
+	Reader
+	// Changed calls fn, in ascending order, for ranges that cover every byte that differs from the
+	// cut named by since. It returns false if the changes are not known.
+	Changed(fn func(redoubt.Extent)) (known bool, err error)
+}
+
+// Storage is the disks of a machine that is off.
+type Storage interface {
+	// Disk returns a disk, or nil.
+	Disk(name string) Disk
+	Close() error
+}
+
+// Disk is one disk of a Storage.
+type Disk interface {
+	Reader
+	WriteAt(p []byte, off uint64) error
+	// Zero makes e read as zeros. With punch it may free the space.
+	Zero(e redoubt.Extent, punch bool) error
+	// Sync makes all completed writes durable.
+	Sync() error
+}
