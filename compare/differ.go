@@ -18,6 +18,7 @@ type Differ struct {
 	Rate   int64 // bytes a second that are read here at most; 0: no limit
 
 	l     *scanner
+	at    redoubt.Position
 	there []redoubt.Disk
 }
 
@@ -28,9 +29,12 @@ func (f *Differ) Open() error { return f.OpenAt(redoubt.Position{}) }
 func (f *Differ) OpenAt(at redoubt.Position) error {
 	f.l = scanDisks(f.Disks, f.Rate)
 	o, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero()})
-	f.there = o.Disks
+	f.at, f.there = o.At, o.Disks
 	return err
 }
+
+// Opened returns the position and the disks that are open at the server.
+func (f *Differ) Opened() (redoubt.Position, []redoubt.Disk) { return f.at, f.there }
 
 // Smaller reports whether d is smaller in what was opened at the server.
 func (f *Differ) Smaller(d redoubt.Disk) bool {

@@ -19,7 +19,7 @@ const maxDisks = 1024
 type newDisk struct {
 	DiskConfig
 	disk  redoubt.Disk
-	image *blockdev.Image
+	image *blockdev.Image // nil for a captured disk
 	mark  imageMark
 }
 
@@ -35,7 +35,9 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 	var open []newDisk
 	defer func() {
 		for _, d := range open {
-			err = errors.Join(err, d.image.Close())
+			if d.image != nil {
+				err = errors.Join(err, d.image.Close())
+			}
 		}
 	}()
 	if err := g.vetImages(disks); err != nil {
@@ -45,6 +47,10 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 	for _, dc := range disks {
 		if err := g.mayAdd(&id, dc.Name); err != nil {
 			return err
+		}
+		if dc.captured() && g.captured() {
+			open = append(open, newDisk{DiskConfig: dc, disk: id.add(redoubt.Disk{Name: dc.Name, Size: dc.CapturedSize})})
+			continue
 		}
 		im, err := blockdev.OpenImage(dc.Path, 0)
 		if err != nil {
@@ -66,10 +72,13 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 	g.leaveTraces(disks, store, id.Journal.Start)
 	for len(open) > 0 {
 		d := open[0]
-		if err := g.interference.watch(d.disk.ID, d.image); err != nil {
+		var backing blockdev.Backing = d.image
+		if d.image == nil {
+			backing = g.machine.backing(d.disk)
+		} else if err := g.interference.watch(d.disk.ID, d.image); err != nil {
 			return err
 		}
-		if err := g.disks.Add(blockdev.Member{Disk: d.disk, Backing: d.image}); err != nil {
+		if err := g.disks.Add(blockdev.Member{Disk: d.disk, Backing: backing}); err != nil {
 			return err
 		}
 		open = open[1:]
@@ -151,5 +160,5 @@ func (g *Group) serveAdded(d newDisk) error {
 	g.enforce(cfg)
 	v, _ := g.disks.Volume(d.Name)
 	g.tenant().Changed()
-	return errors.Join(g.bookmarks.freezer.SetOptions(g.bookmarks.hooks(&cfg)), g.exports.server.Add(g.exports.export(v)))
+	return errors.Join(g.bookmarks.freezer.SetOptions(g.bookmarks.hooks(&cfg)), g.exports.add(v))
 }

@@ -46,7 +46,7 @@ func (c *core) vetImages(disks []DiskConfig) error {
 		if !known || other == c.cfg.Name {
 			continue
 		}
-		for _, d := range disks {
+		for _, d := range withImages(disks) {
 			if m, ok, _ := markImage(d.Path); ok && id.markedAs(m) != "" {
 				return &redoubt.Error{Op: "protect", Object: d.Path, Err: obstacle("the journal of group %s still exists, and may hold writes for this image", other),
 					Hint: fmt.Sprintf("to apply the writes, create group %s again with its disks and then delete it, but only if no other group has used the image in the meantime; to discard the writes, remove %s", other, c.host.groupDir(other))}

@@ -52,6 +52,9 @@ func (ba *jointMarks) join(m redoubt.Bookmark) (*partOf, error) {
 	if err := redoubt.ValidName("bookmark", m.Name); err != nil {
 		return nil, err
 	}
+	if ba.captured() {
+		return nil, barrierError(m.Name, obstacle("group %s is captured by snapshots, so its writes cannot be held back", ba.cfg.Name), "leave the group out, and give it a bookmark of its own")
+	}
 	if m.Set.IsZero() {
 		return nil, barrierError(m.Name, redoubt.ErrInvalid, "the request has no ID for the multi-group bookmark")
 	}

@@ -53,6 +53,7 @@ type bookmarks struct {
 	contact   *contact
 	exports   *exports
 	copy      *copier
+	capture   *capturer
 	freezer   *freeze.Freezer
 
 	mu     sync.Mutex
@@ -100,6 +101,9 @@ func (bm *bookmarks) mayMark(name string) error {
 
 // markAtRest freezes, places b and thaws, whatever happens in between.
 func (bm *bookmarks) markAtRest(ctx context.Context, b redoubt.Bookmark) (out Bookmarked, err error) {
+	if bm.captured() {
+		return bm.markCut(ctx, b)
+	}
 	z, hooks, err := bm.freezer.Freeze(ctx, b.Name)
 	if err != nil {
 		return Bookmarked{Hooks: hooks}, err
@@ -110,6 +114,13 @@ func (bm *bookmarks) markAtRest(ctx context.Context, b redoubt.Bookmark) (out Bo
 
 // mark places b, if ready still says so, and makes it durable.
 func (bm *bookmarks) mark(ctx context.Context, b redoubt.Bookmark, ready func() error) (Bookmarked, error) {
+	if bm.captured() {
+		return bm.markCut(ctx, b)
+	}
+	return bm.place(ctx, b, ready)
+}
+
+func (bm *bookmarks) place(ctx context.Context, b redoubt.Bookmark, ready func() error) (Bookmarked, error) {
 	w, err := bm.disks.AppendMark(ctx, b, ready)
 	if err != nil {
 		return Bookmarked{}, err
@@ -173,7 +184,7 @@ func (bm *bookmarks) hooks(cfg *GroupConfig) freeze.Options {
 		Note: filepath.Join(bm.folder(), "frozen.json"), Own: []string{bm.host.DataDir, bm.host.RunDir, bm.journalDir()}, Logger: bm.log,
 		Env: []string{"REDOUBT_HOST=" + bm.host.Name}, Guest: bm.tenant(),
 	}
-	for _, d := range cfg.Disks {
+	for _, d := range withImages(cfg.Disks) {
 		o.Own = append(o.Own, d.Path)
 	}
 	return o

@@ -148,6 +148,9 @@ func (c *GroupConfig) validate() error {
 		if seen[d.Name] {
 			return &redoubt.Error{Op: "check group", Object: string(c.Name), Hint: "disk " + d.Name + " is listed twice", Err: redoubt.ErrInvalid}
 		}
+		if d.captured() && c.CaptureEvery <= 0 {
+			return &redoubt.Error{Op: "check group", Object: string(c.Name), Hint: "disk " + d.Name + " is captured by snapshots, but the group has no capture interval", Err: redoubt.ErrInvalid}
+		}
 		seen[d.Name] = true
 	}
 	return nil

@@ -22,6 +22,7 @@ type copier struct {
 	authority *authority
 	contact   *contact
 	leaves    *leaves               // what has left is said before the baseline
+	capture   *capturer             // does the copying if the group is captured
 	key       string                // of its state
 	lineup    func() []redoubt.Disk // what it copies, by rising number
 
@@ -89,7 +90,7 @@ func (c *copier) open() error {
 // goroutine uses the copier.
 func (c *copier) restart(zeros bool) error {
 	st := c.initial(zeros)
-	st.Deferred = !zeros && c.settings().Link.waitsFor(c.host.Now()) != ""
+	st.Deferred = !zeros && !c.captured() && c.settings().Link.waitsFor(c.host.Now()) != ""
 	c.mu.Lock()
 	c.state, c.announced = st, false
 	c.mu.Unlock()
@@ -132,7 +133,14 @@ func (c *copier) save() error { return c.putState(c.key, c.snapshot()) }
 func (c *copier) Progress() (done, total uint64, complete bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.state.Resync != nil {
+	if c.captured() && !c.state.Done {
+		st := c.capture.status()
+		if st.LastCut.IsZero() {
+			return 0, c.size(), false
+		}
+		return c.size() - min(c.size(), st.Owed+st.Doubt), c.size(), false
+	}
+	if c.state.Resync != nil || c.captured() {
 		return c.compared(), c.size(), c.state.Done
 	}
 	return min(c.state.Copied, c.state.Total), c.state.Total, c.state.Done
@@ -223,6 +231,13 @@ func (c *copier) run(ctx context.Context) error {
 	cursor := c.secondary()
 	if st.Done || cursor == nil || st.Resync != nil && st.Resync.Epoch != c.journal.Epoch() {
 		return nil // the journal is of another epoch: the secondary says what to do
+	}
+	if c.captured() {
+		at, err := c.capture.awaitStored(ctx)
+		if err != nil {
+			return err
+		}
+		return c.finish(at)
 	}
 	if err := c.start(ctx); err != nil {
 		return err

@@ -2,6 +2,7 @@ package source
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
@@ -43,6 +44,7 @@ func (m fenced) enter(w ship.Welcome) error {
 	if err != nil {
 		return err
 	}
+	r.Moved = m.captured() && strings.HasPrefix(w.Writer, "source/") && w.Writer != "source/"+m.host.Name
 	if err := m.authority.endHold(); err != nil {
 		return err
 	}

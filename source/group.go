@@ -31,9 +31,11 @@ type Group struct {
 	tuner     *tuner
 
 	interference *interference
+	machine      *machineDisks // unused unless the group is captured
 
 	// Tasks of a writer.
 	copy     *copier
+	capture  *capturer
 	overflow *overflow
 	leaves   *leaves
 	roster   *roster
@@ -56,6 +58,8 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g := &Group{core: c, authority: newAuthority(c), nudge: bell.New()}
 	g.running, g.end = context.WithCancel(context.Background())
 	a := g.authority
+	g.machine = &machineDisks{core: c, authority: a, turn: make(chan struct{}, 1)}
+	g.capture = &capturer{machineDisks: g.machine}
 	g.receipts = &receipts{core: c, authority: a}
 	g.exports = &exports{core: c, authority: a}
 	g.outlook = &outlook{core: c}
@@ -63,15 +67,17 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.branches = &branches{core: c, authority: a, contact: g.contact}
 	g.leaves = &leaves{core: c, authority: a}
 	g.copy = newCopier(a, g.contact, g.leaves)
-	g.bookmarks = &bookmarks{core: c, authority: a, contact: g.contact, exports: g.exports, copy: g.copy}
+	g.copy.capture = g.capture
+	g.bookmarks = &bookmarks{core: c, authority: a, contact: g.contact, exports: g.exports, copy: g.copy, capture: g.capture}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = newVerifier(g)
 	g.growth = &growth{core: c, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
+	g.capture.contact, g.capture.copy, g.capture.leaves, g.capture.growth, g.capture.verify = g.contact, g.copy, g.leaves, g.growth, g.verify
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: bell.New()}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
-	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: bell.New()}
+	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, capture: g.capture, news: bell.New()}
 	g.tuner = &tuner{Group: g, postponed: bell.New()}
 	return g
 }
@@ -132,6 +138,7 @@ func (g *Group) close() error {
 		}
 		err = errors.Join(err, closed)
 	}
+	err = errors.Join(err, g.machine.closeStorage())
 	if g.journal != nil {
 		g.verify.close()
 		err = errors.Join(err, g.journal.Close())

@@ -52,6 +52,9 @@ type Grown struct {
 
 // GrowWith is Grow with options.
 func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out Grown, err error) {
+	if g.captured() {
+		return out, &redoubt.Error{Op: "grow disk", Object: name, Err: obstacle("the VM keeps its own disks"), Hint: "enlarge the disk in the hypervisor, for example with virsh blockresize; Redoubt follows at the next snapshot"}
+	}
 	for stopped := false; !stopped; {
 		if end := g.roster.endStream.Load(); end != nil {
 			(*end)()
@@ -234,7 +237,7 @@ func (gr *growth) finish() error {
 		case first && !known:
 			told[d.ID] = d.Size
 		case known && from < d.Size:
-			if _, err := gr.enlarge(context.Background(), from, d, false); err != nil {
+			if _, err := gr.enlarge(context.Background(), from, d, gr.captured()); err != nil {
 				return err
 			}
 		}

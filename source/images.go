@@ -64,7 +64,7 @@ func (o *opening) checkDevices() error {
 	if _, err := os.Stat(word); err == nil {
 		return nil
 	}
-	for _, d := range o.cfg.Disks {
+	for _, d := range withImages(o.cfg.Disks) {
 		k, _ := id.disk(d.Name)
 		old := id.Images[k.ID]
 		m, _, err := markImage(d.Path)
@@ -136,6 +136,9 @@ func (o *opening) checkImages() error {
 		o.log.Error("the group's directory in data_dir was missing although its journal has writes, so redoubtd cannot tell whether the images are the right ones", "journal", o.journalDir())
 	}
 	for i, d := range o.cfg.Disks {
+		if d.captured() {
+			continue
+		}
 		id := o.disks[i].ID
 		m, ok, err := markImage(d.Path)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const joinKey = "join"
@@ -39,6 +40,10 @@ func (c *copier) load() (err error) {
 func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
 	if _, _, whole := ro.copy.Progress(); !whole {
 		return nil
+	}
+	if ro.captured() { // the capturer copies the disk and appends its join
+		_ = uptime.Sleep(ctx, ro.cfg.PollInterval)
+		return ro.confirm(ctx, ro.journal.Head().LSN)
 	}
 	c := ro.adds
 	st := c.snapshot()

@@ -72,7 +72,7 @@ func (h *Host) Leftovers() (out []error) {
 // checkLeftovers refuses a new disk whose image lacks writes of another group, as it does
 // when a group is renamed in the configuration after a crash.
 func (o *opening) checkLeftovers() error {
-	for _, d := range o.cfg.Disks {
+	for _, d := range withImages(o.cfg.Disks) {
 		if _, old := o.id.disk(d.Name); old {
 			continue
 		}

@@ -164,7 +164,7 @@ func (o *opening) forgotten(dir, at string) string {
 	if m := o.host.unmounted(dir, at); m != "" {
 		return "the directory " + m + ", which is not mounted, is listed as a mount point in " + o.host.Fstab
 	}
-	bare := slices.ContainsFunc(o.cfg.Disks, func(d DiskConfig) bool { // an image file would have a trace
+	bare := slices.ContainsFunc(withImages(o.cfg.Disks), func(d DiskConfig) bool { // an image file would have a trace
 		m, _, err := markImage(d.Path)
 		return err == nil && m.Inode == 0
 	})

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -60,6 +61,11 @@ func (g *Group) matchForReverse(disks []redoubt.Disk) error {
 	if err := g.roster.checkReverse(disks); err != nil {
 		return err
 	}
+	if g.captured() && !g.machine.applying.Load() {
+		if err := errors.Join(g.machine.beginApplying(), g.verify.distrustUnwatched()); err != nil {
+			return err
+		}
+	}
 	return g.growth.catchUpSizes(disks)
 }
 
@@ -89,7 +95,11 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 // adoptSize stores a size that the secondary already knows. If the new range holds data, which
 // no journal describes, reverse replication is told to overwrite the whole disk.
 func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
-	data, err := gr.dataIn(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
+	var data []redoubt.Extent
+	var err error
+	if !gr.captured() || gr.authority.Role().Mode != ModeWriter { // otherwise the whole disk is compared
+		data, err = gr.dataIn(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
+	}
 	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {
 		err = gr.authority.changeIdentity(func(id *identity) { id.Foreign = append(without(id.Foreign, d.ID), d.ID) })
 	}

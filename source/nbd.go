@@ -39,11 +39,19 @@ func (x *exports) prepare() error {
 	guests := filepath.Join(x.host.RunDir, string(x.cfg.Name)+".clients")
 	x.server = blockdev.NewServer(blockdev.ServerOptions{Logger: x.log, ReadMemory: x.cfg.ReadMemory, Guests: guests})
 	for _, v := range x.disks.Volumes() {
-		if err := x.server.Add(x.export(v)); err != nil {
+		if err := x.add(v); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// add serves a disk, unless the group's machine keeps its own disks.
+func (x *exports) add(v *blockdev.Volume) error {
+	if x.captured() {
+		return nil
+	}
+	return x.server.Add(x.export(v))
 }
 
 // serve begins to export the disks on the group's unix socket, and over TCP if

@@ -39,6 +39,9 @@ func (in *interference) open(o *opening) error {
 	}
 	unsure := noted && (!state.Closed || state.Start != lastStart)
 	for i, im := range o.images {
+		if im == nil {
+			continue
+		}
 		d := o.disks[i]
 		if err := in.watch(d.ID, im); err != nil {
 			return err

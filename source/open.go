@@ -22,12 +22,12 @@ type opening struct {
 	authority *authority
 	contact   *contact
 
-	store    string   // ID of the folder of groups
-	id       identity // of group.json, and then as it is to be
-	known    bool     // there was a group.json
-	lingered []string // disks that it said were removed and still configured
-	images   []*blockdev.Image
-	disks    []redoubt.Disk // of the configuration, in its order
+	store    string            // ID of the folder of groups
+	id       identity          // of group.json, and then as it is to be
+	known    bool              // there was a group.json
+	lingered []string          // disks that it said were removed and still configured
+	images   []*blockdev.Image // of disks; nil for a captured one
+	disks    []redoubt.Disk    // of the configuration, in its order
 }
 
 func (g *Group) opening() *opening {
@@ -47,7 +47,9 @@ func openGroup(host *Config, cfg GroupConfig) (*Group, error) {
 	o := g.opening()
 	if err := g.open(o); err != nil {
 		for _, im := range o.images {
-			err = errors.Join(err, im.Close())
+			if im != nil {
+				err = errors.Join(err, im.Close())
+			}
 		}
 		closeErr := g.close()
 		if !errors.Is(err, errRenumber) || closeErr != nil {
@@ -152,6 +154,10 @@ func (o *opening) readIdentity() (err error) {
 // openImages opens the files and devices behind the disks.
 func (o *opening) openImages() error {
 	for _, d := range o.cfg.Disks {
+		if d.captured() {
+			o.images, o.disks = append(o.images, nil), append(o.disks, o.capturedDisk(d))
+			continue
+		}
 		im, err := blockdev.OpenImage(d.Path, 0)
 		if err != nil {
 			return err
@@ -165,6 +171,12 @@ func (o *opening) openImages() error {
 		o.disks = append(o.disks, redoubt.Disk{Name: d.Name, Size: im.Size(), Sector: im.Sector()})
 	}
 	return nil
+}
+
+// capturedDisk describes a disk of the machine, which may have grown since it was configured.
+func (o *opening) capturedDisk(d DiskConfig) redoubt.Disk {
+	known, _ := o.id.disk(d.Name)
+	return redoubt.Disk{Name: d.Name, Size: max(d.CapturedSize, known.Size)}
 }
 
 // identify finds out whether these are the group's disks and journal, gives new disks
@@ -207,6 +219,9 @@ func (o *opening) numberAs(w *ship.Welcome) {
 // fitImages has each disk end where it was protected to.
 func (o *opening) fitImages() error {
 	for i, im := range o.images {
+		if im == nil {
+			continue
+		}
 		if have := im.Size(); have > o.disks[i].Size {
 			o.complain("the image is larger than the protected disk; the extra space is not used", "disk", o.disks[i].Name, "image", have, "size", o.disks[i].Size, "hint", "run redoubt disk grow to use the extra space")
 		}
@@ -226,7 +241,7 @@ func (g *Group) openJournal() (err error) {
 	}
 	g.enforce(g.cfg)
 	g.journal, err = journal.Open(g.journalDir(), journal.Options{
-		Now: g.host.Now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
+		Now: g.capture.now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
 		Create: true, Start: redoubt.Position{Epoch: 1},
 	})
 	if errors.Is(err, redoubt.ErrCorrupt) {
@@ -278,6 +293,14 @@ func (g *Group) openDisks(o *opening) (err error) {
 	members := make([]blockdev.Member, len(o.disks))
 	for i := range o.disks {
 		members[i] = blockdev.Member{Disk: o.disks[i], Backing: o.images[i]}
+		if o.images[i] == nil {
+			members[i].Backing = g.machine.backing(o.disks[i])
+		}
+	}
+	if g.authority.Role().Mode == ModeReplica {
+		if err := g.machine.beginApplying(); err != nil {
+			return err
+		}
 	}
 	o.images = nil // OpenGroup owns them, also when it fails
 	// A writer with a lease waits for its first contact: while the host was down the
@@ -319,6 +342,10 @@ func (c *Config) Check(cfg GroupConfig) error {
 		return err
 	}
 	for _, d := range o.cfg.Disks {
+		if d.captured() {
+			o.disks = append(o.disks, o.capturedDisk(d))
+			continue
+		}
 		_, old := o.id.disk(d.Name)
 		size, err := sizeOf(d, old)
 		if err != nil {
@@ -339,6 +366,9 @@ func (c *Config) Check(cfg GroupConfig) error {
 // sizeOf opens a disk that is new as the daemon would, and only looks at an old one:
 // the daemon may have it open.
 func sizeOf(d DiskConfig, old bool) (uint64, error) {
+	if d.captured() {
+		return d.CapturedSize, nil
+	}
 	if old {
 		return blockdev.SizeOf(d.Path)
 	}

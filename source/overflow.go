@@ -51,7 +51,7 @@ func (c *overflow) full() { c.kick.Ring() }
 // track gives up the oldest records that were not shipped when the journal has
 // no room for more: until ctx is done, if the group is to track at all.
 func (c *overflow) track(ctx context.Context, wg *sync.WaitGroup) {
-	whileSet(ctx, wg, c.core, func(s *settings) bool { return s.Track }, func(ctx context.Context, _ bool) { c.keepRoom(ctx) })
+	whileSet(ctx, wg, c.core, func(s *settings) bool { return s.Track && !c.captured() }, func(ctx context.Context, _ bool) { c.keepRoom(ctx) })
 }
 
 // fullWait is how long a write waits that finds the journal full.

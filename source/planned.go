@@ -43,6 +43,7 @@ type planned struct {
 	job              uint64          // that is being shipped for, and since when
 	since            time.Time
 	leaving          uint64 // the job for which the tenant was asked to leave
+	cutAfter         uint64 // the job for which the stopped machine has been captured
 	warned           time.Time
 	again            *time.Timer // asks for news without a notice
 }
@@ -195,11 +196,18 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 			lag = closeLagMost
 		}
 		// A machine runs until the link has caught up; what its shutdown writes is shipped, too.
-		if p.leaving == o.ID || p.closeBehind(lag) {
+		if p.leaving == o.ID || p.closeBehind(lag) && !p.capture.behind() {
 			p.leaving = o.ID
 			gone, err := p.tenant().Leave(o.ID)
 			if err != nil {
 				return p.refuse(o.ID, err.Error(), redoubt.Hint(err))
+			}
+			if gone && p.captured() && p.cutAfter != o.ID { // this may compare the disks, which no stop should wait for
+				if gone = p.capture.point(ctx, cutSteps{}) == nil; gone {
+					p.cutAfter = o.ID
+				} else {
+					_ = uptime.Sleep(ctx, stopPoll)
+				}
 			}
 			if gone && p.closeBehind(lag) {
 				r.What = ship.JobReady

@@ -78,7 +78,7 @@ func (g *Group) resign(ctx context.Context, by string, force bool) (told bool, e
 	g.authority.step.Lock() // the era stays until the server knows it
 	defer g.authority.step.Unlock()
 	for _, v := range g.disks.Volumes() {
-		_ = g.exports.server.Add(g.exports.export(v)) // it was there
+		_ = g.exports.add(v) // it was there
 	}
 	return false, err
 }

@@ -27,6 +27,10 @@ func (v *verifier) requestRepair() error {
 		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("this host is not the group's writer: %w", redoubt.ErrState),
 			Hint: "after a failover, reverse replication repairs this host's disks: run redoubt reverse " + string(v.cfg.Name) + " --wait"}
 	}
+	if v.captured() {
+		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: obstacle("Redoubt writes to the disks of this VM only in a failback"),
+			Hint: "if the VM's disks are right, run redoubt resync " + string(v.cfg.Name) + "; otherwise fail over and fail back"}
+	}
 	return v.request(passRepair)
 }
 

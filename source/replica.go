@@ -74,6 +74,13 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	if err := m.matchForReverse(hello.Disks); err != nil {
 		return ship.Welcome{}, nil, err
 	}
+	if m.captured() && !role.Unrelated && m.journalIncomplete(role) { // only a comparison finds what the machine wrote last
+		m.receipts.ensure()
+		role.Unrelated = true
+		if err := m.authority.amend(role); err != nil {
+			return ship.Welcome{}, nil, err
+		}
+	}
 	here := side{role: role, head: m.journal.Head(), trimmed: m.journal.Tail() - 1, foreign: len(m.authority.identity().foreign()) > 0}
 	if cur := m.secondary(); cur != nil { // what the journal has trimmed the secondary knows, as far as it got it
 		here.trimmed = min(here.trimmed, cur.Acked())

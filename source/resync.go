@@ -64,6 +64,11 @@ func (m writer) forgetRecords() error {
 // again; one after it is mended by finishResync.
 func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.verify.suspend()()
+	release, err := m.machine.take(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)
@@ -86,6 +91,9 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 		return err
 	}
 	m.replica().swap(nil)
+	if err := m.machine.endApplying(); err != nil {
+		return err
+	}
 	if err := m.forgetRecords(); err != nil {
 		return err
 	}

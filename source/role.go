@@ -40,6 +40,8 @@ type Role struct {
 	// Unrelated says that the journal's positions are not those of the group's history: it is a new
 	// journal, or has other writes under the same numbers. It stays set until the disks are compared.
 	Unrelated bool `json:"unrelated,omitempty"`
+	// Moved says that the fence came from another host of the cluster, which now captures the machine.
+	Moved bool `json:"moved,omitempty"`
 	// Since is the epoch in which this writer's clients began; 0: Epoch. Swaps counts
 	// the images that were replaced since. See era.
 	Since redoubt.Epoch `json:"since,omitempty"`

@@ -58,17 +58,17 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 		return fail(fmt.Errorf("a failover of the group is in progress: %w", redoubt.ErrState), "wait for the failover to finish, or cancel it")
 	case ro.secondary() == nil:
 		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "the secondary site would never learn that the disk was removed; first run: redoubt group protect "+string(ro.cfg.Name))
-	case !joining && (gap || !copied):
+	case !joining && (gap || !copied) && !ro.captured(): // no cut is complete while a disk is missing
 		return fail(fmt.Errorf("the disks are being copied to the secondary site: %w", redoubt.ErrState), "wait until the group's state is Protected")
 	case !joining && len(ro.authority.identity().members()) == 1:
 		return fail(fmt.Errorf("the disk is the group's last disk: %w", redoubt.ErrState), "to end the group's protection, run redoubt group unprotect "+string(ro.cfg.Name))
 	}
 	v, _ := ro.disks.Volume(name)
-	if err := ro.exports.server.Remove(name); err != nil {
+	if err := ro.exports.server.Remove(name); err != nil && !ro.captured() {
 		return d, err
 	}
 	if err := ro.disks.Remove(ctx, d.ID); err != nil {
-		_ = ro.exports.server.Add(ro.exports.export(v))
+		_ = ro.exports.add(v)
 		return d, err
 	}
 	crashpoint.Here("source.remove.closed")
@@ -123,6 +123,7 @@ func (ro *roster) learn(w ship.Welcome) {
 	}
 	for _, d := range now.Disks {
 		if slices.Contains(now.Joining, d.ID) && there(d.ID) {
+			ro.tenant().Changed()
 			ro.log.Info("disk added: new recovery points include it", "disk", d.Name)
 		}
 	}

@@ -74,7 +74,8 @@ type Status struct {
 	Gap      journal.Gap   // what was given up and is not caught up; see GapOn
 	GapOn    bool
 
-	Relaying *Relaying // nil unless the host names relays, or one still holds writes of it
+	Capture  *CaptureStatus // nil unless the machine keeps its own disks
+	Relaying *Relaying      // nil unless the host names relays, or one still holds writes of it
 }
 
 // Remote is where NBD clients reach a group over TCP.
@@ -120,6 +121,10 @@ func (g *Group) Status() Status {
 			hint = "so that writes can continue, unreplicated writes are dropped from the journal and their blocks are sent later; free up space on the journal's file system, or lower journal.max to fit"
 		}
 		s.Err = &redoubt.Error{Op: "grow the journal of group", Object: string(s.ID), Err: s.Journal.NoSpace, Hint: hint}
+	}
+	if g.captured() {
+		capture := g.capture.status()
+		s.Capture, s.Track, s.Lasts = &capture, false, 0
 	}
 	s.Stopped = g.stopper.status()
 	s.Bookmarks = g.bookmarks.counted()

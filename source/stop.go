@@ -37,6 +37,7 @@ type stopper struct {
 	authority *authority
 	contact   *contact
 	bookmarks *bookmarks
+	capture   *capturer
 	news      bell.Bell // rung when the secondary may ask for something
 
 	mu     sync.Mutex
@@ -48,6 +49,9 @@ type stopper struct {
 // frozen until it is known how the failover ends (for hooks.hold at most): if it
 // is called off they have seen no error.
 func (sp *stopper) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
+	if sp.captured() {
+		return sp.stopAtCut(ctx, o)
+	}
 	thaw, err := sp.bookmarks.freeze(ctx, "planned-failover-"+strconv.FormatUint(o.ID, 10))
 	if err != nil {
 		return nil, err
@@ -87,8 +91,13 @@ func (sp *stopper) stopClients(s stopped) error {
 	s.At = sp.host.Now().UnixNano()
 	sp.disks.SetReadOnly(sp.authority.stopError(s.Job))
 	crashpoint.Here("source.stop.held")
-	s.Held, s.Head = true, sp.journal.Head().LSN
-	err := sp.flush(s.Head)
+	var err error
+	if sp.captured() { // the definition may have been written since the cut's baseline
+		err = sp.capture.appendBaseline()
+	}
+	if s.Held, s.Head = true, sp.journal.Head().LSN; err == nil {
+		err = sp.flush(s.Head)
+	}
 	if err == nil {
 		s.Proof, s.Sum, err = sp.proof(s.Head)
 	}
@@ -100,6 +109,7 @@ func (sp *stopper) stopClients(s stopped) error {
 		return err
 	}
 	crashpoint.Here("source.stop.durable")
+	sp.tenant().Changed()
 	sp.log.Warn("planned failover: the disks are now read-only", "job", s.Job, "head", s.Head, "limit", time.Duration(s.Limit))
 	return nil
 }
@@ -146,6 +156,7 @@ func (sp *stopper) resume(job uint64, forced bool) error {
 	}
 	crashpoint.Here("source.resume.open")
 	sp.tenant().Stay()
+	sp.tenant().Changed()
 	sp.thaw()
 	return nil
 }

@@ -43,6 +43,9 @@ func (m writer) takeOver(w ship.Welcome) error {
 		return err
 	}
 	m.replica().swap(nil)
+	if err := m.machine.endApplying(); err != nil {
+		return err
+	}
 	head := m.journal.Head().LSN
 	if err := m.flush(head); err != nil {
 		return err
@@ -142,6 +145,11 @@ func (m writer) decide(in newHistory) error {
 
 // beginDecided does what was decided, if anything was. No mode runs.
 func (m writer) beginDecided() error {
+	release, err := m.machine.take(m.running)
+	if err != nil {
+		return err
+	}
+	defer release()
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	in, ok, err := loadState[newHistory](m.core, historyKey)
@@ -154,6 +162,9 @@ func (m writer) beginDecided() error {
 // beginHistory does the steps; each may have been done before. The caller holds
 // step.
 func (m writer) beginHistory(in newHistory) error {
+	if err := m.machine.endApplying(); err != nil {
+		return err
+	}
 	if m.journal.Epoch() < in.Epoch {
 		// From here on the journal keeps for the secondary; the reset moves the
 		// cursor to where the epoch begins.

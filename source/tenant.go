@@ -51,6 +51,12 @@ func (p Premises) MayWrite() error {
 	return cmp.Or(p.authority.mayWrite(), p.disks.ReadOnly(), p.disks.Err())
 }
 
+// Stopped reports whether a planned failover has stopped the group's writes.
+func (p Premises) Stopped() bool {
+	_, stopped := p.authority.stopped()
+	return stopped
+}
+
 // Members returns the disks that recovery points have: not those that are being added.
 func (p Premises) Members() []redoubt.Disk { return p.authority.identity().members() }
 

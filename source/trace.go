@@ -92,7 +92,7 @@ func writeTrace(path string, t trace) error {
 // readTraces returns those of the group's images and devices. fresh says that the
 // devices are new ones, whatever they were before.
 func (o *opening) readTraces(fresh bool) (out []trace, err error) {
-	for _, d := range o.cfg.Disks {
+	for _, d := range withImages(o.cfg.Disks) {
 		t, ok, err := readTrace(d.Path)
 		if err == nil && !ok && !fresh {
 			t, ok, err = o.host.readDeviceTrace(d.Path)
@@ -109,7 +109,7 @@ func (o *opening) readTraces(fresh bool) (out []trace, err error) {
 
 // leaveTraces marks the disks. One that cannot be marked is served all the same.
 func (c *core) leaveTraces(disks []DiskConfig, store string, start uint64) {
-	for _, d := range disks {
+	for _, d := range withImages(disks) {
 		c.leaveTrace(d, trace{Store: store, Start: start})
 	}
 }
@@ -145,7 +145,7 @@ func (c *core) traceAt(path, store string) trace {
 // wipeTraces takes the marks off disks that are not protected any more. One that stays
 // is in the way of another data_dir only, which says how to get past it.
 func (c *Config) wipeTraces(disks []DiskConfig) {
-	for _, d := range disks {
+	for _, d := range withImages(disks) {
 		_ = unix.Removexattr(d.Path, traceName)
 		if t, ok, _ := c.readDeviceTrace(d.Path); ok {
 			_ = os.Remove(c.deviceTrace(t.Device))

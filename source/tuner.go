@@ -124,6 +124,9 @@ func (t *tuner) retry(ctx context.Context) {
 func (t *tuner) plan(cfg GroupConfig) *change {
 	c := &change{Group: t.Group, now: t.settings().GroupConfig, next: cfg}
 	c.next.Name, c.next.Disks = c.now.Name, c.now.Disks
+	if (cfg.CaptureEvery > 0) != t.captured() { // a group keeps its capture mode
+		c.next.CaptureEvery = c.now.CaptureEvery
+	}
 	c.checkLayout()
 	c.checkRoom()
 	c.checkRedundancy()

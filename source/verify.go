@@ -101,6 +101,7 @@ type verifier struct {
 	authority *authority
 	contact   *contact
 	copy      *copier
+	capture   *capturer
 	branches  *branches
 	digests   *digest.Tracker
 	// inspect looks for interference at once. A decision that relies on the verifier calls it first.
@@ -119,7 +120,7 @@ type verifier struct {
 }
 
 func newVerifier(g *Group) *verifier {
-	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, branches: g.branches,
+	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, capture: g.capture, branches: g.branches,
 		inspect: func() error { return g.interference.inspect() },
 		wake:    bell.New(), news: bell.New()}
 }
@@ -163,6 +164,9 @@ func (v *verifier) stamp() string { return v.journal.ID() + " " + v.journal.Head
 func (v *verifier) distrustUnwatched() error {
 	if v.authority.Role().Replaced {
 		return v.distrust(true, "")
+	}
+	if v.captured() {
+		return v.distrust(false, "")
 	}
 	for _, mark := range v.authority.identity().Images {
 		if mark.Inode != 0 {
@@ -275,7 +279,7 @@ func (v *verifier) cannotCompare() error {
 		hint = "this host is not the group's writer (its disks are fenced); start reverse replication first"
 	case !r.Whole(v.journal.Head().LSN):
 		hint = "the copy from the secondary site is not complete"
-	case r.Mode == ModeWriter && !copied:
+	case r.Mode == ModeWriter && (!copied || v.capture.status().Doubt > 0):
 		hint = "the copy to the secondary site is not complete"
 	default:
 		return nil

@@ -32,6 +32,8 @@ func (k passKind) full() bool { return k == passScheduled || k == passRequested 
 const (
 	// partBytes is how much a scheduled pass reads over one connection before it pauses.
 	partBytes = 32 << 20
+	// maxFound bounds the differing ranges that a pass in parts stores.
+	maxFound = 200
 	// holeSamples is how many chunks of holes are read, at least, by a pass that reads all data.
 	holeSamples = 256
 	// holeRate is the most bytes a second of holes that a scheduled pass reads, over its duration.
@@ -119,7 +121,11 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 	}()
 	disks := v.authority.identity().members()
 	run := func() (err error) {
-		wait, err = v.compareOnce(a)
+		if v.readsCuts() {
+			wait, err = v.compareInCut(a)
+		} else {
+			wait, err = v.compareOnce(a)
+		}
 		return err
 	}
 	switch a.pass.Kind {
@@ -159,11 +165,14 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 		}
 	}
 	budget := uint64(0)
-	if p.Kind == passScheduled {
+	if p.Kind == passScheduled || v.readsCuts() {
 		budget = partBytes
 	}
 	passedBefore := v.status().Done
 	part, err := compare.VerifyPart(a.ctx, c, o, p.Next, budget)
+	if err == nil {
+		err = v.capture.checkCut()
+	}
 	if err == nil {
 		err = v.noteSkipped(part.Skipped)
 	}
@@ -176,7 +185,7 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 			Hint: "the secondary site must receive these writes first: resume replication or wait until it has caught up, and try again"}
 	case part.Done:
 		return 0, v.finish(a, c, addPart(p, part.Record), part.Behind && p.Kind.requested())
-	case part.Differing > 0: // the rest should not take days
+	case part.Differing > 0 && p.Kind == passScheduled: // the rest should not take days
 		return 0, v.suspect(fmt.Sprintf("background verification found %d blocks of 4 KiB that differ", part.Differing))
 	}
 	v.mu.Lock()
@@ -185,8 +194,9 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 		return 0, nil
 	}
 	p.Next, p.Found, v.st.Obstacle = part.Next, addPart(p, part.Record), nil
+	p.Found.Extents = p.Found.Extents[:min(len(p.Found.Extents), maxFound)]
 	every := v.settings().VerifyEvery
-	if v.host.Now().Before(v.state.overdue(every)) {
+	if p.Kind == passScheduled && v.host.Now().Before(v.state.overdue(every)) {
 		// A pass takes half a period, so that one that was held up still ends in time.
 		share := float64(part.Passed-min(passedBefore, part.Passed)) / float64(part.Blocks)
 		allowed := time.Duration(share*float64(every/2)) - time.Duration(part.Finished-part.Started)
@@ -227,6 +237,9 @@ func (v *verifier) compareOptions(p *pass, writes compare.Writes) compare.Option
 	if p.Kind.requested() {
 		o.Settle = verifySettle
 	}
+	if v.readsCuts() {
+		o.CatchUp, o.Settle = cutCatchUp, 0
+	}
 	return o
 }
 
@@ -254,6 +267,10 @@ func (v *verifier) holeStride(p *pass) uint64 {
 func addPart(p *pass, r compare.Record) compare.Record {
 	r.Started, r.Finished, r.Passes = p.Started, max(p.Started, r.Finished), max(r.Passes, p.Found.Passes)
 	r.Moved += p.Found.Moved
+	if p.Found.Differing > 0 {
+		r.Differing, r.ChangedLocally, r.ChangedRemotely = r.Differing+p.Found.Differing, r.ChangedLocally+p.Found.ChangedLocally, r.ChangedRemotely+p.Found.ChangedRemotely
+		r.Extents = slices.Concat(p.Found.Extents, r.Extents)
+	}
 	r.Unsettled = min(r.Blocks, r.Unsettled+p.Found.Unsettled)
 	r.HashBytes += p.Found.HashBytes
 	r.ReadBytes += p.Found.ReadBytes
@@ -317,7 +334,7 @@ func (e readError) Unwrap() error { return e.error }
 // ReadCurrent implements compare.Disks.
 func (d uncachedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) error {
 	err := d.ReadUncached(id, p, off)
-	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !errors.Is(err, redoubt.ErrClosed) {
+	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !errors.Is(err, redoubt.ErrClosed) && !errors.Is(err, redoubt.ErrUnavailable) {
 		return readError{err}
 	}
 	return err

@@ -82,6 +82,8 @@ func (v *verifier) run(ctx context.Context) {
 			if wait, err = v.work(a); err != nil {
 				failed, failures = a.pass, failures+1
 				wait = v.noteFailure(a.pass, err, failures)
+			} else if v.readsCuts() { // every pass has many attempts
+				failures = 0
 			}
 		}
 		select {

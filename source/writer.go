@@ -24,6 +24,9 @@ func (g *Group) writer() writer { return writer{g} }
 func (m writer) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
+	if err := m.machine.closeStorage(); err != nil { // a comparison may have opened it during the takeover
+		m.log.Error("cannot close the VM's disks", "err", err)
+	}
 	m.lease.start(ctx, &wg)
 	m.ship(ctx)
 	cancel()
@@ -46,7 +49,9 @@ func (m writer) ship(ctx context.Context) {
 	failovers := &planned{stopper: m.stopper, handleNewerEpoch: m.handleNewerEpoch, verify: m.verify}
 	wg.Go(func() { failovers.run(ctx) })
 	m.overflow.track(ctx, &wg)
-	m.overflow.entrust(ctx, &wg)
+	if !m.captured() {
+		m.overflow.entrust(ctx, &wg)
+	}
 	m.bookmarks.start(ctx, &wg)
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
@@ -103,8 +108,12 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 			}
 		}
 	})
-	wg.Go(func() { m.overflow.run(ctx) })
-	m.overflow.coalesce(ctx, &wg)
+	if m.captured() {
+		wg.Go(func() { m.capture.run(ctx) })
+	} else {
+		wg.Go(func() { m.overflow.run(ctx) })
+		m.overflow.coalesce(ctx, &wg)
+	}
 	wg.Go(func() { m.roster.run(ctx) })
 	return func() {
 		cancel()

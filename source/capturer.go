@@ -1,0 +1,359 @@
+package source
+
+// The capturer takes the cuts of a machine that keeps its own disks, and journals their changes.
+//
+// Invariant: after a cut, the journal describes that cut's view of every disk, except where
+// diskWork says that something is owed or has yet to be scanned. A baseline, which makes a recovery
+// point, is appended only when nothing is left for any disk that the point has.
+//
+// That work is kept in memory. The only durable state is the ID of the last cut that left none,
+// and it is cleared before a scan begins. After a crash the machine either knows what has changed
+// since that cut, or the disks are compared.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+)
+
+const (
+	captureKey = "capture"
+	// cutRest is the pause after a cut that was open for as long as it may be. Snapshots, backups
+	// and migrations that wait for the machine start then.
+	cutRest = time.Second
+	// cutRetry is the longest pause after a cut that has failed or has not been taken.
+	cutRetry = 2 * time.Second
+)
+
+// errUnfinished ends a cut that has not become a recovery point because work is left.
+var errUnfinished = fmt.Errorf("the VM's disks are still being read or compared with the secondary site: %w", redoubt.ErrUnavailable)
+
+// captureState is the capturer's durable state.
+type captureState struct {
+	Epoch redoubt.Epoch `json:"epoch"`
+	Cut   string        `json:"cut,omitempty"`
+}
+
+// CaptureStatus describes the cuts of a machine that keeps its own disks.
+type CaptureStatus struct {
+	Every        time.Duration
+	LastCut      time.Time // zero: none since the daemon started
+	LastPoint    time.Time // of the last cut that became a recovery point in the journal
+	NewestStored time.Time // of the last one that the secondary site has stored
+	Owed         uint64    // bytes that have changed and are not in the journal yet
+	Doubt        uint64    // bytes that have yet to be compared or copied
+	Err          error     // why the last cut failed or was not taken; it may wrap capture.ErrBusy
+}
+
+type capturer struct {
+	*machineDisks
+	contact *contact
+	copy    *copier
+	leaves  *leaves
+	growth  *growth
+	verify  *verifier
+
+	clock atomic.Pointer[time.Time] // dates the records of a cut; nil between cuts
+
+	// Guarded by turn.
+	saved   captureState
+	epoch   redoubt.Epoch // that since and work belong to
+	since   string        // the last cut whose changes are in work or in the journal
+	work    map[redoubt.DiskID]*diskWork
+	scanned [2]redoubt.LSN // the journal's head after the last two cuts that scanned
+	restFor time.Time      // no cut begins before then
+
+	mu       sync.Mutex
+	st       CaptureStatus
+	began    time.Time        // of the last cut, by the monotonic clock
+	first    redoubt.Position // the first point of its epoch
+	unstored []cutPoint
+}
+
+// cutPoint is a recovery point in the journal.
+type cutPoint struct {
+	at   redoubt.Position
+	time time.Time
+}
+
+// cutSteps are what a caller adds to a cut. Each may be nil.
+type cutSteps struct {
+	opened func() error // the view is frozen
+	// whole is called while the cut is open, once the journal has all of it and its baseline.
+	whole func(capture.Cut) error
+}
+
+// now is the journal's clock.
+func (c *capturer) now() time.Time {
+	if t := c.clock.Load(); t != nil {
+		return *t
+	}
+	return c.host.Now()
+}
+
+// run takes a cut in every interval until ctx is done.
+func (c *capturer) run(ctx context.Context) {
+	for due := time.Duration(0); ctx.Err() == nil; {
+		settings := c.settings()
+		select {
+		case <-time.After(due):
+		case <-settings.replaced:
+		case <-ctx.Done():
+			return
+		}
+		every := c.settings().CaptureEvery
+		if due = c.untilDue(every); due > 0 {
+			continue // another task has taken one
+		}
+		err := c.point(ctx, cutSteps{})
+		switch due = max(c.untilDue(every), every/10); {
+		case ctx.Err() != nil:
+		case errors.Is(err, errUnfinished):
+			due = ackPoll // point itself waits for restFor
+		case err != nil:
+			due = min(every, cutRetry)
+			if !errors.Is(err, capture.ErrBusy) && !errors.Is(err, errWaiting) && !errors.Is(err, redoubt.ErrReadOnly) {
+				c.complain("cannot take a snapshot of the VM; will retry", "err", err, "hint", redoubt.Hint(err))
+			}
+		}
+	}
+}
+
+func (c *capturer) untilDue(every time.Duration) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.began.IsZero() || c.st.Err != nil || c.st.Owed+c.st.Doubt > 0 {
+		return 0
+	}
+	return every - time.Since(c.began)
+}
+
+// point takes one cut, and returns nil if it has become a recovery point.
+func (c *capturer) point(ctx context.Context, steps cutSteps) error {
+	release, err := c.take(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return c.pointInTurn(ctx, steps)
+}
+
+// pointInTurn is point for a caller that holds turn.
+func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
+	if err := c.rest(ctx); err != nil {
+		return err
+	}
+	began := time.Now()
+	cut, err := c.cutOnce(ctx, steps)
+	if ctx.Err() == nil {
+		c.noteOutcome(began, err)
+	}
+	if err == nil && steps.whole != nil {
+		err = steps.whole(cut)
+	}
+	if cut != nil {
+		c.cut.Store(nil)
+		if isClosed(cut.Yield()) || errors.Is(err, errUnfinished) {
+			c.restFor = time.Now().Add(cutRest)
+		}
+		if closeErr := cut.Close(); closeErr != nil {
+			c.complain("cannot end the snapshot of the VM", "err", closeErr, "hint", redoubt.Hint(closeErr))
+		}
+	}
+	c.clock.Store(nil)
+	if err != nil {
+		return err
+	}
+	return c.savePoint()
+}
+
+// rest waits until the next cut may begin. The caller holds turn.
+func (c *capturer) rest(ctx context.Context) error {
+	if d := time.Until(c.restFor); d > 0 {
+		return uptime.Sleep(ctx, d)
+	}
+	return nil
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// cutOnce journals a cut, and its baseline unless it returns an error. It returns the cut, still
+// open, or nil if none was opened.
+func (c *capturer) cutOnce(ctx context.Context, steps cutSteps) (capture.Cut, error) {
+	machine, err := c.hypervisor()
+	if err == nil {
+		err = c.prepare()
+	}
+	if err != nil {
+		return nil, err
+	}
+	now, names := c.host.Now(), c.names()
+	c.clock.Store(&now)
+	if steps.opened == nil && steps.whole == nil && c.since != "" && c.idle() && machine.Unchanged(ctx, c.since, names) {
+		return nil, c.appendBaseline()
+	}
+	cut, err := machine.Cut(ctx, c.since, names)
+	if err != nil {
+		return nil, err
+	}
+	if t := cut.Time(); t.After(now) {
+		c.clock.Store(&t)
+	}
+	c.cut.Store(&cut)
+	crashpoint.Here("source.capture.opened")
+	if steps.opened != nil {
+		if err := steps.opened(); err != nil {
+			return cut, err
+		}
+	}
+	if err := c.noteChanges(ctx, cut, names); err != nil {
+		return cut, err
+	}
+	err = c.readUntilYield(ctx, cut)
+	crashpoint.Here("source.capture.read")
+	if torn := cut.Check(); torn != nil {
+		c.since = ""
+		return cut, errors.Join(torn, c.save(""))
+	}
+	if err != nil {
+		return cut, err
+	}
+	return cut, c.finishCut()
+}
+
+// finishCut appends the baseline if the journal has all of the open cut, and before it the joins
+// of new disks that are complete.
+func (c *capturer) finishCut() error {
+	for _, w := range c.work {
+		if !w.done() && !w.absent {
+			return errUnfinished
+		}
+	}
+	for id, w := range c.work {
+		if !w.absent || !w.done() {
+			continue
+		}
+		join := []redoubt.Write{{Disk: id, Kind: redoubt.KindJoin, Extent: redoubt.Extent{Off: w.disk.Size}}}
+		if err := c.disks.AppendControl(join); err != nil {
+			return err
+		}
+		w.absent = false
+	}
+	return c.appendBaseline()
+}
+
+// appendBaseline makes the journal's head a recovery point.
+func (c *capturer) appendBaseline() error {
+	if len(c.authority.identity().Leaving) > 0 {
+		if err := c.leaves.tell(); err != nil {
+			return err
+		}
+	}
+	w := []redoubt.Write{{Kind: redoubt.KindBaseline}}
+	if err := c.disks.AppendControl(w); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.st.LastPoint = w[0].When()
+	at := redoubt.Position{Epoch: c.journal.Epoch(), LSN: w[0].LSN}
+	if c.unstored = append(c.unstored, cutPoint{at, w[0].When()}); c.first.Epoch != at.Epoch {
+		c.first = at
+	}
+	return nil
+}
+
+// savePoint makes the last cut the one to continue from after a crash.
+func (c *capturer) savePoint() error {
+	if !c.idle() || c.saved.Cut == c.since {
+		return nil
+	}
+	if err := c.flush(c.journal.Head().LSN); err != nil {
+		return err
+	}
+	crashpoint.Here("source.capture.durable")
+	return c.save(c.since)
+}
+
+func (c *capturer) save(cut string) error {
+	next := captureState{Epoch: c.epoch, Cut: cut}
+	if next == c.saved {
+		return nil
+	}
+	err := c.putState(captureKey, next)
+	if err == nil {
+		c.saved = next
+	}
+	return err
+}
+
+func (c *capturer) noteOutcome(began time.Time, err error) {
+	var owed, doubt uint64
+	for _, w := range c.work {
+		owed, doubt = owed+w.owedBytes(), doubt+w.unscanned()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.st.Owed, c.st.Doubt, c.st.Err = owed, doubt, err
+	if err == nil || errors.Is(err, errUnfinished) {
+		c.began, c.st.LastCut, c.st.Err = began, c.now(), nil
+	}
+	c.dropStoredLocked()
+}
+
+// dropStoredLocked forgets the points that the secondary site has stored.
+func (c *capturer) dropStoredLocked() {
+	for epoch, acked := c.journal.Epoch(), c.shipped(); len(c.unstored) > 0; c.unstored = c.unstored[1:] {
+		if p := c.unstored[0]; p.at.Epoch == epoch && p.at.LSN > acked {
+			return
+		} else if p.at.Epoch == epoch {
+			c.st.NewestStored = p.time
+		}
+	}
+}
+
+// behind reports whether the last cut has left work.
+func (c *capturer) behind() bool {
+	st := c.status()
+	return st.Owed+st.Doubt > 0
+}
+
+func (c *capturer) status() CaptureStatus {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dropStoredLocked()
+	st := c.st
+	st.Every = c.settings().CaptureEvery
+	return st
+}
+
+// awaitStored returns the first recovery point that this start has made in the present epoch, once
+// the secondary site has stored it.
+func (c *capturer) awaitStored(ctx context.Context) (redoubt.LSN, error) {
+	for {
+		c.mu.Lock()
+		first := c.first
+		c.mu.Unlock()
+		if first.Epoch == c.journal.Epoch() && first.LSN <= c.shipped() {
+			return first.LSN, nil
+		}
+		if err := uptime.Sleep(ctx, settlePoll); err != nil {
+			return 0, err
+		}
+	}
+}

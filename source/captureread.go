@@ -1,0 +1,256 @@
+package source
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+const (
+	// cutReaders read a cut at the same time, and take cutBatch runs before the journal's room is checked again.
+	cutReaders = 8
+	cutBatch   = 64
+	// scanStep is how much data a scan looks at before it checks whether the cut must end.
+	scanStep = 16 << 20
+	// newDiskShare bounds what one cut copies of a new disk, because the other disks' next recovery
+	// point is sent after it.
+	newDiskShare = 64 << 20
+)
+
+// errYield ends the reading of a cut early.
+var errYield = errors.New("the snapshot must end")
+
+// reading is the work on one open cut.
+type reading struct {
+	*capturer
+	cut    capture.Cut
+	differ *compare.Differ // nil until a disk is compared
+	steps  int             // taken so far
+}
+
+// readUntilYield journals what is owed and continues the scans, for as long as the cut may stay
+// open and the journal has room.
+func (c *capturer) readUntilYield(ctx context.Context, cut capture.Cut) error {
+	r := &reading{capturer: c, cut: cut}
+	defer func() {
+		if r.differ != nil {
+			r.differ.Client.Close()
+		}
+	}()
+	err := r.workOn(ctx, false)
+	if err == nil {
+		err = r.workOn(ctx, true)
+	}
+	if errors.Is(err, errYield) {
+		return nil
+	}
+	return err
+}
+
+// workOn works on the disks that recovery points have, or on those that are absent from them.
+func (r *reading) workOn(ctx context.Context, absent bool) error {
+	scanned := false
+	defer func() {
+		if scanned {
+			r.scanned = [2]redoubt.LSN{r.scanned[1], r.journal.Head().LSN}
+		}
+	}()
+	for _, d := range r.authority.identity().Disks {
+		w := r.work[d.ID]
+		if w == nil || w.absent != absent {
+			continue
+		}
+		if err := r.journalOwed(ctx, w); err != nil {
+			return err
+		}
+		for copied := uint64(0); w.scan != noScan && w.absent == absent && r.mayScan(w) && (!absent || copied < newDiskShare); {
+			if err := r.proceed(); err != nil {
+				return err
+			}
+			scanned = true
+			if err := r.scanOn(ctx, w); err != nil {
+				return err
+			}
+			copied += w.owedBytes()
+			if err := r.journalOwed(ctx, w); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// proceed returns errYield if the cut is to end. Every cut takes at least one step, however slowly it opened.
+func (r *reading) proceed() error {
+	if r.steps++; r.steps > 1 && isClosed(r.cut.Yield()) || !r.journalHasRoom() {
+		return errYield
+	}
+	return nil
+}
+
+// scanOn takes the next step of a disk's scan, and adds what it finds to what is owed.
+func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
+	switch w.scan {
+	case scanClear:
+		if err := r.save(""); err != nil {
+			return err
+		}
+		if err := r.disks.AppendControl([]redoubt.Write{ship.ClearRecord(w.disk)}); err != nil {
+			return err
+		}
+		w.scan = scanCopy
+		fallthrough
+	case scanCopy:
+		for found := uint64(0); found < scanStep && w.next < w.disk.Size; {
+			data, more := r.disks.NextData(w.disk.ID, w.next)
+			if !more {
+				w.next = w.disk.Size
+				break
+			}
+			data.Len = min(data.Len, scanStep)
+			w.owe(data)
+			w.next, found = min(data.End(), w.disk.Size), found+data.Len
+		}
+	case scanCompare:
+		if err := r.compare(ctx, w); err != nil {
+			return err
+		}
+	}
+	if w.next >= w.disk.Size {
+		w.scan = noScan
+	}
+	return nil
+}
+
+// compare compares a disk with the newest content at the secondary site, until it has found
+// enough to be sent or the cut is to end.
+func (r *reading) compare(ctx context.Context, w *diskWork) error {
+	if r.differ == nil {
+		client, err := r.contact.dialCompare(ctx)
+		if err != nil {
+			return err
+		}
+		r.differ = &compare.Differ{Client: client, Group: r.cfg.Name, UUID: r.authority.uuid(), Disks: r.disks, Rate: r.settings().CompareRate}
+	}
+	if err := r.differ.Open(); err != nil {
+		return err
+	}
+	at, there := r.differ.Opened()
+	if at.Epoch != r.epoch || at.LSN < w.after || r.differ.Smaller(w.disk) {
+		return fmt.Errorf("the secondary site is at position %s, and the comparison needs position %d:%d: %w", at, r.epoch, w.after, errWaiting)
+	}
+	if len(disksNotIn([]redoubt.Disk{w.disk}, there)) > 0 {
+		w.scan, w.next, w.absent = scanClear, 0, true
+		return nil
+	}
+	err := r.differ.Each(ctx, w.disk, w.next, func(found []redoubt.Extent, upTo uint64) error {
+		for _, e := range found {
+			w.owe(e)
+		}
+		if w.next = upTo; w.owedBytes() >= scanStep || isClosed(r.cut.Yield()) {
+			return errYield
+		}
+		return nil
+	})
+	if errors.Is(err, errYield) {
+		return nil
+	}
+	return err
+}
+
+// journalOwed journals the owed blocks of a disk.
+func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
+	for !w.owed.IsEmpty() {
+		if err := r.proceed(); err != nil {
+			return err
+		}
+		runs := w.runs(cutBatch)
+		read := r.journalImage
+		if view := r.cut.Disk(w.disk.Name); r.owns(w.disk.Name) {
+			if hole := holeAt(view, runs[0], w); !hole.Empty() {
+				if err := r.journalZeros(w.disk, hole); err != nil {
+					return err
+				}
+				w.paid(hole)
+				continue
+			}
+			read = func(ctx context.Context, d redoubt.Disk, e redoubt.Extent) error {
+				return r.journalView(ctx, view, d, e)
+			}
+		}
+		var readers errgroup.Group
+		readers.SetLimit(cutReaders)
+		for _, e := range runs {
+			readers.Go(func() error { return read(ctx, w.disk, e) })
+		}
+		if err := readers.Wait(); err != nil {
+			return err
+		}
+		for _, e := range runs {
+			w.paid(e)
+		}
+	}
+	return nil
+}
+
+// holeAt returns the hole that begins with a long run of owed blocks, if there is one. A guest that
+// trims its disk changes far more than could be read.
+func holeAt(view capture.View, run redoubt.Extent, w *diskWork) redoubt.Extent {
+	if run.Len < redoubt.MaxWriteData {
+		return redoubt.Extent{}
+	}
+	end := w.disk.Size
+	if data, more := view.NextData(run.Off); more && data.Off < end {
+		end = max(run.Off, data.Off-data.Off%redoubt.MaxWriteData)
+	}
+	return redoubt.Extent{Off: run.Off, Len: end - run.Off}
+}
+
+func (r *reading) journalZeros(d redoubt.Disk, e redoubt.Extent) error {
+	v, ok := r.disks.Volume(d.Name)
+	if !ok {
+		return errDetached(d.Name)
+	}
+	return v.Zero(e, true, false)
+}
+
+func (r *reading) journalView(ctx context.Context, view capture.View, d redoubt.Disk, e redoubt.Extent) error {
+	p := make([]byte, e.Len)
+	if err := view.ReadAt(p, e.Off); err != nil {
+		return &redoubt.Error{Op: "read the snapshot of disk", Object: d.Name, Err: unavailable(err), Hint: redoubt.Hint(err)}
+	}
+	if p[0] == 0 && bytes.Equal(p[:len(p)-1], p[1:]) {
+		return r.journalZeros(d, e)
+	}
+	return r.disks.WriteIf(ctx, d.ID, p, e.Off, func() error { return nil })
+}
+
+// journalImage journals a range of an image of this host, such as the machine's definition, by
+// writing it again. Its owner may write to it meanwhile.
+func (r *reading) journalImage(ctx context.Context, d redoubt.Disk, e redoubt.Extent) error {
+	overtaken := errors.New("the disk was written meanwhile")
+	for {
+		p, head := make([]byte, e.Len), r.journal.Head()
+		// Err waits until the record at the head is visible to reads.
+		if err := errors.Join(r.disks.Err(), r.disks.ReadCurrent(d.ID, p, e.Off)); err != nil {
+			return err
+		}
+		err := r.disks.WriteIf(ctx, d.ID, p, e.Off, func() error {
+			if r.journal.Head() != head {
+				return overtaken
+			}
+			return nil
+		})
+		if !errors.Is(err, overtaken) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,245 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/RoaringBitmap/roaring/v2"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/journal"
+)
+
+// errWaiting is wrapped by the reasons for which no cut is taken, and that other parts report.
+var errWaiting = fmt.Errorf("snapshots are postponed: %w", redoubt.ErrUnavailable)
+
+// scanKind says how the rest of a disk, whose changes are not known, gets to the secondary site.
+type scanKind int
+
+const (
+	noScan      scanKind = iota
+	scanCompare          // the blocks whose checksums differ are sent
+	scanClear            // the secondary site forgets what it has; then as scanCopy
+	scanCopy             // all data is sent, because the secondary site has only zeros there
+)
+
+// diskWork is what the journal lacks of one disk.
+type diskWork struct {
+	disk redoubt.Disk
+	owed *roaring.Bitmap // of journal.DirtyBlock bytes each
+
+	scan scanKind
+	next uint64 // where the scan continues
+	// after is the journal's head when a comparison became necessary. The secondary site must have
+	// the records up to there first, or they would overwrite blocks that were found equal.
+	after redoubt.LSN
+	// absent says that recovery points do not have the disk yet, and so need not wait for it.
+	absent bool
+}
+
+func (w *diskWork) owe(e redoubt.Extent) {
+	if e = e.Intersect(redoubt.Extent{Len: w.disk.Size}); !e.Empty() {
+		w.owed.AddRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
+	}
+}
+
+func (w *diskWork) paid(e redoubt.Extent) {
+	w.owed.RemoveRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
+}
+
+// runs returns the first n runs of owed blocks. Each fits into one write.
+func (w *diskWork) runs(n int) (runs []redoubt.Extent) {
+	for it := w.owed.Iterator(); it.HasNext(); {
+		block := redoubt.Extent{Off: uint64(it.Next()) * journal.DirtyBlock, Len: journal.DirtyBlock}.Intersect(redoubt.Extent{Len: w.disk.Size})
+		if last := len(runs) - 1; last >= 0 && runs[last].End() == block.Off && block.Off%redoubt.MaxWriteData != 0 {
+			runs[last].Len += block.Len
+		} else if len(runs) == n {
+			break
+		} else {
+			runs = append(runs, block)
+		}
+	}
+	return runs
+}
+
+func (w *diskWork) done() bool        { return w.scan == noScan && w.owed.IsEmpty() }
+func (w *diskWork) owedBytes() uint64 { return w.owed.GetCardinality() * journal.DirtyBlock }
+
+func (w *diskWork) unscanned() uint64 {
+	if w.scan == noScan {
+		return 0
+	}
+	return w.disk.Size - w.next
+}
+
+// idle reports whether no work is left.
+func (c *capturer) idle() bool {
+	for _, w := range c.work {
+		if !w.done() {
+			return false
+		}
+	}
+	return true
+}
+
+// prepare brings the work up to date with the group's epoch and disks, and returns why no cut is
+// to be taken now, if there is a reason.
+func (c *capturer) prepare() error {
+	if err := c.authority.mayWrite(); err != nil {
+		return &redoubt.Error{Op: "take a snapshot of group", Object: string(c.cfg.Name), Err: fmt.Errorf("%w: %w", errWaiting, err)}
+	}
+	if hold := c.authority.held(); !hold.none() {
+		return fmt.Errorf("replication is paused or stopped: %w", errWaiting)
+	}
+	if what := c.copy.waitsFor(); what != "" {
+		return fmt.Errorf("the first copy waits %s: %w", what, errWaiting)
+	}
+	if err := c.listDisks(); err != nil {
+		return err
+	}
+	if !c.journalHasRoom() {
+		return fmt.Errorf("the journal is full, and the VM tracks its changes until the secondary site catches up: %w", errWaiting)
+	}
+	for _, w := range c.work {
+		if w.scan != noScan && !w.absent && !c.mayScan(w) {
+			return fmt.Errorf("the disks are copied or compared when the secondary site has caught up: %w", errWaiting)
+		}
+	}
+	return nil
+}
+
+// listDisks gives each disk of the group its diskWork.
+func (c *capturer) listDisks() (err error) {
+	id := c.authority.identity()
+	if epoch := c.journal.Epoch(); c.epoch != epoch {
+		return c.beginEpoch(epoch, id)
+	}
+	for number := range c.work {
+		if !slices.Contains(diskIDs(id.Disks), number) {
+			delete(c.work, number)
+		}
+	}
+	for _, d := range id.Disks {
+		if c.work[d.ID] == nil {
+			if err := c.save(""); err != nil {
+				return err
+			}
+			c.work[d.ID] = c.newWork(d, scanCompare)
+		}
+	}
+	return nil
+}
+
+func (c *capturer) newWork(d redoubt.Disk, scan scanKind) *diskWork {
+	return &diskWork{disk: d, owed: roaring.New(), scan: scan, after: c.journal.Head().LSN}
+}
+
+// beginEpoch sets the work up after a start of the daemon, or in a new epoch.
+func (c *capturer) beginEpoch(epoch redoubt.Epoch, id identity) (err error) {
+	if c.saved, _, err = loadState[captureState](c.core, captureKey); err != nil {
+		return err
+	}
+	scan, since := scanCompare, ""
+	switch copied := c.copy.snapshot(); {
+	case c.saved.Epoch == epoch && c.saved.Cut != "" && len(id.Joining) == 0:
+		scan, since = noScan, c.saved.Cut
+	case c.saved.Epoch != epoch && !copied.Done && copied.Resync == nil:
+		scan = scanClear
+	}
+	c.epoch, c.since, c.scanned, c.work = epoch, since, [2]redoubt.LSN{}, map[redoubt.DiskID]*diskWork{}
+	for _, d := range id.Disks {
+		c.work[d.ID] = c.newWork(d, scan)
+		if id.joins(d.ID) {
+			c.work[d.ID].scan = scanCompare // which finds out whether the secondary site has it
+		}
+	}
+	return nil
+}
+
+// journalHasRoom leaves a part of the journal to baselines and the machine's definition.
+func (c *capturer) journalHasRoom() bool {
+	st := c.journal.Stats()
+	return st.Acked == st.Head || st.NoSpace == nil && st.UsedBytes < st.MaxBytes-st.MaxBytes/4
+}
+
+// mayScan reports whether the secondary site is close enough behind for a scan to continue.
+func (c *capturer) mayScan(w *diskWork) bool {
+	sender := c.contact.sending()
+	return sender != nil && sender.Status().Connected && c.shipped() >= max(w.after, c.scanned[0])
+}
+
+// noteChanges adds to the work what has changed in a cut. After an error it may be repeated with
+// the next cut.
+func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []string) error {
+	for _, w := range c.work {
+		if !c.owns(w.disk.Name) {
+			continue
+		}
+		view := cut.Disk(w.disk.Name)
+		if view == nil && !slices.Contains(names, w.disk.Name) {
+			return fmt.Errorf("disk %s is being removed: %w", w.disk.Name, errWaiting)
+		} else if view == nil {
+			return errDetached(w.disk.Name)
+		}
+		if err := c.followSize(ctx, w, view.Size()); err != nil {
+			return err
+		}
+		known, err := view.Changed(w.owe)
+		if err == nil && (!known || c.since == "") {
+			err = c.doubt(w)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	c.since = cut.ID()
+	return nil
+}
+
+// doubt starts the scan of a disk again, because its changes are not known.
+func (c *capturer) doubt(w *diskWork) error {
+	if err := errors.Join(c.save(""), c.verify.distrust(false, "")); err != nil {
+		return err
+	}
+	switch {
+	case w.absent:
+		w.scan = scanClear
+	case w.scan != scanClear:
+		if w.scan == noScan {
+			c.log.Info("the VM's record of changed blocks is gone, so the disk is compared with the secondary site", "disk", w.disk.Name)
+		}
+		w.scan, w.after = scanCompare, c.journal.Head().LSN
+	}
+	w.next = 0
+	w.owed.Clear()
+	return nil
+}
+
+// followSize grows a disk that has grown in the machine.
+func (c *capturer) followSize(ctx context.Context, w *diskWork, size uint64) error {
+	switch size -= size % redoubt.SectorSize; {
+	case size < w.disk.Size:
+		return errShrunk(w.disk, size)
+	case size == w.disk.Size, w.absent: // a new disk grows once it has joined
+		return nil
+	case c.authority.identity().joins(w.disk.ID) && w.scan == scanCompare:
+		return nil
+	}
+	if err := c.save(""); err != nil {
+		return err
+	}
+	grown, err := c.growth.grow(ctx, w.disk.Name, GrowOptions{Size: size, Zero: true})
+	if err != nil {
+		return err
+	}
+	if w.scan == noScan {
+		w.scan, w.next = scanCopy, w.disk.Size
+	} else if w.scan == scanCompare {
+		w.after = c.journal.Head().LSN
+	}
+	w.disk = grown.After
+	return nil
+}
