@@ -80,10 +80,11 @@ var tiers = []*group{
 				TestTheJournalIsReplayedAsByE2fsck`,
 			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
-			"internal/archive": `TestWithServer`,
-			"internal/s3test":  `TestFaultsReachTheClient`,
-			"internal/push":    `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
-			"journal":          `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
+			"internal/nbdclient": `TestQemuBlockStatus TestQemuHangs TestQemuReadsAndWrites`,
+			"internal/archive":   `TestWithServer`,
+			"internal/s3test":    `TestFaultsReachTheClient`,
+			"internal/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
+			"journal":            `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
