@@ -127,7 +127,9 @@ func (c *handshake) identify(ctx context.Context) (w ship.Welcome, ok bool, err 
 			return w, false, err
 		}
 	}
-	c.primary = c.peer.Role == pki.RoleSource && c.peer.String() == g.Writer && h.Epoch >= c.catalog.Standing(g.ID).Anew
+	// A host to which a VM has moved starts with an empty journal, which is in epoch 1.
+	arriving := h.Cuts && !resyncFrom(c.catalog, g).IsZero()
+	c.primary = c.peer.Role == pki.RoleSource && c.peer.String() == g.Writer && (arriving || h.Epoch >= c.catalog.Standing(g.ID).Anew)
 	if !c.primary || isSeeding(c.catalog, g) { // no host has shipped the writes of a seed
 		return w, true, nil
 	}

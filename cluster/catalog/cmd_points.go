@@ -9,7 +9,7 @@ import (
 
 // NewestCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-const NewestCommandSet = 3
+const NewestCommandSet = 4
 
 // CommandSet returns the command set that every node must have before c is proposed.
 func CommandSet(c Command) int {
@@ -20,6 +20,8 @@ func CommandSet(c Command) int {
 		return 2
 	case SetLock, WithdrawLock, SetLockSettings, TickLockClock:
 		return 3
+	case MoveGroup:
+		return 4
 	}
 	return 0
 }

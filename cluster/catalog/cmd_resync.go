@@ -130,14 +130,18 @@ func (c BeginResync) apply(s *state) (any, error) {
 	if g.Writer != SourceWriter(g.Source) {
 		return nil, fail(op, string(g.ID), fmt.Errorf("%s writes it: %w", g.Writer, redoubt.ErrState), "only a source is compared; see reverse replication")
 	}
-	n := *g
-	n.begin(s, redoubt.Fork{Epoch: c.NewEpoch, Parent: g.Epoch, At: g.Committed.LSN}, g.Writer, next)
-	gap := Gap{Epoch: n.Epoch, After: n.Committed.LSN, Since: n.CommittedTime, Opened: c.Now, Cause: GapResync}
-	if i := s.openGap(g.ID, n.Epoch); i >= 0 { // it forks inside of another gap
+	return s.beginResync(*g, next, c.Now), nil
+}
+
+// beginResync stores g in its next epoch, which has no points until its writer has compared the disks.
+func (s *state) beginResync(g Group, next State, now int64) Group {
+	g.begin(s, redoubt.Fork{Epoch: g.Epoch + 1, Parent: g.Epoch, At: g.Committed.LSN}, g.Writer, next)
+	gap := Gap{Epoch: g.Epoch, After: g.Committed.LSN, Since: g.CommittedTime, Opened: now, Cause: GapResync}
+	if i := s.openGap(g.ID, g.Epoch); i >= 0 { // it forks inside of another gap
 		gap.Since = s.gaps[g.ID][i].Since
 		s.gaps[g.ID] = slices.Delete(slices.Clone(s.gaps[g.ID]), i, i+1)
 	}
 	s.addGap(g.ID, gap)
 	s.unbind(g.ID)
-	return s.put(&n), nil
+	return s.put(&g)
 }

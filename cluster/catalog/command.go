@@ -108,6 +108,8 @@ const (
 	kindWithdrawLock    kind = 141
 	kindSetLockSettings kind = 142
 	kindTickLockClock   kind = 143
+
+	kindMoveGroup kind = 150
 )
 
 func (k kind) String() string {
@@ -125,7 +127,7 @@ func (k kind) String() string {
 		kindOperate: "Operate", kindEraseDone: "EraseDone", kindNoteDisks: "NoteDisks", kindChangeDisks: "ChangeDisks", kindRenewGroup: "RenewGroup",
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
 		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
-		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies",
+		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies", kindMoveGroup: "MoveGroup",
 		kindSetLock: "SetLock", kindWithdrawLock: "WithdrawLock", kindSetLockSettings: "SetLockSettings", kindTickLockClock: "TickLockClock",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
@@ -276,6 +278,8 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return RecordVerification{Group: d.groupID(), Verification: d.verification()}, true
 	case kindBeginResync:
 		return BeginResync{Group: d.groupID(), NewEpoch: d.epoch(), Now: d.i64()}, true
+	case kindMoveGroup:
+		return MoveGroup{Group: d.groupID(), NewEpoch: d.epoch(), Source: d.str(maxName, "source"), Now: d.i64()}, true
 	case kindRequireResync:
 		return RequireResync{Group: d.groupID(), Epoch: d.epoch(), Reason: d.str(maxText, "reason"), Now: d.i64()}, true
 	case kindBindJournal:
