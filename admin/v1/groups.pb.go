@@ -26,10 +26,11 @@ const (
 // ConfiguredDisk is a disk and what is behind it.
 type ConfiguredDisk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // in a request it may be empty: the disk is named after its file
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`     // absolute, at the host
-	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"` // "raw": the content is the disk's own, whatever it begins with
-	Uri           string                 `protobuf:"bytes,4,opt,name=uri,proto3" json:"uri,omitempty"`       // in an answer: where NBD clients of the host reach it
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                      // in a request it may be empty: the disk is named after its file
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`                                      // absolute, at the host
+	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`                                  // "raw": the content is the disk's own, whatever it begins with
+	Uri           string                 `protobuf:"bytes,4,opt,name=uri,proto3" json:"uri,omitempty"`                                        // in an answer: where NBD clients of the host reach it
+	CapturedSize  uint64                 `protobuf:"varint,5,opt,name=captured_size,json=capturedSize,proto3" json:"captured_size,omitempty"` // with snapshot capture, instead of path: the size of the VM's disk whose target is name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -90,6 +91,13 @@ func (x *ConfiguredDisk) GetUri() string {
 		return x.Uri
 	}
 	return ""
+}
+
+func (x *ConfiguredDisk) GetCapturedSize() uint64 {
+	if x != nil {
+		return x.CapturedSize
+	}
+	return 0
 }
 
 // ConfiguredValue is a value as the configuration would have it, and who says so.
@@ -661,8 +669,9 @@ func (x *DeleteGroupResponse) GetWarnings() []string {
 
 type GetConfigRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                     // empty: all
-	AskSite       bool                   `protobuf:"varint,2,opt,name=ask_site,json=askSite,proto3" json:"ask_site,omitempty"` // ask the secondary site first which groups wait
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                                                             // empty: all
+	AskSite       bool                   `protobuf:"varint,2,opt,name=ask_site,json=askSite,proto3" json:"ask_site,omitempty"`                                                         // ask the secondary site first which groups wait
+	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of a group that is about to be created; see GetConfigResponse.policy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -711,12 +720,20 @@ func (x *GetConfigRequest) GetAskSite() bool {
 	return false
 }
 
+func (x *GetConfigRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type GetConfigResponse struct {
 	state         protoimpl.MessageState      `protogen:"open.v1"`
 	Node          map[string]*ConfiguredValue `protobuf:"bytes,1,rep,name=node,proto3" json:"node,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the keys of the configuration outside of groups
 	Groups        []*ConfiguredGroup          `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	Warnings      []string                    `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Waiting       []*WaitingGroup             `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"` // empty if a group is named
+	Waiting       []*WaitingGroup             `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`                                                                         // empty if a group is named
+	Policy        map[string]*ConfiguredValue `protobuf:"bytes,5,rep,name=policy,proto3" json:"policy,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // what the site policies set for a group with the request's labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +792,13 @@ func (x *GetConfigResponse) GetWarnings() []string {
 func (x *GetConfigResponse) GetWaiting() []*WaitingGroup {
 	if x != nil {
 		return x.Waiting
+	}
+	return nil
+}
+
+func (x *GetConfigResponse) GetPolicy() map[string]*ConfiguredValue {
+	if x != nil {
+		return x.Policy
 	}
 	return nil
 }
@@ -922,12 +946,13 @@ var File_admin_v1_groups_proto protoreflect.FileDescriptor
 
 const file_admin_v1_groups_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/groups.proto\x12\x10redoubt.admin.v1\"b\n" +
+	"\x15admin/v1/groups.proto\x12\x10redoubt.admin.v1\"\x87\x01\n" +
 	"\x0eConfiguredDisk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x16\n" +
 	"\x06format\x18\x03 \x01(\tR\x06format\x12\x10\n" +
-	"\x03uri\x18\x04 \x01(\tR\x03uri\"T\n" +
+	"\x03uri\x18\x04 \x01(\tR\x03uri\x12#\n" +
+	"\rcaptured_size\x18\x05 \x01(\x04R\fcapturedSize\"T\n" +
 	"\x0fConfiguredValue\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\tR\x05value\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x17\n" +
@@ -996,16 +1021,24 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x16\n" +
 	"\x06agreed\x18\x03 \x01(\bR\x06agreed\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"C\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xc6\x01\n" +
 	"\x10GetConfigRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
-	"\bask_site\x18\x02 \x01(\bR\aaskSite\"\xc3\x02\n" +
+	"\bask_site\x18\x02 \x01(\bR\aaskSite\x12F\n" +
+	"\x06labels\x18\x03 \x03(\v2..redoubt.admin.v1.GetConfigRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x03\n" +
 	"\x11GetConfigResponse\x12A\n" +
 	"\x04node\x18\x01 \x03(\v2-.redoubt.admin.v1.GetConfigResponse.NodeEntryR\x04node\x129\n" +
 	"\x06groups\x18\x02 \x03(\v2!.redoubt.admin.v1.ConfiguredGroupR\x06groups\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x128\n" +
-	"\awaiting\x18\x04 \x03(\v2\x1e.redoubt.admin.v1.WaitingGroupR\awaiting\x1aZ\n" +
+	"\awaiting\x18\x04 \x03(\v2\x1e.redoubt.admin.v1.WaitingGroupR\awaiting\x12G\n" +
+	"\x06policy\x18\x05 \x03(\v2/.redoubt.admin.v1.GetConfigResponse.PolicyEntryR\x06policy\x1aZ\n" +
 	"\tNodeEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
+	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\x1a\\\n" +
+	"\vPolicyEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
 	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\"\xfe\x02\n" +
 	"\fWaitingGroup\x12\x12\n" +
@@ -1038,7 +1071,7 @@ func file_admin_v1_groups_proto_rawDescGZIP() []byte {
 	return file_admin_v1_groups_proto_rawDescData
 }
 
-var file_admin_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_admin_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_admin_v1_groups_proto_goTypes = []any{
 	(*ConfiguredDisk)(nil),      // 0: redoubt.admin.v1.ConfiguredDisk
 	(*ConfiguredValue)(nil),     // 1: redoubt.admin.v1.ConfiguredValue
@@ -1061,9 +1094,11 @@ var file_admin_v1_groups_proto_goTypes = []any{
 	nil,                         // 18: redoubt.admin.v1.CreateGroupRequest.SettingsEntry
 	nil,                         // 19: redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
 	nil,                         // 20: redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
-	nil,                         // 21: redoubt.admin.v1.GetConfigResponse.NodeEntry
-	nil,                         // 22: redoubt.admin.v1.WaitingGroup.LabelsEntry
-	nil,                         // 23: redoubt.admin.v1.WaitingGroup.SettingsEntry
+	nil,                         // 21: redoubt.admin.v1.GetConfigRequest.LabelsEntry
+	nil,                         // 22: redoubt.admin.v1.GetConfigResponse.NodeEntry
+	nil,                         // 23: redoubt.admin.v1.GetConfigResponse.PolicyEntry
+	nil,                         // 24: redoubt.admin.v1.WaitingGroup.LabelsEntry
+	nil,                         // 25: redoubt.admin.v1.WaitingGroup.SettingsEntry
 }
 var file_admin_v1_groups_proto_depIdxs = []int32{
 	13, // 0: redoubt.admin.v1.ConfiguredGroup.labels:type_name -> redoubt.admin.v1.ConfiguredGroup.LabelsEntry
@@ -1079,21 +1114,24 @@ var file_admin_v1_groups_proto_depIdxs = []int32{
 	19, // 10: redoubt.admin.v1.ChangeGroupRequest.labels:type_name -> redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
 	20, // 11: redoubt.admin.v1.ChangeGroupRequest.settings:type_name -> redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
 	2,  // 12: redoubt.admin.v1.ChangeGroupResponse.group:type_name -> redoubt.admin.v1.ConfiguredGroup
-	21, // 13: redoubt.admin.v1.GetConfigResponse.node:type_name -> redoubt.admin.v1.GetConfigResponse.NodeEntry
-	2,  // 14: redoubt.admin.v1.GetConfigResponse.groups:type_name -> redoubt.admin.v1.ConfiguredGroup
-	11, // 15: redoubt.admin.v1.GetConfigResponse.waiting:type_name -> redoubt.admin.v1.WaitingGroup
-	12, // 16: redoubt.admin.v1.WaitingGroup.disks:type_name -> redoubt.admin.v1.WaitingDisk
-	22, // 17: redoubt.admin.v1.WaitingGroup.labels:type_name -> redoubt.admin.v1.WaitingGroup.LabelsEntry
-	23, // 18: redoubt.admin.v1.WaitingGroup.settings:type_name -> redoubt.admin.v1.WaitingGroup.SettingsEntry
-	1,  // 19: redoubt.admin.v1.ConfiguredGroup.SettingsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 20: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 21: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 22: redoubt.admin.v1.GetConfigResponse.NodeEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	21, // 13: redoubt.admin.v1.GetConfigRequest.labels:type_name -> redoubt.admin.v1.GetConfigRequest.LabelsEntry
+	22, // 14: redoubt.admin.v1.GetConfigResponse.node:type_name -> redoubt.admin.v1.GetConfigResponse.NodeEntry
+	2,  // 15: redoubt.admin.v1.GetConfigResponse.groups:type_name -> redoubt.admin.v1.ConfiguredGroup
+	11, // 16: redoubt.admin.v1.GetConfigResponse.waiting:type_name -> redoubt.admin.v1.WaitingGroup
+	23, // 17: redoubt.admin.v1.GetConfigResponse.policy:type_name -> redoubt.admin.v1.GetConfigResponse.PolicyEntry
+	12, // 18: redoubt.admin.v1.WaitingGroup.disks:type_name -> redoubt.admin.v1.WaitingDisk
+	24, // 19: redoubt.admin.v1.WaitingGroup.labels:type_name -> redoubt.admin.v1.WaitingGroup.LabelsEntry
+	25, // 20: redoubt.admin.v1.WaitingGroup.settings:type_name -> redoubt.admin.v1.WaitingGroup.SettingsEntry
+	1,  // 21: redoubt.admin.v1.ConfiguredGroup.SettingsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 22: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 23: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 24: redoubt.admin.v1.GetConfigResponse.NodeEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 25: redoubt.admin.v1.GetConfigResponse.PolicyEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_groups_proto_init() }
@@ -1107,7 +1145,7 @@ func file_admin_v1_groups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_groups_proto_rawDesc), len(file_admin_v1_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -126,11 +126,12 @@ type HostInventory struct {
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why the state is not "listed" or "no-libvirt"
 	Hint    string `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`       // how to fix the problem
 	// The host accepts ProtectMachine (libvirt.allow_remote_protect).
-	ProtectAllowed bool                `protobuf:"varint,5,opt,name=protect_allowed,json=protectAllowed,proto3" json:"protect_allowed,omitempty"`
-	AllowHint      string              `protobuf:"bytes,6,opt,name=allow_hint,json=allowHint,proto3" json:"allow_hint,omitempty"` // how to allow it, if the state is "listed" and it is not allowed
-	Machines       []*InventoryMachine `protobuf:"bytes,7,rep,name=machines,proto3" json:"machines,omitempty"`                    // sorted by name
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	ProtectAllowed  bool                `protobuf:"varint,5,opt,name=protect_allowed,json=protectAllowed,proto3" json:"protect_allowed,omitempty"`
+	AllowHint       string              `protobuf:"bytes,6,opt,name=allow_hint,json=allowHint,proto3" json:"allow_hint,omitempty"`                    // how to allow it, if the state is "listed" and it is not allowed
+	Machines        []*InventoryMachine `protobuf:"bytes,7,rep,name=machines,proto3" json:"machines,omitempty"`                                       // sorted by name
+	SnapshotCapture bool                `protobuf:"varint,8,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"` // the host knows ProtectMachineRequest.capture; an older one would ignore it
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HostInventory) Reset() {
@@ -212,6 +213,13 @@ func (x *HostInventory) GetMachines() []*InventoryMachine {
 	return nil
 }
 
+func (x *HostInventory) GetSnapshotCapture() bool {
+	if x != nil {
+		return x.SnapshotCapture
+	}
+	return false
+}
+
 // InventoryMachine is a libvirt domain.
 type InventoryMachine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -233,16 +241,18 @@ type InventoryMachine struct {
 	//	ProtectMachine adds that disk.
 	//
 	// "protected": its disks are in the group. The group's own state says whether the first copy is complete.
-	Protection    string           `protobuf:"bytes,3,opt,name=protection,proto3" json:"protection,omitempty"`
-	Group         string           `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"` // empty: none
-	Problem       string           `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
-	Hint          string           `protobuf:"bytes,6,opt,name=hint,proto3" json:"hint,omitempty"`
-	DoneBytes     uint64           `protobuf:"varint,7,opt,name=done_bytes,json=doneBytes,proto3" json:"done_bytes,omitempty"`
-	TotalBytes    uint64           `protobuf:"varint,8,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"` // 0 until the copy has begun
-	Disks         []*InventoryDisk `protobuf:"bytes,9,rep,name=disks,proto3" json:"disks,omitempty"`                              // those that the machine can write to
-	Warnings      []string         `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                       // of the latest ProtectMachine, until the host's daemon restarts
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Protection       string           `protobuf:"bytes,3,opt,name=protection,proto3" json:"protection,omitempty"`
+	Group            string           `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"` // empty: none
+	Problem          string           `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	Hint             string           `protobuf:"bytes,6,opt,name=hint,proto3" json:"hint,omitempty"`
+	DoneBytes        uint64           `protobuf:"varint,7,opt,name=done_bytes,json=doneBytes,proto3" json:"done_bytes,omitempty"`
+	TotalBytes       uint64           `protobuf:"varint,8,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`                    // 0 until the copy has begun
+	Disks            []*InventoryDisk `protobuf:"bytes,9,rep,name=disks,proto3" json:"disks,omitempty"`                                                 // those that the machine can write to
+	Warnings         []string         `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`                                          // of the latest ProtectMachine, until the host's daemon restarts
+	Capture          string           `protobuf:"bytes,11,opt,name=capture,proto3" json:"capture,omitempty"`                                            // "continuous" or "snapshot"; empty if it has no group
+	SnapshotPossible bool             `protobuf:"varint,12,opt,name=snapshot_possible,json=snapshotPossible,proto3" json:"snapshot_possible,omitempty"` // it has no group, and snapshot capture can protect it, even if it is "blocked"
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *InventoryMachine) Reset() {
@@ -345,6 +355,20 @@ func (x *InventoryMachine) GetWarnings() []string {
 	return nil
 }
 
+func (x *InventoryMachine) GetCapture() string {
+	if x != nil {
+		return x.Capture
+	}
+	return ""
+}
+
+func (x *InventoryMachine) GetSnapshotPossible() bool {
+	if x != nil {
+		return x.SnapshotPossible
+	}
+	return false
+}
+
 // InventoryDisk is a disk of a libvirt domain.
 type InventoryDisk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -434,7 +458,9 @@ type ProtectMachineRequest struct {
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Cancel the move that an earlier request started, and delete its images. This is refused once
 	// the machine uses its new disks.
-	Cancel        bool `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel        bool   `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Capture       string `protobuf:"bytes,8,opt,name=capture,proto3" json:"capture,omitempty"`   // "continuous" or "snapshot"; empty: as before, or as the site policies say
+	Interval      string `protobuf:"bytes,9,opt,name=interval,proto3" json:"interval,omitempty"` // between two snapshots, such as "10s"; empty: as before, or as the site policies say
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,6 +544,20 @@ func (x *ProtectMachineRequest) GetCancel() bool {
 	return false
 }
 
+func (x *ProtectMachineRequest) GetCapture() string {
+	if x != nil {
+		return x.Capture
+	}
+	return ""
+}
+
+func (x *ProtectMachineRequest) GetInterval() string {
+	if x != nil {
+		return x.Interval
+	}
+	return ""
+}
+
 // ProtectMachineResponse is returned when the move is recorded on the host. It continues there, also
 // after a restart of the daemon, and ListMachines shows its progress. A host runs one such move at a time.
 type ProtectMachineResponse struct {
@@ -580,7 +620,7 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"\x13ListMachinesRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"M\n" +
 	"\x14ListMachinesResponse\x125\n" +
-	"\x05hosts\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.HostInventoryR\x05hosts\"\xef\x01\n" +
+	"\x05hosts\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.HostInventoryR\x05hosts\"\x9a\x02\n" +
 	"\rHostInventory\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
@@ -589,7 +629,8 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"\x0fprotect_allowed\x18\x05 \x01(\bR\x0eprotectAllowed\x12\x1d\n" +
 	"\n" +
 	"allow_hint\x18\x06 \x01(\tR\tallowHint\x12>\n" +
-	"\bmachines\x18\a \x03(\v2\".redoubt.admin.v1.InventoryMachineR\bmachines\"\xb3\x02\n" +
+	"\bmachines\x18\a \x03(\v2\".redoubt.admin.v1.InventoryMachineR\bmachines\x12)\n" +
+	"\x10snapshot_capture\x18\b \x01(\bR\x0fsnapshotCapture\"\xfa\x02\n" +
 	"\x10InventoryMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1e\n" +
@@ -605,13 +646,15 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"totalBytes\x125\n" +
 	"\x05disks\x18\t \x03(\v2\x1f.redoubt.admin.v1.InventoryDiskR\x05disks\x12\x1a\n" +
 	"\bwarnings\x18\n" +
-	" \x03(\tR\bwarnings\"\x93\x01\n" +
+	" \x03(\tR\bwarnings\x12\x18\n" +
+	"\acapture\x18\v \x01(\tR\acapture\x12+\n" +
+	"\x11snapshot_possible\x18\f \x01(\bR\x10snapshotPossible\"\x93\x01\n" +
 	"\rInventoryDisk\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x1c\n" +
 	"\tprotected\x18\x03 \x01(\bR\tprotected\x12\x1a\n" +
 	"\bexcluded\x18\x04 \x01(\bR\bexcluded\x12\x18\n" +
-	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xa8\x02\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\"\xde\x02\n" +
 	"\x15ProtectMachineRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -619,7 +662,9 @@ const file_admin_v1_inventory_proto_rawDesc = "" +
 	"\aexclude\x18\x04 \x03(\tR\aexclude\x12K\n" +
 	"\x06labels\x18\x05 \x03(\v23.redoubt.admin.v1.ProtectMachineRequest.LabelsEntryR\x06labels\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12\x16\n" +
-	"\x06cancel\x18\a \x01(\bR\x06cancel\x1a9\n" +
+	"\x06cancel\x18\a \x01(\bR\x06cancel\x12\x18\n" +
+	"\acapture\x18\b \x01(\tR\acapture\x12\x1a\n" +
+	"\binterval\x18\t \x01(\tR\binterval\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +

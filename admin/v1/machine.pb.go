@@ -11,6 +11,7 @@ package adminv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -143,6 +144,109 @@ func (x *Machine) GetObstacleHint() string {
 	return ""
 }
 
+// Capture describes the snapshots of a machine that keeps its own disks. The group's lag is the age
+// of the newest snapshot that the secondary site has stored.
+type Capture struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	IntervalSeconds float64                `protobuf:"fixed64,1,opt,name=interval_seconds,json=intervalSeconds,proto3" json:"interval_seconds,omitempty"` // 0: the host has not reported it
+	NewestStored    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=newest_stored,json=newestStored,proto3" json:"newest_stored,omitempty"`            // unset: unknown
+	Problem         string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`                                          // why snapshots keep failing or stay postponed; empty: they do not
+	Hint            string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`                                                // what to do about it
+	Postponed       bool                   `protobuf:"varint,5,opt,name=postponed,proto3" json:"postponed,omitempty"`                                     // the problem ends by itself, for example when a backup job does
+	// Only the host reports the following.
+	LastSnapshot    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_snapshot,json=lastSnapshot,proto3" json:"last_snapshot,omitempty"`           // unset: none since the daemon started
+	UnreadBytes     uint64                 `protobuf:"varint,7,opt,name=unread_bytes,json=unreadBytes,proto3" json:"unread_bytes,omitempty"`             // have changed, and are not in the journal yet
+	UncomparedBytes uint64                 `protobuf:"varint,8,opt,name=uncompared_bytes,json=uncomparedBytes,proto3" json:"uncompared_bytes,omitempty"` // have yet to be compared with the secondary site, or copied
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Capture) Reset() {
+	*x = Capture{}
+	mi := &file_admin_v1_machine_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Capture) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Capture) ProtoMessage() {}
+
+func (x *Capture) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_machine_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Capture.ProtoReflect.Descriptor instead.
+func (*Capture) Descriptor() ([]byte, []int) {
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Capture) GetIntervalSeconds() float64 {
+	if x != nil {
+		return x.IntervalSeconds
+	}
+	return 0
+}
+
+func (x *Capture) GetNewestStored() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NewestStored
+	}
+	return nil
+}
+
+func (x *Capture) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Capture) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
+func (x *Capture) GetPostponed() bool {
+	if x != nil {
+		return x.Postponed
+	}
+	return false
+}
+
+func (x *Capture) GetLastSnapshot() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSnapshot
+	}
+	return nil
+}
+
+func (x *Capture) GetUnreadBytes() uint64 {
+	if x != nil {
+		return x.UnreadBytes
+	}
+	return 0
+}
+
+func (x *Capture) GetUncomparedBytes() uint64 {
+	if x != nil {
+		return x.UncomparedBytes
+	}
+	return 0
+}
+
 // MachineDisk is a disk that a machine can write to.
 type MachineDisk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -155,7 +259,7 @@ type MachineDisk struct {
 
 func (x *MachineDisk) Reset() {
 	*x = MachineDisk{}
-	mi := &file_admin_v1_machine_proto_msgTypes[1]
+	mi := &file_admin_v1_machine_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -167,7 +271,7 @@ func (x *MachineDisk) String() string {
 func (*MachineDisk) ProtoMessage() {}
 
 func (x *MachineDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[1]
+	mi := &file_admin_v1_machine_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -180,7 +284,7 @@ func (x *MachineDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineDisk.ProtoReflect.Descriptor instead.
 func (*MachineDisk) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{1}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MachineDisk) GetTarget() string {
@@ -217,7 +321,7 @@ type SetMachineRequest struct {
 
 func (x *SetMachineRequest) Reset() {
 	*x = SetMachineRequest{}
-	mi := &file_admin_v1_machine_proto_msgTypes[2]
+	mi := &file_admin_v1_machine_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -229,7 +333,7 @@ func (x *SetMachineRequest) String() string {
 func (*SetMachineRequest) ProtoMessage() {}
 
 func (x *SetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[2]
+	mi := &file_admin_v1_machine_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -242,7 +346,7 @@ func (x *SetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMachineRequest.ProtoReflect.Descriptor instead.
 func (*SetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SetMachineRequest) GetGroup() string {
@@ -277,7 +381,7 @@ type SetMachineResponse struct {
 
 func (x *SetMachineResponse) Reset() {
 	*x = SetMachineResponse{}
-	mi := &file_admin_v1_machine_proto_msgTypes[3]
+	mi := &file_admin_v1_machine_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -289,7 +393,7 @@ func (x *SetMachineResponse) String() string {
 func (*SetMachineResponse) ProtoMessage() {}
 
 func (x *SetMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[3]
+	mi := &file_admin_v1_machine_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -302,7 +406,7 @@ func (x *SetMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMachineResponse.ProtoReflect.Descriptor instead.
 func (*SetMachineResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetMachineResponse) GetEpoch() uint64 {
@@ -323,7 +427,7 @@ var File_admin_v1_machine_proto protoreflect.FileDescriptor
 
 const file_admin_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\"\x9d\x02\n" +
+	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9d\x02\n" +
 	"\aMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -334,7 +438,16 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\x05agent\x18\a \x01(\bR\x05agent\x123\n" +
 	"\x05disks\x18\b \x03(\v2\x1d.redoubt.admin.v1.MachineDiskR\x05disks\x12\x1a\n" +
 	"\bobstacle\x18\x14 \x01(\tR\bobstacle\x12#\n" +
-	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\"Q\n" +
+	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\"\xd0\x02\n" +
+	"\aCapture\x12)\n" +
+	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
+	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x12\n" +
+	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x1c\n" +
+	"\tpostponed\x18\x05 \x01(\bR\tpostponed\x12?\n" +
+	"\rlast_snapshot\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\flastSnapshot\x12!\n" +
+	"\funread_bytes\x18\a \x01(\x04R\vunreadBytes\x12)\n" +
+	"\x10uncompared_bytes\x18\b \x01(\x04R\x0funcomparedBytes\"Q\n" +
 	"\vMachineDisk\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x16\n" +
@@ -359,20 +472,24 @@ func file_admin_v1_machine_proto_rawDescGZIP() []byte {
 	return file_admin_v1_machine_proto_rawDescData
 }
 
-var file_admin_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_admin_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_admin_v1_machine_proto_goTypes = []any{
-	(*Machine)(nil),            // 0: redoubt.admin.v1.Machine
-	(*MachineDisk)(nil),        // 1: redoubt.admin.v1.MachineDisk
-	(*SetMachineRequest)(nil),  // 2: redoubt.admin.v1.SetMachineRequest
-	(*SetMachineResponse)(nil), // 3: redoubt.admin.v1.SetMachineResponse
+	(*Machine)(nil),               // 0: redoubt.admin.v1.Machine
+	(*Capture)(nil),               // 1: redoubt.admin.v1.Capture
+	(*MachineDisk)(nil),           // 2: redoubt.admin.v1.MachineDisk
+	(*SetMachineRequest)(nil),     // 3: redoubt.admin.v1.SetMachineRequest
+	(*SetMachineResponse)(nil),    // 4: redoubt.admin.v1.SetMachineResponse
+	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
 }
 var file_admin_v1_machine_proto_depIdxs = []int32{
-	1, // 0: redoubt.admin.v1.Machine.disks:type_name -> redoubt.admin.v1.MachineDisk
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: redoubt.admin.v1.Machine.disks:type_name -> redoubt.admin.v1.MachineDisk
+	5, // 1: redoubt.admin.v1.Capture.newest_stored:type_name -> google.protobuf.Timestamp
+	5, // 2: redoubt.admin.v1.Capture.last_snapshot:type_name -> google.protobuf.Timestamp
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_machine_proto_init() }
@@ -386,7 +503,7 @@ func file_admin_v1_machine_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_machine_proto_rawDesc), len(file_admin_v1_machine_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,6 +23,7 @@ func (k *checker) source(c *Config) {
 			k.Add(key+".name", strconv.Quote(g.Name)+" would give the group's NBD socket the same path as the daemon's admin or metrics socket", "choose another name")
 		}
 		k.settings(key, g)
+		k.captureFits(key, g)
 		k.labels(key+".labels", g.Labels)
 		k.CheckUnique(dirs, clean(g.Journal.Dir), key+".journal.dir")
 		k.disks(key+".disks", g.Disks, paths)
@@ -44,6 +45,7 @@ func (k *checker) settings(key string, g Group) {
 	}
 	k.hooks(key+".hooks", g.Hooks)
 	k.link(key+".link", g.Link)
+	k.capture(key+".capture", g.Capture)
 	if g.Lease != 0 {
 		k.duration(key+".lease", g.Lease, Duration(15*time.Second), Duration(24*time.Hour))
 	}
@@ -125,6 +127,10 @@ func (k *checker) disks(key string, disks []Disk, paths map[string]string) {
 		at := fmt.Sprintf("%s[%d]", key, i)
 		k.CheckName(at+".name", "disk", d.Name)
 		k.CheckUnique(names, d.Name, at+".name")
+		if d.Captured() {
+			k.capturedDisk(at, d)
+			continue
+		}
 		k.path(at+".path", d.Path)
 		k.CheckUnique(paths, clean(d.Path), at+".path")
 		if d.Format != "" && d.Format != "raw" {

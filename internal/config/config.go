@@ -56,6 +56,7 @@ type Group struct {
 	NBD           NBD               `yaml:"nbd"`
 	Verify        Verify            `yaml:"verify"`
 	Link          Link              `yaml:"link"`
+	Capture       Capture           `yaml:"capture"`
 	Disks         []Disk            `yaml:"disks"`
 	Hooks         Hooks             `yaml:"hooks"`
 	BookmarkEvery Duration          `yaml:"bookmark_every"` // Interval of automatic bookmarks, named auto-YYYYMMDDThhmmssZ, 1m to 168h.
@@ -113,6 +114,8 @@ type Disk struct {
 	Name   string `yaml:"name"`   // Name of the disk and of its NBD export, unique in the group.
 	Path   string `yaml:"path"`   // Raw image file or block device. No other program may use it.
 	Format string `yaml:"format"` // Set to `raw` if a raw disk is mistaken for qcow2 or another image format.
+
+	CapturedSize Size `yaml:"captured_size"` // With snapshot capture, instead of `path`: the size of the VM's disk whose target is `name`.
 }
 
 // Target makes the daemon a master target.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
@@ -16,10 +17,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/source"
 )
 
 // Machine is what a daemon uses of the computer that it runs on, apart from the paths in
-// its configuration. All fields but Fstab are required.
+// its configuration. All fields but Fstab and Tenant are required.
 type Machine struct {
 	Dial        netmux.Way
 	ListenTCP   func(addr string) (net.Listener, error)
@@ -31,6 +33,10 @@ type Machine struct {
 
 	StateDir string // for what must be found while data_dir is not mounted
 	Fstab    string // the table of file systems; empty if there is none
+
+	// Tenant replaces libvirt. For a group with snapshot capture, its result must implement
+	// capture.Machine. It may return nil for other groups.
+	Tenant func(redoubt.GroupID, source.Premises) source.Tenant
 }
 
 // thisMachine returns the computer that the process runs on.

@@ -36,6 +36,9 @@ func openSource(n *node) (*sourceRole, error) {
 	sc.Link, sc.KeepTrying = share, true
 	site := &rpc.Any{Pool: rpc.NewPool(n.dialSite(netmux.ProtoSite)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
 	sc.Tenant = (&home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}).Tenant
+	if m.Tenant != nil {
+		sc.Tenant = m.Tenant
+	}
 	policies := followPolicies(n, site)
 	sc.Dial = policies.onContact(sc.Dial)
 	sc.Relays = n.sourceRelays()

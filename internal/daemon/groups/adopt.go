@@ -113,7 +113,7 @@ func (r *Registry) restore(rec record, w *groupspec.Waiting, how Adoption) (_ re
 // checkContent refuses disks whose content does not fit where the group's production is.
 func checkContent(disks []Disk, w *groupspec.Waiting, how Adoption) error {
 	mustBeEmpty, needsData := w.FailedOver && how.OnlyEmpty, !w.FailedOver && how.Required
-	if !mustBeEmpty && !needsData {
+	if !mustBeEmpty && !needsData || slices.ContainsFunc(disks, Disk.captured) { // a VM's disks are identified by its UUID
 		return nil
 	}
 	failOverFirst := fmt.Sprintf("at the secondary site, first run redoubt failover unplanned %[1]s and redoubt failover commit %[1]s", w.Name)

@@ -30,7 +30,12 @@ func (c claims) take(g config.Group) (err error) {
 		claim("port "+addr, addr)
 	}
 	for _, d := range g.Disks {
-		claim(behind(d.Path), d.Path)
+		if !d.Captured() {
+			claim(behind(d.Path), d.Path)
+		}
+	}
+	if id := g.Capture.VM; id != "" {
+		claim("vm "+id, "the VM with the UUID "+id)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,6 +56,7 @@ func (r *Registry) Delete(ctx context.Context, name, by string, force bool) (was
 			return was, out, err
 		}
 	}
+	cleanUp := r.vmCleanup(name)
 	was, err = r.command(func() (record, error) {
 		rec, err := r.find(name)
 		if err != nil {
@@ -76,6 +78,9 @@ func (r *Registry) Delete(ctx context.Context, name, by string, force bool) (was
 		}
 		return rec, r.purge(rec)
 	})
+	if err == nil {
+		was.Leftover = cleanUp(ctx)
+	}
 	return was, out, err
 }
 
@@ -129,9 +134,18 @@ func (r *Registry) create(ctx context.Context, how Adoption, s Spec) (record, er
 	if waiting != nil {
 		rec, notes = r.restore(rec, waiting, how)
 	}
+	rec.Disks = r.withDefinition(rec.Spec)
 	if err := r.check(rec); err != nil {
 		return rec, err
 	}
+	if err := r.makeDefinition(rec.Spec); err != nil {
+		return rec, err
+	}
+	defer func() {
+		if _, err := r.find(rec.Name); err != nil {
+			_ = r.removeDefinition(rec.Name) // an empty file that stays is used by the next attempt
+		}
+	}()
 	cfg := r.resolve(rec).source()
 	cfg.Begun, cfg.Adopted = false, waiting != nil && how.Required
 	fresh, err := r.host.Vet(ctx, &cfg)
@@ -185,7 +199,7 @@ func (r *Registry) change(c Change) (record, error) {
 	if was.inFile {
 		return was, errInFile("change group", c.Name, "change the group in the configuration file, and reload redoubtd")
 	}
-	if err := r.check(rec); err != nil {
+	if err := cmp.Or(r.check(rec), checkSameCapture(was, rec)); err != nil {
 		return was, err
 	}
 	err = r.commit(g, was, rec, c)

@@ -22,10 +22,11 @@ func From(c *config.Source) (out []source.GroupConfig) {
 			BookmarkEvery: time.Duration(g.BookmarkEvery), Lease: time.Duration(g.Lease),
 		}
 		gc.CompareRate, gc.VerifyEvery = int64(g.Verify.Rate), time.Duration(g.Verify.Every)
+		gc.CaptureEvery = g.Capture.Every()
 		gc.Link = linkOf(g.Link)
 		gc.Relay = source.RelayConfig{Safe: g.SafeAt == "relay", Copies: g.RelayCopies, Wait: g.RelayWait.Std()}
 		for _, d := range g.Disks {
-			gc.Disks = append(gc.Disks, source.DiskConfig{Name: d.Name, Path: d.Path, Raw: d.Format == "raw"})
+			gc.Disks = append(gc.Disks, source.DiskConfig{Name: d.Name, Path: d.Path, Raw: d.Format == "raw", CapturedSize: uint64(d.CapturedSize)})
 		}
 		out = append(out, gc)
 	}

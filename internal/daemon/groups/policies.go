@@ -18,6 +18,16 @@ func By(set policy.Set) Policy {
 	}
 }
 
+// PolicyFor returns what the site's policies say of a new group with these labels.
+func (r *Registry) PolicyFor(labels map[string]string) map[string]Setting {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.policy == nil {
+		return nil
+	}
+	return r.policy("", labels)
+}
+
 // Labels returns a group's labels, which the caller must not change. It does not wait for a change.
 func (r *Registry) Labels(group string) map[string]string {
 	return (*r.site.specs.Load())[group].Labels

@@ -25,6 +25,7 @@ type Registry struct {
 	store store
 	host  *source.Host
 	site  *siteCopy
+	vms   VMs // nil until UseVMs
 
 	unread  error       // why the stored list is not known
 	clashes error       // why groups of the file are left out
@@ -217,6 +218,9 @@ func (r *Registry) forget(name string) error {
 // purge removes the files of a group that is none, and then its record.
 func (r *Registry) purge(rec record) error {
 	if err := r.at.Purge(r.resolve(rec).source()); err != nil {
+		return err
+	}
+	if err := r.removeDefinition(rec.Name); err != nil {
 		return err
 	}
 	return r.forget(rec.Name)

@@ -40,6 +40,7 @@ type Group struct {
 	Deviations map[string]Setting   // what the policy says, where the host says otherwise
 	Unapplied  map[string]Unapplied // what could not be applied
 	Err        error                // why the group is not served; nil: it is
+	Leftover   error                // after Delete: why bitmaps or files of Redoubt may remain with the group's VM
 
 	config  config.Group
 	lenient bool // not only the file speaks of it, which is checked before each reload
@@ -97,6 +98,7 @@ func resolve(c *config.Config, rec record, p Policy) Group {
 		switch _, said := rec.Settings[key]; {
 		case config.HostOnly(key):
 			g.Unapplied[key] = Unapplied{s, "this setting can only be changed on the host itself"}
+		case key == config.KeyCaptureMode && !rec.hasDefinition(): // only a VM has a choice
 		case !said:
 			open[key], g.lenient = s, true
 		case canonical(key, s.Value) != canonical(key, rec.Settings[key]):

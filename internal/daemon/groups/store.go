@@ -31,6 +31,8 @@ type Disk struct {
 	Name   string `json:"name"`
 	Path   string `json:"path"`
 	Format string `json:"format,omitempty"`
+	// CapturedSize is set instead of Path, so that an older version cannot open the VM's disk as an image.
+	CapturedSize config.Size `json:"captured_size,omitempty"`
 }
 
 // record is a group of this host.

@@ -83,7 +83,12 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 	}
 	out := &adminv1.DeleteGroupResponse{Complete: left.Unapplied == nil, Agreed: left.Told}
 	for _, d := range g.Disks {
-		out.Paths = append(out.Paths, d.Path)
+		if !g.Captured() {
+			out.Paths = append(out.Paths, d.Path)
+		}
+	}
+	if g.Leftover != nil {
+		out.Warnings = append(out.Warnings, "Redoubt's bitmaps or scratch files may remain with the VM: "+g.Leftover.Error())
 	}
 	if !out.Complete {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v): the journal in %s was kept, and creating a group with the same name and disks applies those writes", left.Unapplied, g.Settings["journal.dir"].Value))
@@ -106,6 +111,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		if err := s.node.Groups.Trouble(); err != nil {
 			out.Warnings = []string{err.Error()}
 		}
+		out.Policy = configuredValues(s.node.Groups.PolicyFor(r.GetLabels()))
 		if r.GetAskSite() {
 			if err := s.askSite(ctx); err != nil {
 				out.Warnings = append(out.Warnings, "cannot ask the secondary site which of this host's groups are not configured here and need redoubt group adopt: "+err.Error())
@@ -140,7 +146,11 @@ func (s *configuration) configured(g registry.Group) *adminv1.ConfiguredGroup {
 		out.Unapplied[key] = &adminv1.ConfiguredValue{Value: u.Value, From: u.From, WhyNot: u.Why}
 	}
 	for _, d := range g.Disks {
-		out.Disks = append(out.Disks, &adminv1.ConfiguredDisk{Name: d.Name, Path: d.Path, Format: d.Format, Uri: nbdURI(d.Name, s.node.Config.NBDSocket(g.Name))})
+		disk := &adminv1.ConfiguredDisk{Name: d.Name, Path: d.Path, Format: d.Format, CapturedSize: uint64(d.CapturedSize)}
+		if !g.Captured() {
+			disk.Uri = nbdURI(d.Name, s.node.Config.NBDSocket(g.Name))
+		}
+		out.Disks = append(out.Disks, disk)
 	}
 	out.Error = errorText(g.Err)
 	return out
@@ -156,7 +166,7 @@ func configuredValues(settings map[string]registry.Setting) map[string]*adminv1.
 
 func wantedDisks(disks []*adminv1.ConfiguredDisk) (out []registry.Disk) {
 	for _, d := range disks {
-		out = append(out, registry.Disk{Name: d.GetName(), Path: d.GetPath(), Format: d.GetFormat()})
+		out = append(out, registry.Disk{Name: d.GetName(), Path: d.GetPath(), Format: d.GetFormat(), CapturedSize: config.Size(d.GetCapturedSize())})
 	}
 	return out
 }
