@@ -7,7 +7,8 @@ set -euo pipefail
 # shellcheck source=/dev/null
 suite=$(. /etc/os-release && echo "$VERSION_CODENAME")
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/redoubt/backports
-root=$cache/$suite
+packages=(libvirt-{clients,daemon,daemon-log,daemon-driver-{qemu,network,nwfilter,secret,storage}} qemu-{system-x86,system-modules-spice,utils,block-extra})
+root=$cache/$suite-$(cksum <<<"${packages[*]}" | cut -d' ' -f1)
 mkdir -p "$cache"
 exec 9>"$cache/lock"
 flock 9
@@ -32,7 +33,6 @@ apt=(apt-get -qq -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::Sourc
 	-o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work" -o "Dir::Cache::Archives=$work/archives"
 	-o Debug::NoLocking=true -o "APT::Sandbox::User=$(id -un)")
 "${apt[@]}" --error-on=any update >&2
-packages=(libvirt-{clients,daemon,daemon-log,daemon-driver-{qemu,network,nwfilter,storage}} qemu-{system-x86,system-modules-spice,utils})
 # This also downloads those of their dependencies that the machine lacks.
 "${apt[@]}" install --download-only --reinstall --yes --no-install-recommends "${packages[@]/%//$suite-backports}" >&2
 for deb in "$work"/archives/*.deb; do

@@ -20,6 +20,7 @@ declare -A platform=(
 	[virt-install]=virtinst [swtpm_setup]=swtpm-tools [xorrisofs]=xorriso [mcopy]=mtools [gcc]=gcc
 	[guestfish]=libguestfs-tools [/usr/lib/x86_64-linux-gnu/guestfs/supermin.d/packages-xfs]=libguestfs-xfs
 	[mkfs.ntfs]=ntfs-3g [mkfs.vfat]=dosfstools [vgcreate]=lvm2 [depmod]=kmod [pgrep]=procps [zstd]=zstd [ar]=binutils
+	[ceph-mon]=ceph-mon [ceph-osd]=ceph-osd [/usr/lib/x86_64-linux-gnu/qemu/block-rbd.so]=qemu-block-extra [virtnbdbackup]=virtnbdbackup
 )
 case ${1:-} in
 --only) package=() && shift ;;

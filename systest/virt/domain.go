@@ -33,6 +33,7 @@ type Disk struct {
 	Path   string
 	Format string // empty: raw
 	Block  bool
+	Ceph   *Ceph // if set, Path is POOL/IMAGE there
 }
 
 // NewDisk makes an empty image in the host's Dir.
@@ -68,6 +69,9 @@ func (h *Host) DefineXML(xml string) {
 // AddNetwork starts a network that leads nowhere.
 func (h *Host) AddNetwork(name string) {
 	h.t.Helper()
+	if h.options.SharedLoopback {
+		h.t.Fatal("a host with SharedLoopback cannot have virtual networks")
+	}
 	h.load("net-define", "<network><name>"+name+"</name><bridge stp='off'/></network>")
 	h.Virsh("net-start", name)
 }

@@ -16,9 +16,16 @@
   <features><acpi/></features>
   <devices>
     {{- range $i, $d := .Disks}}
-    <disk type='{{if .Block}}block{{else}}file{{end}}' device='disk'>
+    <disk type='{{if .Ceph}}network{{else if .Block}}block{{else}}file{{end}}' device='disk'>
       <driver name='qemu' type='{{or .Format "raw"}}'/>
+      {{- if .Ceph}}
+      <source protocol='rbd' name='{{.Path}}'>
+        <host name='{{.Ceph.Addr}}' port='{{.Ceph.Port}}'/>
+        <auth username='admin'><secret type='ceph' uuid='{{.Ceph.ID}}'/></auth>
+      </source>
+      {{- else}}
       <source {{if .Block}}dev{{else}}file{{end}}='{{html .Path}}'/>
+      {{- end}}
       <target dev='vd{{index "abcdefgh" $i | printf "%c"}}' bus='virtio'/>
     </disk>
     {{- end}}

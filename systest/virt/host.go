@@ -27,6 +27,7 @@ type Host struct {
 	Socket string // of libvirtd, for a program that does not run In the host
 
 	t        testing.TB
+	options  Options
 	holder   string // the process that has the namespaces
 	libvirtd *exec.Cmd
 }
@@ -35,6 +36,9 @@ type Host struct {
 type Options struct {
 	KVM       bool // guests may use /dev/kvm; see KVMWorks
 	Backports bool // libvirt and QEMU are those of Debian's backports
+	// SharedLoopback leaves the host in the test's network, where it reaches a Ceph. It then
+	// cannot have virtual networks.
+	SharedLoopback bool
 }
 
 // NewHost starts a host that ends with the test. Where there can be none the test is
@@ -48,7 +52,7 @@ func NewHost(t testing.TB) *Host {
 func NewHostWith(t testing.TB, o Options) *Host {
 	t.Helper()
 	Require(t)
-	h := &Host{t: t}
+	h := &Host{t: t, options: o}
 	var err error
 	h.Dir, err = os.MkdirTemp("", "hv")
 	h.must(err)
@@ -104,8 +108,11 @@ func (h *Host) hold(o Options) {
 	if o.Backports {
 		packages = h.backports()
 	}
-	cmd := exec.Command("sh", "-c", furnish, "host", h.Dir, strconv.FormatBool(o.KVM), packages)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Setpgid: true}
+	cmd := exec.Command("sh", "-c", furnish, "host", h.Dir, strconv.FormatBool(o.KVM), packages, strconv.FormatBool(o.SharedLoopback))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Setpgid: true}
+	if !o.SharedLoopback {
+		cmd.SysProcAttr.Unshareflags |= syscall.CLONE_NEWNET
+	}
 	in, err := cmd.StdinPipe()
 	h.must(err)
 	out, err := cmd.StdoutPipe()

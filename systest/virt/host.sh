@@ -2,10 +2,10 @@
 # Furnishes new mount and network namespaces for a libvirtd whose state lies in the
 # folder $1. When its input ends, so does every process in them.
 # $2 is "true" if guests may use KVM. $3 is empty, or a folder with packages to lay over /usr.
+# $4 is "true" if the host has the network of the test, which is then left as it is.
 set -eu
 cd "$1"
 mount -t tmpfs -o mode=755 run /run
-mount -t sysfs sys /sys # of this network, and without control groups
 if [ -n "$3" ]; then
 	mount -t overlay -o "ro,lowerdir=$3/usr:/usr" packages /usr
 	for modules in "$3"/usr/lib/*/libvirt "$3"/usr/lib/*/qemu; do # hide those of the installed version
@@ -27,14 +27,20 @@ elif [ -e /dev/kvm ]; then
 	install -m 0 /dev/null no-kvm
 	mount --bind no-kvm /dev/kvm
 fi
-ip link set lo up
-ip address add 127.0.0.2/8 dev lo # SPICE does not listen on a host that has only 127.0.0.1
+if [ "$4" = true ]; then
+	mount --bind /sys /sys # without control groups
+else
+	mount -t sysfs sys /sys # of this network, and without control groups
+	ip link set lo up
+	ip address add 127.0.0.2/8 dev lo # SPICE does not listen on a host that has only 127.0.0.1
+fi
 cat >/etc/libvirt/qemu.conf <<-END
 	security_driver = "none"
 	cgroup_controllers = [ ]
 	namespaces = [ ]
 END
 cat >/etc/libvirt/libvirtd.conf <<-END
+	host_uuid = "$(cat /proc/sys/kernel/random/uuid)"
 	auth_unix_rw = "none"
 	auth_unix_ro = "none"
 	unix_sock_rw_perms = "0700"

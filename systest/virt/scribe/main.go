@@ -1,6 +1,6 @@
 // Scribe runs in a guest. It checks the ledger on the disks that its argument names, as
 // "vda,vdb", and then adds entries and reads old ones back until /tmp/closing exists.
-// The first error ends it.
+// The first error ends it. /tmp/stall holds the longest time between two acknowledged entries.
 package main
 
 import (
@@ -26,6 +26,8 @@ func main() {
 	}
 	entries := must(ledger.Read(readers...))
 	sector := must(syscall.Mmap(-1, 0, ledger.Sector, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)) // aligned
+	var longest time.Duration
+	acked := time.Now()
 	for e := (ledger.Entry{Boot: rand.Uint64()}); !e.Closing; time.Sleep(40 * time.Millisecond) {
 		_, err := os.Stat("/tmp/closing")
 		e.N, e.Closing = uint64(len(entries)+1), err == nil
@@ -37,6 +39,11 @@ func main() {
 		must(disks[disk].WriteAt(sector, offset))
 		fmt.Printf(ledger.Ack, e.N, e.Boot)
 		entries = append(entries, e)
+		if gap := time.Since(acked); gap > longest {
+			longest = gap
+			must(0, os.WriteFile("/tmp/stall", []byte(gap.Round(time.Millisecond).String()), 0o644))
+		}
+		acked = time.Now()
 
 		old := entries[rand.IntN(len(entries))]
 		disk, offset = ledger.Place(old.N, len(disks))
