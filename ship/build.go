@@ -168,6 +168,10 @@ func (b *Builder) Baseline(lsn redoubt.LSN, time int64, whole redoubt.LSN) error
 	if err := b.Advance(lsn, time); err != nil {
 		return err
 	}
+	return b.putBaseline(whole)
+}
+
+func (b *Builder) putBaseline(whole redoubt.LSN) error {
 	data := binary.BigEndian.AppendUint64(nil, uint64(whole))
 	b.d.Baseline = max(b.d.Baseline, whole)
 	return b.Put(redoubt.KindBaseline, 0, redoubt.Extent{}, data, redoubt.Checksum(data))

@@ -144,6 +144,8 @@ type Welcome struct {
 	Life    string           `json:"life,omitempty"` // of the source, as the receiver knows it
 	Second  *Second          `json:"second,omitempty"`
 	Nodes   []string         `json:"nodes,omitempty"` // the members of the secondary's cluster; an older version names none
+	// Cuts confirms Hello.Cuts. An older receiver would offer every record as a recovery point.
+	Cuts bool `json:"cuts,omitempty"`
 	// Pieces says that the receiver takes framePiece and frameDelays. Set by the Receiver.
 	Pieces bool `json:"pieces,omitempty"`
 	// SharedLink says that the source ships no faster than its share of its site's limit.

@@ -102,7 +102,7 @@ func (p *producer) delta() (parcel, error) {
 				// The later record that corrects the time must survive a power cut: see JournalFingerprint.
 				w.Time, syncTo = t, max(syncTo, s.o.Journal.Head().LSN)
 			}
-			if full(b, w, most) {
+			if endedCut := p.x.hello.Cuts && b.d.Baseline != 0; endedCut || full(b, w, most) {
 				break
 			}
 			if w.LSN != p.next {

@@ -116,6 +116,8 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 		return w.Redirect, false, nil
 	case !w.Accepted:
 		return "", false, &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the other site does not accept writes: %s: %w", w.Reason, redoubt.ErrUnavailable)}
+	case h.Cuts && !w.Cuts:
+		return "", false, errNoCuts(h.Group)
 	case w.Epoch < h.Epoch:
 		return "", false, &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the other site is still in epoch %d, but this site is in epoch %d: %w", w.Epoch, h.Epoch, redoubt.ErrUnavailable)}
 	}

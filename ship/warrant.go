@@ -26,6 +26,7 @@ type Warrant struct {
 	Run     Run               `json:"run"`
 	Start   redoubt.LSN       `json:"start"` // of the run's first delta
 	Key     ed25519.PublicKey `json:"key"`
+	Cuts    bool              `json:"cuts,omitempty"`
 
 	signed  signedWarrant
 	encoded []byte
@@ -52,7 +53,7 @@ func NewWarrant(c *pki.Credentials, h Hello, run Run, start redoubt.LSN) (*Warra
 	if err != nil {
 		return nil, nil, err
 	}
-	w := &Warrant{Account: h.account(), Source: h.Source, Journal: h.Journal, Life: h.Life, Disks: h.Disks, Gone: h.Gone, Run: run, Start: start, Key: public}
+	w := &Warrant{Account: h.account(), Source: h.Source, Journal: h.Journal, Life: h.Life, Disks: h.Disks, Gone: h.Gone, Run: run, Start: start, Key: public, Cuts: h.Cuts}
 	text, err := json.Marshal(w)
 	if err != nil {
 		return nil, nil, err
@@ -102,7 +103,7 @@ func (w *Warrant) Encoded() []byte { return w.encoded }
 // hello returns what a Sink is told of a delivery under w.
 func (w *Warrant) hello() Hello {
 	return Hello{Group: w.Group, UUID: w.UUID, Epoch: w.Epoch, Source: w.Source, Journal: w.Journal, Life: w.Life,
-		Disks: w.Disks, Gone: w.Gone, Run: w.Run, Tail: w.Start, Whole: true, Warrant: w.encoded}
+		Disks: w.Disks, Gone: w.Gone, Run: w.Run, Tail: w.Start, Whole: true, Warrant: w.encoded, Cuts: w.Cuts}
 }
 
 func (h *Hello) account() Account { return Account{h.Group, h.UUID, h.Epoch} }

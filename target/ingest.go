@@ -2,6 +2,7 @@ package target
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,6 +69,9 @@ func (in *ingest) openStream(ctx context.Context, id redoubt.GroupID, h *ship.He
 		}
 	}
 	g, err := in.group(id)
+	if err == nil && h.Epoch == g.Epoch && h.Cuts != in.catalog.OnlyCuts(id, g.Epoch) {
+		err = in.setCuts(ctx, h)
+	}
 	if err != nil {
 		return nil, g, err
 	}
@@ -92,4 +96,13 @@ func (in *ingest) openStream(ctx context.Context, id redoubt.GroupID, h *ship.He
 		return nil, g, &redoubt.Error{Op: "open the replication stream of group", Object: string(id), Err: redoubt.ErrClosed}
 	}
 	return st, g, nil
+}
+
+// setCuts records the sender's capture mode before any of its writes are stored.
+func (in *ingest) setCuts(ctx context.Context, h *ship.Hello) error {
+	if err := in.node.RequireUpgrade(ctx); err != nil {
+		return acceptError(h.Group, fmt.Errorf("snapshot capture needs the present version on all nodes: %w", err),
+			"upgrade all nodes, and start or remove any that are down; replication then starts by itself")
+	}
+	return in.propose(ctx, catalog.SetCuts{Group: h.Group, Epoch: h.Epoch, Only: h.Cuts})
 }

@@ -133,6 +133,9 @@ func (o *pointOpener) trialLoop(ctx context.Context) {
 // this node would. What is known to be lost is not left to that chance.
 func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial) error {
 	p := g.Committed
+	if cut, captured := o.catalog.NewestCut(g.ID); captured {
+		p = cut.Position
+	}
 	if o.history.Check(g, p) != nil {
 		return nil // there is none yet, or it lies before a gap, which is reported elsewhere
 	}

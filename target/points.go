@@ -44,7 +44,7 @@ func (o *pointOpener) NoNewPoints(id redoubt.GroupID) error {
 		return nil
 	}
 	past, _ := o.catalog.Timeline(id)
-	_, inGap := catalog.GapAt(past.Gaps, g.Written(past.Committed))
+	_, inGap := past.Hidden(g.Written(past.Committed))
 	if inGap || past.Committed.Epoch != g.Epoch || past.Check(past.Committed) == nil {
 		return nil
 	}

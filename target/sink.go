@@ -206,6 +206,7 @@ func (s *sink) welcome(g *catalog.Group) ship.Welcome {
 	w := ship.Welcome{Epoch: g.Epoch, Lineage: g.Lineage, Writer: g.Writer, Committed: g.Committed, Baseline: g.Baseline,
 		State: g.State.String(), Owner: string(g.Owner), Anew: st.Anew, Jobs: true, Job: jobOrder(s.catalog, g), Life: s.catalog.Lives(g.ID).Life}
 	w.Disks, w.NextDisk = g.Disks, s.catalog.NextDisk(g.ID)
+	w.Cuts = s.catalog.OnlyCuts(g.ID, g.Epoch)
 	w.SharedLink = s.ingest.sharesLink(g.Source)
 	for _, n := range s.catalog.Nodes() {
 		w.Nodes = append(w.Nodes, string(n.ID))

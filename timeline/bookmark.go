@@ -41,7 +41,7 @@ func (bs Bookmarks) In(st redoubt.Stretch, limit int, match func(*Bookmark) bool
 // the newest first, at most limit of them.
 func (t *Timeline) Marked(path []redoubt.Stretch, limit int, match func(*Bookmark) bool) (out []Bookmark) {
 	there := func(b *Bookmark) bool {
-		_, in := GapAt(t.Gaps, b.Position)
+		_, in := t.Hidden(b.Position)
 		return !in && b.Position.LSN >= t.Baseline && t.Tracks.Has(b.Position) && match(b) && (t.Exists == nil || t.Exists(b))
 	}
 	for _, st := range path {

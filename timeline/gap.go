@@ -18,6 +18,8 @@ const (
 	GapResync GapCause = 2
 	// GapReread: the secondary lost copied blocks, and the source sent their newer content.
 	GapReread GapCause = 3
+	// GapBetweenCuts: the writes are a part of a snapshot. Such a gap is never stored; see Cuts.
+	GapBetweenCuts GapCause = 4
 )
 
 // String returns the cause in words.
@@ -29,6 +31,8 @@ func (c GapCause) String() string {
 		return "resynchronisation"
 	case GapReread:
 		return "repeated copy"
+	case GapBetweenCuts:
+		return "between two snapshots"
 	}
 	return fmt.Sprintf("cause-%d", uint8(c))
 }
@@ -77,11 +81,16 @@ func GapAt(gaps []Gap, p redoubt.Position) (Gap, bool) {
 }
 
 // Visible returns the newest position at or before the head of the path
-// (Lineage.Path of a position, newest first) that no gap hides.
+// (Lineage.Path of a position, newest first) that no gap hides. It knows nothing of cuts:
+// see Timeline.Visible.
 func Visible(gaps []Gap, path []redoubt.Stretch) (p redoubt.Position) {
+	return visible(func(p redoubt.Position) (Gap, bool) { return GapAt(gaps, p) }, path)
+}
+
+func visible(hidden func(redoubt.Position) (Gap, bool), path []redoubt.Stretch) (p redoubt.Position) {
 	for _, st := range path {
 		p = redoubt.Position{Epoch: st.Epoch, LSN: st.To}
-		for gap, in := GapAt(gaps, p); in && p.LSN > st.From; gap, in = GapAt(gaps, p) {
+		for gap, in := hidden(p); in && p.LSN > st.From; gap, in = hidden(p) {
 			p.LSN = max(gap.After, st.From)
 		}
 		if p.LSN > st.From {

@@ -118,7 +118,7 @@ func (t *Timeline) Aged(p redoubt.Position, at int64, timeOf func(redoubt.Positi
 func (t *Timeline) first(st redoubt.Stretch, timeOf func(redoubt.Position) (int64, bool)) (int64, bool) {
 	track := t.Tracks.Of(st.Epoch)
 	p := redoubt.Position{Epoch: st.Epoch, LSN: track.Next(st.From + 1)}
-	for gap, in := GapAt(t.Gaps, p); in; gap, in = GapAt(t.Gaps, p) {
+	for gap, in := t.Hidden(p); in; gap, in = t.Hidden(p) {
 		if gap.Open() {
 			return 0, false
 		}

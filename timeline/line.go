@@ -78,7 +78,7 @@ func (l *Line) above(e redoubt.Epoch, from, to redoubt.LSN, ns int64) (Point, bo
 			return Point{}, false, err
 		}
 		p := redoubt.Position{Epoch: e, LSN: lsn}
-		gap, in := GapAt(l.t.Gaps, p)
+		gap, in := l.t.Hidden(p)
 		if !in {
 			return Point{Position: p, Time: at}, true, nil
 		}
@@ -111,9 +111,7 @@ func (l *Line) setBack(p redoubt.Position, ns int64) (redoubt.Position, bool, er
 
 // upTo returns the last point of the stretch up to lsn.
 func (t *Timeline) upTo(st redoubt.Stretch, lsn redoubt.LSN) (redoubt.Position, bool) {
-	if gap, in := GapAt(t.Gaps, redoubt.Position{Epoch: st.Epoch, LSN: lsn}); in {
-		lsn = gap.After
-	}
+	lsn = visible(t.Hidden, []redoubt.Stretch{{Epoch: st.Epoch, From: st.From, To: lsn}}).LSN
 	if track := t.Tracks.Of(st.Epoch); lsn > st.From && lsn < track.Horizon {
 		i := sort.Search(len(track.Points), func(i int) bool { return track.Points[i].LSN > lsn })
 		if i == 0 {

@@ -184,7 +184,7 @@ func (t *Timeline) consistentAfter(spans []OverlaySpan, s OverlaySpan) redoubt.P
 		if p.LSN > head {
 			break
 		}
-		if gap, in := GapAt(t.Gaps, p); in {
+		if gap, in := t.Hidden(p); in {
 			from = gap.Whole
 		} else if other, in := t.spanAt(spans, p); in {
 			from = other.Until

@@ -48,8 +48,8 @@ func (t *Timeline) Resolve(spec PointSpec, now time.Time, w Times) (Point, error
 // and while a group that was protected again is copied, there is none after that.
 func (t *Timeline) latest(base redoubt.Position, line *Line) (redoubt.Position, error) {
 	last := written(line.parts, base)
-	if _, in := GapAt(t.Gaps, last); in {
-		base = Visible(t.Gaps, line.parts)
+	if _, in := t.Hidden(last); in && t.Baseline != 0 {
+		base = visible(t.Hidden, line.parts)
 		last = base
 	}
 	if t.Tracks.Has(last) {
@@ -154,7 +154,9 @@ func (t *Timeline) check(p redoubt.Position) (last redoubt.Position, err error) 
 	case p.LSN < t.Baseline:
 		return no(redoubt.ErrNotFound, fmt.Sprintf("the first recovery point is at LSN %d", t.Baseline), "earlier positions are not recovery points, because the first copy had not finished")
 	}
-	if gap, in := GapAt(t.Gaps, last); in {
+	if gap, in := t.Hidden(last); gap.Cause == GapBetweenCuts {
+		return no(redoubt.ErrNotFound, "the position lies between two snapshots of the VM", t.cutHint(gap))
+	} else if in {
 		return no(redoubt.ErrNotFound, fmt.Sprintf("the position lies in a gap without recovery points (%s)", gap.Cause), gap.Hint())
 	}
 	return last, nil
@@ -169,6 +171,9 @@ func (t *Timeline) near(w redoubt.Position) string {
 	track := t.Tracks.Of(w.Epoch)
 	if track.Horizon == NoPoint {
 		return fmt.Sprintf("epoch %d has no recovery point yet: the group was protected again, and its disks are being copied", w.Epoch)
+	}
+	if gap, _ := t.Hidden(w); gap.Cause == GapBetweenCuts {
+		return t.cutHint(gap)
 	}
 	next := redoubt.Position{Epoch: w.Epoch, LSN: track.Next(w.LSN)}
 	if i, _ := track.Find(w.LSN); i > 0 {

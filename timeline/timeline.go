@@ -14,6 +14,7 @@ type Timeline struct {
 	Baseline  redoubt.LSN      // from here on the disks are complete; 0: the first copy is under way
 	Gaps      []Gap            // by epoch and LSN
 	Tracks    Tracks           // what retention has left
+	Cuts      Cuts
 	Bookmarks Bookmarks
 	Pins      []Pin
 	Marks     []Mark     // bookmarks below the horizons

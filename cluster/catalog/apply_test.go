@@ -170,6 +170,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		ThinSegments{Group: "old", OwnerTerm: 1, Epoch: 1, ID: 1, Done: Work{Epoch: 1, To: 1}, Segments: []Replacement{{5, seg(g, 0, 1, 5)}}},
 		ReportShards{Node: "n1", Lost: true, Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}}, nil,
 		RecordVerification{Group: "g", Verification: Verification{At: redoubt.Position{Epoch: 1, LSN: 6}, Compared: true, Blocks: 9, Differing: 1, Extents: []DiskExtent{{1, redoubt.Extent{Len: 9}}}}},
+		SetCuts{Group: "g", Epoch: 1, Only: true},
 		MoveGroup{Group: "g", NewEpoch: 2, Source: "host2", Now: 5},
 		BeginResync{Group: "g", NewEpoch: 2, Now: 5}, RequireResync{Group: "g", Epoch: 1, Reason: "why", Now: 5}, BindJournal{Group: "g", Epoch: 1, Journal: "j"},
 		SetLives{Group: "g", Lives: Lives{Life: "a", Epoch: 1, Addr: "10.0.0.1", Lost: "b", Others: []OtherLife{{"c", "10.0.0.2", 5, 6}}}, Resync: 2, Now: 7}, FollowEpoch{Group: "g", Epoch: 1, Source: 3, Reason: "why", Now: 7}, ForgetGroup{Group: "g", UUID: "uuid-g"},

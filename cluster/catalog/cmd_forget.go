@@ -89,6 +89,7 @@ func (s *state) loadForgotten(d *decoder) {
 // forgetPast takes away what is noted of a group's points and of its source.
 func (s *state) forgetPast(id redoubt.GroupID) {
 	delete(s.gaps, id)
+	delete(s.cuts, id)
 	delete(s.marks, id)
 	delete(s.checks, id)
 	delete(s.verified, id)

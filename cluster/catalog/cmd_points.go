@@ -20,7 +20,7 @@ func CommandSet(c Command) int {
 		return 2
 	case SetLock, WithdrawLock, SetLockSettings, TickLockClock:
 		return 3
-	case MoveGroup:
+	case MoveGroup, SetCuts:
 		return 4
 	}
 	return 0

@@ -145,6 +145,7 @@ func (c BeginPlan) apply(s *state) (any, error) {
 	}
 	r.Plans = c.ID
 	r.Plan = &Plan{ID: c.ID, Now: c.Now, Phase: PhaseAnnounced, Before: before, Work: c.Work}
+	s.trimCuts(g.ID, c.Changes)
 	s.retain[g.ID] = &r
 	return nil, nil
 }
@@ -209,6 +210,9 @@ func (c AdvancePlan) apply(s *state) (any, error) {
 	for _, o := range c.Open {
 		if !timeline.Tracks(p.Before).Has(o.Position) {
 			return nil, invalid(op, string(g.ID), fmt.Sprintf("point %s was gone before", o.Position))
+		}
+		if s.betweenCuts(g.ID, o.Position) { // a comparison has it open, and tries again if a read fails
+			continue
 		}
 		for i := range tracks {
 			t := &tracks[i]

@@ -175,6 +175,7 @@ func (b *SegmentBatch) apply(s *state) error {
 	behind = behind || s.openGap(g.ID, g.Epoch) >= 0
 	for i := range segs {
 		s.addSegment(g.ID, &segs[i])
+		s.noteCut(g.ID, &segs[i])
 		if segs[i].Baseline != 0 {
 			s.closeGap(g, &segs[i])
 		}

@@ -69,7 +69,8 @@ func (v *verdict) tracks() ([]Track, error) {
 // verify checks what is gone after the pass: first the points that stay whatever
 // their age, then by the policy those that go.
 func (v *verdict) verify(tracks []Track) error {
-	after := v.s.timeline(v.g)
+	before := v.s.timeline(v.g)
+	after := before
 	after.Tracks = tracks
 	stay := func(p redoubt.Position, why string) error {
 		if !after.Tracks.Has(p) && v.r.Has(p) {
@@ -77,7 +78,7 @@ func (v *verdict) verify(tracks []Track) error {
 		}
 		return nil
 	}
-	if err := stay(timeline.Visible(after.Gaps, v.g.Lineage.Path(v.g.Committed)), "the newest point"); err != nil {
+	if err := stay(before.Visible(v.g.Committed), "the newest point"); err != nil {
 		return err
 	}
 	if err := stay(after.Production, timeline.ProductionReason); err != nil {
@@ -93,7 +94,7 @@ func (v *verdict) verify(tracks []Track) error {
 		}
 	}
 	for i := range v.c.Changes {
-		if err := v.change(&v.c.Changes[i], &after); err != nil {
+		if err := v.change(&v.c.Changes[i], &before, &after); err != nil {
 			return err
 		}
 	}
@@ -101,7 +102,12 @@ func (v *verdict) verify(tracks []Track) error {
 }
 
 // change checks the points of one epoch that the pass takes away.
-func (v *verdict) change(ch *TrackChange, after *timeline.Timeline) error {
+func (v *verdict) change(ch *TrackChange, before, after *timeline.Timeline) error {
+	for _, k := range ch.Keep {
+		if v.s.betweenCuts(v.g.ID, redoubt.Position{Epoch: ch.Epoch, LSN: k.LSN}) {
+			return v.bad("position %d:%d lies between two snapshots", ch.Epoch, k.LSN)
+		}
+	}
 	old := v.r.Track(ch.Epoch)
 	for _, l := range ch.Drop {
 		i, _ := old.Find(l)
@@ -113,7 +119,7 @@ func (v *verdict) change(ch *TrackChange, after *timeline.Timeline) error {
 	from, _ := h.find(max(old.Horizon, h.at(0).first, v.g.Baseline))
 	for i := from; i < h.len() && h.at(i).last < ch.Horizon; i++ {
 		p := redoubt.Position{Epoch: ch.Epoch, LSN: h.at(i).last}
-		if _, in := v.s.hidden(v.g, p); !in && !after.Tracks.Has(p) {
+		if _, in := before.Hidden(p); !in && !after.Tracks.Has(p) {
 			if err := v.gone(p, h.at(i).lastTime, after); err != nil {
 				return err
 			}

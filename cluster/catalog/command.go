@@ -110,6 +110,7 @@ const (
 	kindTickLockClock   kind = 143
 
 	kindMoveGroup kind = 150
+	kindSetCuts   kind = 151
 )
 
 func (k kind) String() string {
@@ -127,7 +128,7 @@ func (k kind) String() string {
 		kindOperate: "Operate", kindEraseDone: "EraseDone", kindNoteDisks: "NoteDisks", kindChangeDisks: "ChangeDisks", kindRenewGroup: "RenewGroup",
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
 		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
-		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies", kindMoveGroup: "MoveGroup",
+		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies", kindMoveGroup: "MoveGroup", kindSetCuts: "SetCuts",
 		kindSetLock: "SetLock", kindWithdrawLock: "WithdrawLock", kindSetLockSettings: "SetLockSettings", kindTickLockClock: "TickLockClock",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
@@ -278,6 +279,8 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return RecordVerification{Group: d.groupID(), Verification: d.verification()}, true
 	case kindBeginResync:
 		return BeginResync{Group: d.groupID(), NewEpoch: d.epoch(), Now: d.i64()}, true
+	case kindSetCuts:
+		return SetCuts{Group: d.groupID(), Epoch: d.epoch(), Only: d.bool()}, true
 	case kindMoveGroup:
 		return MoveGroup{Group: d.groupID(), NewEpoch: d.epoch(), Source: d.str(maxName, "source"), Now: d.i64()}, true
 	case kindRequireResync:

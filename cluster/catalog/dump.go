@@ -62,6 +62,9 @@ func (p *Snapshot) Dump(out *json.Encoder, path string) error {
 		if gaps := s.gaps[g.ID]; len(gaps) > 0 {
 			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "gaps": gaps}))
 		}
+		if cuts := s.cuts[g.ID]; len(cuts) > 0 {
+			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "cuts": cuts}))
+		}
 		for _, b := range s.marks[g.ID] {
 			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "bookmark": b}))
 		}

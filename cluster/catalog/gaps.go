@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // keptGaps is how many closed gaps of a group stay although every point around
@@ -38,7 +37,8 @@ func (s *state) openGap(id redoubt.GroupID, e redoubt.Epoch) int {
 
 // hidden returns the gap in which p lies, if it lies in one.
 func (s *state) hidden(g *Group, p redoubt.Position) (Gap, bool) {
-	return timeline.GapAt(s.gaps[g.ID], g.Written(p))
+	past := s.timeline(g)
+	return past.Hidden(g.Written(p))
 }
 
 // catchingUp returns the gap in which p lies, if it is one that a baseline ends.

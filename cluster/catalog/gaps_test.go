@@ -30,7 +30,8 @@ func (m *machine) whole(id string, l redoubt.LSN) {
 
 func (m *machine) visible(id string) redoubt.Position {
 	g := m.group(id)
-	return Visible(m.s.gaps[g.ID], g.Lineage.Path(g.Committed))
+	past := m.s.timeline(&g)
+	return past.Visible(g.Committed)
 }
 
 func TestGapHidesUntilItIsWhole(t *testing.T) {

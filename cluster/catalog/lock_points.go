@@ -21,7 +21,7 @@ type pointPicker struct {
 func (s *state) pointPicker(g *Group) *pointPicker {
 	past, path := s.timeline(g), g.Lineage.Path(g.Committed)
 	k := &pointPicker{s: s, g: g, line: past.Line(path, segmentEnds{s, g.ID})}
-	if k.newest = timeline.Visible(past.Gaps, path); !k.isPoint(k.newest) {
+	if k.newest = past.Visible(g.Committed); !k.isPoint(k.newest) {
 		p, _ := k.before(math.MaxInt64)
 		k.newest = p.Position
 	}

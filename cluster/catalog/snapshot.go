@@ -58,6 +58,8 @@ const (
 
 	recLockClock = 140 // with the site's settings for retention locks
 	recLock      = 141
+
+	recCuts = 151 // an epoch in which only cuts are points
 )
 
 // freeze captures the state for a snapshot. What it shares with the live
@@ -70,6 +72,7 @@ func (s *state) freeze() *state {
 		marks: maps.Clone(s.marks), sets: maps.Clone(s.sets), checks: maps.Clone(s.checks),
 		verified: maps.Clone(s.verified), bindings: maps.Clone(s.bindings), lives: maps.Clone(s.lives), sectors: maps.Clone(s.sectors), forgotten: maps.Clone(s.forgotten), plans: maps.Clone(s.plans), runs: maps.Clone(s.runs)}
 	f.documents = s.documents.clone()
+	f.cuts = maps.Clone(s.cuts)
 	f.locks = s.locks
 	f.locks.of = maps.Clone(s.locks.of)
 	for k, h := range s.epochs {
@@ -186,6 +189,7 @@ func writeSnapshot(out io.Writer, s *state) error {
 		for _, f := range g.Lineage {
 			w.segments(epochKey{id, f.Epoch}, s.history(id, f.Epoch))
 		}
+		w.cuts(s, id)
 	}
 	w.moves(s)
 	w.named(s)

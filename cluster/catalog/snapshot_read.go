@@ -166,6 +166,8 @@ func (s *state) load(typ uint8, d *decoder) {
 			d.bad("a record of periods without recovery points is invalid or belongs to an unknown group")
 		}
 		s.gaps[id] = list
+	case recCuts:
+		s.loadCuts(d)
 	case recMember:
 		s.loadMember(d)
 	case recVerified:

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // state is the whole catalog plus the dedupe table. A *Group in it is never
@@ -36,8 +37,9 @@ type state struct {
 
 	verified map[redoubt.GroupID][]Verification // never changed in place either
 	bindings map[redoubt.GroupID]Binding
-	lives    map[redoubt.GroupID]Lives   // their lists are never changed in place
-	sectors  map[redoubt.GroupID]Sectors // never changed in place either
+	lives    map[redoubt.GroupID]Lives         // their lists are never changed in place
+	cuts     map[redoubt.GroupID]timeline.Cuts // see putCuts
+	sectors  map[redoubt.GroupID]Sectors       // never changed in place either
 
 	forgotten map[string]redoubt.Epoch // by UUID, of groups that are not there: the last one that they had
 	documents documents
@@ -73,6 +75,7 @@ func newState() *state {
 		verified: map[redoubt.GroupID][]Verification{},
 		bindings: map[redoubt.GroupID]Binding{},
 		lives:    map[redoubt.GroupID]Lives{},
+		cuts:     map[redoubt.GroupID]timeline.Cuts{},
 		sectors:  map[redoubt.GroupID]Sectors{},
 
 		forgotten: map[string]redoubt.Epoch{},

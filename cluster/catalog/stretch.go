@@ -50,7 +50,7 @@ func (c *chunk) span(i int) uint64 {
 }
 
 // joined returns the full chunk with neighbours joined of which nothing is left.
-func (c *chunk) joined(gen uint64, apart func(first, last redoubt.LSN) bool) chunk {
+func (c *chunk) joined(gen uint64, cuts bool, apart func(first, last redoubt.LSN) bool) chunk {
 	var heads []record
 	var spans []uint64 // of each head, with what is joined to it
 	for i := range c.recs {
@@ -58,8 +58,8 @@ func (c *chunk) joined(gen uint64, apart func(first, last redoubt.LSN) bool) chu
 		switch {
 		case last >= 0 && r.hollow() && heads[last].size == 0:
 			spans[last] += c.span(i)
-		case last >= 0 && joinable(&heads[last], r) && !apart(heads[last].first, r.last):
-			heads[last].last, heads[last].lastTime = r.last, r.lastTime
+		case last >= 0 && joinable(&heads[last], r, cuts) && !apart(heads[last].first, r.last):
+			heads[last].last, heads[last].lastTime, heads[last].baseline = r.last, r.lastTime, 0
 			spans[last] += c.span(i)
 		default:
 			heads, spans = append(heads, *r), append(spans, c.span(i))
@@ -77,18 +77,19 @@ func (c *chunk) joined(gen uint64, apart func(first, last redoubt.LSN) bool) chu
 	return out
 }
 
-// joinable reports whether nothing is left of either, nor a baseline in them.
-func joinable(a, b *record) bool {
-	return a.size == 0 && b.size == 0 && a.baseline == 0 && b.baseline == 0 && !a.hollow()
+// joinable reports whether nothing is left of either, nor a baseline in them. Where only
+// cuts are points, most segments have a baseline, and it means nothing once its point is gone.
+func joinable(a, b *record, cuts bool) bool {
+	return a.size == 0 && b.size == 0 && (cuts || a.baseline == 0 && b.baseline == 0) && !a.hollow()
 }
 
 // join joins, in the full chunks that hold ordinals [from, to), neighbours of
 // which nothing is left. apart says that two segments stay apart which together
 // hold these LSNs. The last chunk stays as it is: segments are added to it.
-func (h *history) join(from, to, gen uint64, apart func(first, last redoubt.LSN) bool) {
+func (h *history) join(from, to, gen uint64, cuts bool, apart func(first, last redoubt.LSN) bool) {
 	for i := from / chunkLen; i*chunkLen < to && i+1 < uint64(len(h.chunks)); i++ {
 		c := &h.chunks[i]
-		if out := c.joined(gen, apart); len(out.recs) < len(c.recs) {
+		if out := c.joined(gen, cuts, apart); len(out.recs) < len(c.recs) {
 			*c = out
 		}
 	}
@@ -118,7 +119,7 @@ func (h *history) firstLeft(from, to uint64) uint64 {
 
 // joinGone joins what is gone of the epoch's segments [from, to), but where
 // there is a point, or may be one: a point's time is that of its own segment.
-func (s *state) joinGone(h *history, w Work, r *Retention) {
+func (s *state) joinGone(h *history, w Work, r *Retention, cuts bool) {
 	t := r.Track(w.Epoch)
-	h.join(w.From, w.To, s.gen, func(first, last redoubt.LSN) bool { return t.Next(first) <= last })
+	h.join(w.From, w.To, s.gen, cuts, func(first, last redoubt.LSN) bool { return t.Next(first) <= last })
 }

@@ -59,7 +59,7 @@ func TestWhatIsGoneIsJoined(t *testing.T) {
 		}
 		frozen := m.s.freeze()
 		before := fmt.Sprint(listed(frozen))
-		m.s.joinGone(h, Work{Epoch: 1, From: 0, To: n}, r)
+		m.s.joinGone(h, Work{Epoch: 1, From: 0, To: n}, r, false)
 		if before != fmt.Sprint(listed(frozen)) {
 			t.Fatal("a frozen copy changed")
 		}
@@ -195,7 +195,7 @@ func TestMillionsGoneTakeNothing(t *testing.T) {
 				nothing(&gone)
 				m.s.replaceSegment("g", h, &gone)
 			}
-			m.s.joinGone(h, Work{Epoch: 1, From: i - chunkLen, To: i}, &Retention{Tracks: []Track{{Epoch: 1, Horizon: redoubt.LSN(i)}}})
+			m.s.joinGone(h, Work{Epoch: 1, From: i - chunkLen, To: i}, &Retention{Tracks: []Track{{Epoch: 1, Horizon: redoubt.LSN(i)}}}, false)
 		}
 	}
 	if used := int64(heap()) - int64(before); used > 1<<20 {

@@ -60,7 +60,7 @@ func (c *Catalog) Timeline(id redoubt.GroupID) (timeline.Timeline, bool) {
 func (s *state) timeline(g *Group) timeline.Timeline {
 	r := s.retention(g.ID)
 	t := timeline.Timeline{Group: g.ID, Lineage: g.Lineage, Committed: g.Committed, Baseline: g.Baseline,
-		Gaps: s.gaps[g.ID], Tracks: r.Tracks, Bookmarks: s.marks[g.ID], Pins: r.Pins, Marks: r.Marks,
+		Gaps: s.gaps[g.ID], Cuts: s.cuts[g.ID], Tracks: r.Tracks, Bookmarks: s.marks[g.ID], Pins: r.Pins, Marks: r.Marks,
 		Exists: func(b *Bookmark) bool { return s.shown(g.ID, b) }}
 	if l, ok := s.locks.of[g.ID]; ok {
 		t.Lock = l.Tiers

@@ -159,6 +159,9 @@ type rescuable struct {
 func listRescue(a *app, c *catalog.Catalog, folders []rescue.Folder) error {
 	out := []rescuable{}
 	for _, g := range c.Groups() {
+		if cut, captured := c.NewestCut(g.ID); captured {
+			g.Committed, g.CommittedTime = cut.Position, cut.Time
+		}
 		for _, d := range g.Disks {
 			out = append(out, rescuable{string(g.ID), d.Name, d.Size, g.Committed.String(), stamp(admin.FromNanos(g.CommittedTime))})
 		}

@@ -186,7 +186,7 @@ func (w *Watcher) step(ctx context.Context, g *catalog.Group, t *track, samples 
 // advance moves the track to the group's newest point.
 func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, samples int) error {
 	past, _ := w.catalog.Timeline(g.ID)
-	newest := timeline.Visible(past.Gaps, g.Lineage.Path(g.Committed))
+	newest := past.Visible(g.Committed)
 	if newest == t.Examined || past.Check(newest) != nil {
 		return nil
 	}

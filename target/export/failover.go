@@ -118,6 +118,9 @@ func (m *Manager) known(g catalog.Group) (head redoubt.LSN, headTime, contact in
 	if g.Committed.LSN >= head {
 		head, headTime = g.Committed.LSN, g.CommittedTime
 	}
+	if cut, captured := m.o.Node.Catalog().NewestCut(g.ID); captured { // the host does not see the VM's writes
+		return head, headTime, cut.Time
+	}
 	return head, headTime, max(contact, headTime)
 }
 

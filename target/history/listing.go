@@ -29,7 +29,7 @@ type Listing struct {
 }
 
 // run is points that follow one another: the ends of segments, all LSNs of which
-// are points, or single ones below the horizon of retention.
+// are points, or single ones: cuts, and the points below the horizon of retention.
 type run struct {
 	epoch    redoubt.Epoch
 	from, to redoubt.LSN    // that are points, of the segments
@@ -92,6 +92,12 @@ func (l *Listing) stretch(st redoubt.Stretch) {
 			if gap.Epoch == st.Epoch && !gap.Open() && gap.Whole <= to && gap.Whole > from {
 				from, next = gap.Whole, gap.After
 			}
+		}
+		if l.past.Cuts.Only(st.Epoch) {
+			cuts := l.past.Cuts.In(redoubt.Stretch{Epoch: st.Epoch, From: from - 1, To: to})
+			l.add(run{epoch: st.Epoch, kept: cuts, n: len(cuts)})
+			to = next
+			continue
 		}
 		a, ok1 := l.h.o.Catalog.FindSegment(l.g.ID, st.Epoch, from)
 		b, ok2 := l.h.o.Catalog.FindSegment(l.g.ID, st.Epoch, to)

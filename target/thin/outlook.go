@@ -14,6 +14,7 @@ import (
 type outlook struct {
 	g        catalog.Group
 	r        catalog.Retention
+	past     timeline.Timeline
 	now      int64
 	dense    int64 // every write from this time on stays
 	branches []redoubt.Stretch
@@ -33,6 +34,7 @@ func (th *Thinner) decide(ctx context.Context, id redoubt.GroupID, policy *catal
 	}
 	o.dense = now - int64(o.r.Policy.Every)
 	past, _ := th.o.Catalog.Timeline(id)
+	o.past = past
 	_, o.branches = past.Lines()
 	o.marks = th.newMarks(o)
 	past.Marks = append(slices.Clone(past.Marks), o.marks...)

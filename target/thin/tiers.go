@@ -47,6 +47,7 @@ func (t *Tier) see(at int64) {
 
 func (th *Thinner) tiers(ctx context.Context, g *catalog.Group, r *catalog.Retention, now int64) ([]Tier, error) {
 	out := newTiers(r.Policy)
+	past, _ := th.o.Catalog.Timeline(g.ID)
 	tier := func(at int64) *Tier { return &out[r.Policy.TierOf(at, now)+1] }
 	for _, f := range g.Lineage {
 		track := r.Track(f.Epoch)
@@ -68,7 +69,7 @@ func (th *Thinner) tiers(ctx context.Context, g *catalog.Group, r *catalog.Reten
 					t.copied += size
 				}
 				if first := max(sg.First, track.Horizon, g.Baseline); g.Baseline > 0 && first <= sg.Last {
-					t.Points += uint64(sg.Last - first + 1)
+					t.Points += past.Count(redoubt.Stretch{Epoch: f.Epoch, From: first - 1, To: sg.Last})
 					t.see(sg.LastTime)
 				}
 			}
@@ -167,7 +168,7 @@ func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) 
 			}
 		}
 		if head, ok := th.o.Catalog.Head(o.g.ID, f.Epoch); ok && head >= max(c.Horizon, f.At+1, o.g.Baseline) {
-			stay("every write", uint64(head-max(c.Horizon, f.At+1, o.g.Baseline)+1))
+			stay("every write", o.past.Count(redoubt.Stretch{Epoch: f.Epoch, From: max(c.Horizon, f.At+1, o.g.Baseline) - 1, To: head}))
 		}
 		for _, k := range o.r.Track(f.Epoch).Points {
 			if k.Time >= o.dense {
@@ -195,7 +196,7 @@ func (p *Preview) countDropped(o *outlook, c *catalog.TrackChange, th *Thinner, 
 	sg, ok := th.o.Catalog.FindSegment(o.g.ID, c.Epoch, max(old.Horizon, o.g.Baseline))
 	for keep := c.Keep; ok && sg.First < c.Horizon; {
 		from, to := max(sg.First, old.Horizon, o.g.Baseline), min(sg.Last+1, c.Horizon)
-		n := uint64(to - min(from, to))
+		n := o.past.Count(redoubt.Stretch{Epoch: c.Epoch, From: from - 1, To: to - 1})
 		for ; len(keep) > 0 && keep[0].LSN < to; keep = keep[1:] {
 			n--
 		}

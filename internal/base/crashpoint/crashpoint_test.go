@@ -30,7 +30,7 @@ func TestPointsAreListed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := slices.Concat(Points(), DiskPoints(), GroupPoints(), HomePoints(), CommitPoints())
+	want := slices.Concat(Points(), DiskPoints(), GroupPoints(), HomePoints(), CommitPoints(), CapturePoints())
 	slices.Sort(want)
 	slices.Sort(found)
 	if !slices.Equal(want, found) {

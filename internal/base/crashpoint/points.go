@@ -85,3 +85,12 @@ func MoveSteps() []string {
 		"finished", // only the record does not know
 	}
 }
+
+// CapturePoints lists the steps of a cut in snapshot capture.
+func CapturePoints() []string {
+	return []string{
+		"source.capture.opened",  // a cut is open; nothing of it is in the journal
+		"source.capture.read",    // its blocks are in the journal, and its baseline is not
+		"source.capture.durable", // the baseline is durable; the stored state names the previous cut
+	}
+}

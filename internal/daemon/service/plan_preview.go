@@ -109,10 +109,11 @@ func (s *plans) previewSilence(v groupPreview, g *catalog.Group) {
 		return
 	}
 	text := fmt.Sprintf("%s does not respond: any writes it made after the recovery point are lost", g.Source)
-	if !heard.IsZero() {
+	_, captured := s.target.Node.Catalog().NewestCut(g.ID) // its host reports snapshots, not writes
+	if !heard.IsZero() && !captured {
 		text = fmt.Sprintf("the last contact with %s was at %s: any writes it made since then are lost", g.Source, heard.UTC().Format(time.RFC3339))
 	}
-	if head > g.Committed.LSN {
+	if head > g.Committed.LSN && !captured {
 		text += fmt.Sprintf(", and so are the writes that the host reported but had not yet replicated (%d in total)", head-g.Committed.LSN)
 	}
 	v.add("silent", states.CheckWarning, text, "the host may still be running: isolate it before users start working at the secondary site")

@@ -93,6 +93,9 @@ func (s *plans) commonInstant(groups []string) (time.Time, error) {
 		if head, _, contact := s.target.Store.Head(g.ID); head <= g.Committed.LSN && contact.After(t) {
 			t = contact
 		}
+		if cut, captured := s.target.Node.Catalog().NewestCut(g.ID); captured {
+			t = time.Unix(0, cut.Time)
+		}
 		if at.IsZero() || t.Before(at) {
 			at = t
 		}
