@@ -30,6 +30,9 @@ the first recovery point. Run it again after adding a disk to the VM.
 Internal snapshots, incremental backups and tools that read the image files stop working while
 the VM is protected. --dry-run lists them.
 
+With --capture snapshot, nothing is moved and those tools keep working. The VM keeps its definition
+and disks, and gets one recovery point per --interval. Run the command again to change the interval.
+
 ` + aboutMoves + `
 
 With --host, run it on a node. The host must allow this with libvirt.allow_remote_protect. Its daemon
@@ -50,7 +53,7 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 				}
 				if err := h.AwaitPoint(ctx, name); err != nil {
 					return &redoubt.Error{Op: "wait for the first recovery point of", Object: name, Err: err,
-						Hint: "the VM's disks were moved, and the first copy continues by itself; to see its progress, run redoubt vm status " + move.Word(name)}
+						Hint: "the VM is protected, and the first copy continues by itself; to see its progress, run redoubt vm status " + move.Word(name)}
 				}
 				return nil
 			})
@@ -61,6 +64,9 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 	c.Flags().StringArrayVar(&g.settings, "set", nil, "set `KEY=VALUE` for the group, such as bookmark_every=1h; repeatable")
 	c.Flags().StringVar(&f.Group, "group", "", "`NAME` of the group (default: the VM's name)")
 	c.Flags().StringSliceVar(&f.Exclude, "exclude", nil, "leave these `DISKS` unprotected, such as vdb,vdc, or none (default: the same as when the command last ran)")
+	c.Flags().StringVar(&f.Capture, "capture", "", "capture `MODE`: continuous or snapshot (default: as before, or as the site's policy says, or else continuous)")
+	c.Flags().StringVar(&f.Interval, "interval", "", "with snapshot capture, the `TIME` between two recovery points (default: as before, or as the site's policy says, or else 10s)")
+	c.MarkFlagsMutuallyExclusive("cancel", "interval")
 	c.Flags().StringVar(&host, "host", "", "ask the daemon of this `HOST` to protect its VM")
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, without waiting for a recovery point; with --host, when the move has started")
 	c.Flags().BoolVar(&f.AcceptDisks, "accept-disks", false, "continue with disks that an interrupted blockcommit may have left partly merged")
@@ -73,6 +79,7 @@ func vmReleaseCommand(a *app) *cobra.Command {
 		Use: "release NAME", Short: "stop protecting a VM, even while it runs", Args: args("NAME"),
 		Long: `Moves the VM's disks to images in their original format, updates its definition, and deletes its
 group on this host. Its recovery points stay at the secondary site.
+A VM with snapshot capture keeps its definition and disks.
 
 ` + aboutMoves,
 		RunE: a.runE(func(c *cobra.Command, args []string) error { return a.moveMachine(c, args[0], f, (*move.Host).Release) }),
@@ -102,6 +109,11 @@ func (f *moveFlags) declare(c *cobra.Command) {
 }
 
 func (f *moveFlags) read(c *cobra.Command) (err error) {
+	for _, flag := range []string{"to", "volume-group", "limit", "format", "accept-disks"} {
+		if c.Flags().Changed(flag) {
+			f.MoveFlag = flag
+		}
+	}
 	if f.limit != "" {
 		limit, err := config.ParseSize(f.limit)
 		if err != nil {

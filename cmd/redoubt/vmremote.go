@@ -42,6 +42,9 @@ func printInventory(w io.Writer, r *adminv1.ListMachinesResponse) {
 			}
 			t.row(h.Host, m.Name, m.State, protection, m.Group)
 			note(h.Host+"/"+oneLine(m.Name), m.Problem, m.Hint)
+			if m.Problem != "" && m.SnapshotPossible {
+				notes = append(notes, "  hint: --capture snapshot may protect the VM as it is")
+			}
 		}
 		if !h.ProtectAllowed && slices.ContainsFunc(h.Machines, func(m *adminv1.InventoryMachine) bool { return m.Protection != states.MachineProtected }) {
 			note(h.Host, "this host does not allow the secondary site to protect its VMs", h.AllowHint)
@@ -61,8 +64,14 @@ func (a *app) protectRemotely(c *cobra.Command, host, name string, f moveFlags, 
 		}
 	}
 	ctx := c.Context()
-	r, err := ask(ctx, a, (*admin.Client).ProtectMachine, &adminv1.ProtectMachineRequest{
-		Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel})
+	protect := func(daemon *admin.Client, ctx context.Context, q *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+		if err := move.CheckRemoteCapture(ctx, daemon, q); err != nil { // an older node does not check
+			return nil, err
+		}
+		return daemon.ProtectMachine(ctx, q)
+	}
+	r, err := ask(ctx, a, protect, &adminv1.ProtectMachineRequest{
+		Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval})
 	if err != nil {
 		return err
 	}

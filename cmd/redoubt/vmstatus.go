@@ -7,12 +7,14 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
@@ -53,6 +55,7 @@ type vmStatus struct {
 	Protection string   `json:"protection"` // the state of the group
 	Lag        *float64 `json:"lag_seconds"`
 	Hint       string   `json:"hint"`
+	Interval   float64  `json:"interval_seconds,omitempty"` // between two snapshots
 }
 
 func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
@@ -85,6 +88,12 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 		if i >= 0 {
 			v := &out[i]
 			v.Protection, v.Lag, v.Problem, v.Hint = g.State, g.LagSeconds, cmp.Or(v.Problem, g.Machine.GetProblem()), g.Machine.GetHint()
+			if c := g.Capture; c != nil {
+				v.Capture, v.Interval = config.CaptureSnapshot, c.IntervalSeconds
+				if v.Problem == "" {
+					v.Problem, v.Hint = c.Problem, c.Hint
+				}
+			}
 		}
 	}
 	if err != nil && len(out) > 0 { // what the daemon knows is shown without libvirt
@@ -150,6 +159,14 @@ func (v vmStatus) lag() string {
 	return lag(v.Lag)
 }
 
+// captureMode describes snapshot capture at an interval in seconds, which is 0 if it is not known.
+func captureMode(interval float64) string {
+	if interval == 0 {
+		return config.CaptureSnapshot
+	}
+	return fmt.Sprintf("%s, every %s", config.CaptureSnapshot, config.Duration(interval*float64(time.Second)))
+}
+
 func (v vmStatus) unfinished() string {
 	if v.Move == "" {
 		return ""
@@ -159,6 +176,9 @@ func (v vmStatus) unfinished() string {
 
 func (v vmStatus) print(w io.Writer) {
 	pairs := []string{"machine", v.Name, "state", v.State, "host", v.Host, "group", v.Group, "protection", v.Protection, "lag", v.lag()}
+	if v.Capture != "" {
+		pairs = append(pairs, "capture", captureMode(v.Interval))
+	}
 	for _, d := range v.Disks {
 		text := "unprotected"
 		switch {
@@ -169,7 +189,7 @@ func (v vmStatus) print(w io.Writer) {
 		case d.Excluded:
 			text = "excluded"
 		}
-		if !d.Protected && d.Source != "" {
+		if (!d.Protected || v.Capture != "") && d.Source != "" {
 			text += ", " + d.Source
 		}
 		pairs = append(pairs, "disk "+d.Target, text)

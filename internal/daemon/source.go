@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
+	"github.com/redoubt-dr/redoubt/internal/vm/move"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -35,7 +36,9 @@ func openSource(n *node) (*sourceRole, error) {
 	share, renew := newShare(n, sc.TargetsNow)
 	sc.Link, sc.KeepTrying = share, true
 	site := &rpc.Any{Pool: rpc.NewPool(n.dialSite(netmux.ProtoSite)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
-	sc.Tenant = (&home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now}).Tenant
+	gate := move.NewGate(n.cfg, n.log)
+	vms := &home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now, Gate: gate}
+	sc.Tenant = vms.Tenant
 	if m.Tenant != nil {
 		sc.Tenant = m.Tenant
 	}
@@ -47,6 +50,8 @@ func openSource(n *node) (*sourceRole, error) {
 		return nil, err
 	}
 	registry.UseSite(site.Call)
+	vms.Groups = registry
+	registry.UseVMs(vms)
 	n.groups = registry
 	s := &sourceRole{node: n, host: registry.Host(), done: make(chan struct{})}
 	s.site, s.policies = site, policies

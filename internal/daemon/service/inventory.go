@@ -104,6 +104,9 @@ func toHypervisor(ctx context.Context, r *router, request *adminv1.ProtectMachin
 
 // protectAtHost is the client's ProtectMachine, with an explanation if the host does not know the call.
 func protectAtHost(c client, ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	if err := move.CheckRemoteCapture(ctx, c, r); err != nil {
+		return nil, err
+	}
 	out, err := c.ProtectMachine(ctx, r)
 	if isUnknownCall(err) {
 		err = &redoubt.Error{Op: "protect VM", Object: r.GetName(), Hint: "upgrade " + r.GetHost() + ", or run redoubt vm protect there as root",

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 )
@@ -38,6 +39,9 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 		if st := g.Status(); want == "" || st.ID == want {
 			group := s.group(st)
 			group.Machine = machineAtHome(g)
+			if group.Capture = home.CaptureOf(g, st, time.Now()); group.Capture != nil && group.LagSeconds != nil {
+				group.LagSeconds = captureLag(st.Capture.NewestStored)
+			}
 			if s.policies != nil {
 				group.RpoTargetSeconds = secondsIfSet(s.policies.RPOTarget(group.Id))
 			}
@@ -230,6 +234,15 @@ func lag(oldest time.Time) *float64 {
 	return &v
 }
 
+// captureLag returns the age of the newest stored cut in seconds, or nil if none is known. The VM
+// may have written at any time since, whether or not the journal has anything to send.
+func captureLag(newest time.Time) *float64 {
+	if newest.IsZero() {
+		return nil
+	}
+	return lag(newest)
+}
+
 func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 	if s.source == nil {
 		return nil
@@ -237,7 +250,7 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 	var out []*adminv1.Export
 	for _, g := range s.source.Groups() {
 		st := g.Status()
-		if want != "" && st.ID != want {
+		if want != "" && st.ID != want || g.Captured() {
 			continue
 		}
 		disks := s.disks(st)
@@ -259,6 +272,9 @@ func (s *primary) disks(st source.Status) []*adminv1.Disk {
 			Clients: uint32(st.Clients[d.Name]), Figures: diskFigures(st.Images, d.ID)}
 		if st.Role.Mode != source.ModeWriter || st.Stopped != nil || st.LeaseOver {
 			a.ReadOnly, a.ReadOnlyReason = true, readOnlyReason(st)
+		}
+		if st.Capture != nil { // nothing is served
+			a.Socket, a.Export, a.Uri = "", "", ""
 		}
 		if i := slices.Index(st.Joining, d.ID); i >= 0 {
 			a.Joining = &adminv1.JoinProgress{}

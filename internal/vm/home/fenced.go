@@ -30,6 +30,7 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 		err = errors.Join(err, k.libvirt.DropSave(ctx, d.Name))
 	}
 	if d.State != libvirt.Off && k.uses(d.Live) {
+		err = errors.Join(err, k.keepDefined(ctx, d))
 		k.log.Warn("powering off the VM, because its group has failed over to the secondary site", "machine", d.Name)
 		if failed := k.libvirt.Destroy(ctx, d.Name); failed != nil {
 			return errors.Join(err, failed)
@@ -55,14 +56,18 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 	fork, _ := role.Lineage.Find(role.Epoch)
 	cancelled := fork.Parent == r.Epoch
 	def, _ := k.read() // takeBack tells why there is none
-	if def != nil {
+	if def != nil && !k.group.Captured() {
 		if err := k.hold(d, def, cancelled); err != nil {
 			return err
 		}
 	}
 	if !cancelled && ours && d.State == libvirt.Off {
 		if start, err = k.takeBack(d); err != nil {
-			return &redoubt.Error{Op: "restore the firmware variables of VM", Object: d.Name, Err: err, Hint: "virsh start starts the VM with the firmware variables that it had on this host before the failover"}
+			hint := "virsh start starts the VM with the firmware variables that it had on this host before the failover"
+			if k.group.Captured() {
+				hint = "after redoubt vm release, " + hint
+			}
+			return &redoubt.Error{Op: "restore the firmware variables of VM", Object: d.Name, Err: err, Hint: hint}
 		}
 	}
 	crashpoint.Here("home.welcome.state")
@@ -72,6 +77,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 		}
 	}
 	err = k.records.change(func(r *record) {
+		r.FailedOver = false
 		r.Tenure, r.Epoch, r.Start, r.Idle, r.Evicted, r.Autostart = tenure(role), role.Epoch, start && ours, !start, false, false
 	})
 	if err == nil {

@@ -1,6 +1,7 @@
 package home
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
@@ -11,7 +12,7 @@ import (
 
 // obstacle returns why the machine may not be shut down for a planned failover, or nil.
 func (k *Reconciler) obstacle(d *libvirt.Domain) error {
-	if err := k.checkDisks(d); err != nil {
+	if err := cmp.Or(k.checkDisks(d), k.checkCopied(d)); err != nil {
 		return err
 	}
 	askedToStop := d.State != libvirt.Off && k.records.now().Stopping == d.Run

@@ -89,6 +89,9 @@ func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, u
 	if err := k.records.change(func(r *record) { r.Start, r.Stopping = true, d.Run }); err != nil {
 		return err
 	}
+	if err := k.keepDefined(ctx, d); err != nil {
+		return err
+	}
 	k.asked = k.host.Now()
 	if err := k.libvirt.AskShutdown(ctx, d.Name); err != nil { // also if the agent was gone before its answer
 		k.log.Debug("the guest may not have received the shutdown request", "err", err)
@@ -100,7 +103,7 @@ func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, u
 // leaveUnseen answers a failover for a domain that cannot be looked at, and why not.
 func (k *Reconciler) leaveUnseen(job uint64, why error) {
 	switch {
-	case !k.group.InUse():
+	case !k.group.InUse() && !k.group.Captured():
 		k.departure.answer(job, true, nil)
 	case !k.records.now().Start: // a guest that is going down has its time
 		k.departure.answer(job, false, why)

@@ -25,8 +25,8 @@ const refreshEvery = 10 * time.Minute
 func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error) {
 	def := &vm.Definition{Name: d.Name, XML: d.XML}
 	for _, disk := range d.Config.Devices.Disks {
-		name, _ := libvirt.ExportOf(disk.Source, k.socket)
-		if k.isMember(name) {
+		name, _ := k.nameOf(disk)
+		if k.isMember(name) && !k.detached(d, name) {
 			def.Disks = append(def.Disks, vm.Disk{Name: name, Target: disk.Target.Dev})
 		}
 	}
@@ -47,10 +47,13 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		files = append(files, m.Path)
 	}
 	mark := fingerprint(def, files, k.host.Now()) + fmt.Sprint(k.group.Members())
+	if k.group.Captured() && !k.capture.defined.Load() {
+		k.published = ""
+	}
 	if len(def.Disks) == 0 || mark == k.published {
 		return nil
 	}
-	if k.hasLeft(d) {
+	if !k.group.Captured() && k.hasLeft(d) {
 		k.published = mark
 		return nil
 	}
@@ -72,6 +75,7 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		return err
 	}
 	k.published = mark
+	k.capture.defined.Store(true)
 	return nil
 }
 

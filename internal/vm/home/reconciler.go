@@ -5,6 +5,7 @@
 // Each round compares libvirt's domain with the group's role and a durable record, and does what
 // is missing. What is to be undone is recorded before it is done, so a kill at any moment only
 // repeats a step. No rule of safety depends on it: fenced disks take no writes in any case.
+// The exception is a VM with snapshot capture, which keeps its own disks: see gate.go.
 package home
 
 import (
@@ -42,6 +43,10 @@ type Host struct {
 	Logger *slog.Logger
 	Now    func() time.Time
 
+	// For snapshot capture. Groups is not used before a group runs.
+	Gate   Gate
+	Groups Groups
+
 	census census
 }
 
@@ -61,6 +66,7 @@ type Reconciler struct {
 	records   records
 	departure departure
 	freezing  freezeState
+	capture   captureState
 
 	unmerged atomic.Pointer[[]string] // overlayState.Unmerged, from the overlay watcher
 	accepted atomic.Bool              // the operator has accepted those disks, and the watcher has yet to see it
@@ -77,6 +83,7 @@ type Reconciler struct {
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
 	k := &Reconciler{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
 		log: h.Logger.With("group", string(id)), due: bell.New(), news: bell.New(), records: records{group: g}}
+	k.capture.opened = h.Now()
 	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
 	return k
 }
@@ -89,12 +96,16 @@ func (k *Reconciler) isMachine() bool {
 // Changed implements source.Tenant.
 func (k *Reconciler) Changed() {
 	if k.isMachine() {
-		_ = k.admit() // at once, for libvirt's autostart; the round reports a failure
+		_ = k.admit()      // at once, for libvirt's autostart; the round reports a failure
+		_ = k.updateGate() // at once, because a planned failover relies on it
 		k.due.Ring()
 	}
 }
 
 func (k *Reconciler) admit() error {
+	if k.group.Captured() {
+		return nil
+	}
 	return libvirt.Admit(k.host.Config.Libvirt.Group, k.host.Config.RunDir, k.socket)
 }
 
@@ -115,7 +126,9 @@ func (k *Reconciler) Run(ctx context.Context) {
 			k.show(nil)
 			continue
 		}
-		watchOverlays()
+		if !k.group.Captured() {
+			watchOverlays()
+		}
 		k.turn.Lock()
 		_ = k.round(ctx) // the status has it
 		k.turn.Unlock()
@@ -131,13 +144,17 @@ func (k *Reconciler) round(ctx context.Context) error {
 	job, _ := k.departure.underWay(k.host.Now())
 	var d *libvirt.Domain
 	r, err := k.records.load()
-	if err == nil && r.Name != "" {
+	if err == nil && k.group.Captured() {
+		d, err = k.findCaptured(ctx)
+	} else if err == nil && r.Name != "" {
 		d, err = k.libvirt.Find(ctx, r.UUID)
 	}
 	if d == nil || d.State == libvirt.Off {
 		k.connected = ""
 	}
 	switch {
+	case k.group.Captured():
+		err = k.tendCaptured(ctx, d, job, err)
 	case d != nil:
 		err = errors.Join(k.tend(ctx, d, job), k.thawLeftover(ctx))
 		if clones, unseen := k.clones(ctx, false); len(clones) > 0 {
@@ -155,6 +172,7 @@ func (k *Reconciler) round(ctx context.Context) error {
 	}
 	err = errors.Join(err, k.admit())
 	if ctx.Err() == nil {
+		k.noteCapture()
 		k.noteReadiness(ctx, d, err)
 		k.show(k.describe(d, err))
 	}
@@ -165,11 +183,13 @@ func (k *Reconciler) round(ctx context.Context) error {
 func (k *Reconciler) tend(ctx context.Context, d *libvirt.Domain, job uint64) error {
 	role := k.group.Role()
 	switch {
+	case role.Moved:
+		return nil
 	case role.Mode != source.ModeWriter:
 		return k.evict(ctx, d)
 	case k.group.MayWrite() != nil:
 		return nil
-	case tenure(role) != k.records.now().Tenure:
+	case k.cameBack(role):
 		err := k.welcome(ctx, d, role)
 		if errors.Is(err, errHeld) {
 			k.departure.answer(job, false, err)
@@ -189,6 +209,16 @@ func (k *Reconciler) tend(ctx context.Context, d *libvirt.Domain, job uint64) er
 		return errors.Join(err, k.keepConnected(ctx, d), k.leave(ctx, d, job, err))
 	}
 	return errors.Join(err, k.keepConnected(ctx, d), k.addReconnect(ctx, d), k.restart(ctx, d))
+}
+
+// cameBack reports whether the other site has had production since the domain last ran here. With
+// snapshot capture a new tenure does not show that: it also begins when the VM migrates to this host.
+func (k *Reconciler) cameBack(role source.Role) bool {
+	r := k.records.now()
+	if k.group.Captured() {
+		return r.FailedOver
+	}
+	return tenure(role) != r.Tenure
 }
 
 // addReconnect completes a definition that was made before libvirt knew <reconnect>. It asks
@@ -214,7 +244,7 @@ func (k *Reconciler) addReconnect(ctx context.Context, d *libvirt.Domain) error 
 // keepConnected has QEMU wait for this daemon when it restarts, and resumes a guest that was
 // paused because it did not.
 func (k *Reconciler) keepConnected(ctx context.Context, d *libvirt.Domain) (err error) {
-	if d.State == libvirt.Off || d.Starting || !k.uses(d.Live) {
+	if d.State == libvirt.Off || d.Starting || len(k.exports(d.Live)) == 0 {
 		return nil
 	}
 	disks := fmt.Sprint(d.Run)
@@ -245,9 +275,12 @@ func (k *Reconciler) Set(ctx context.Context, name string, excluded []string) (_
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	k.published = ""
-	if name == "" {
+	switch {
+	case k.group.Captured(): // its settings name the domain and the exclusions
+		err = k.round(ctx)
+	case name == "":
 		err = k.release(ctx)
-	} else {
+	default:
 		err = k.adopt(ctx, name, excluded)
 	}
 	if err != nil {

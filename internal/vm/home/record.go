@@ -33,6 +33,10 @@ type record struct {
 	Autostart bool  `json:"autostart,omitempty"` // the reconciler has turned autostart off
 	Frozen    bool  `json:"frozen,omitempty"`    // the reconciler may have frozen the guest
 
+	// With snapshot capture:
+	FailedOver bool     `json:"failed_over,omitempty"` // the other site has had production since Tenure
+	Exclude    []string `json:"exclude,omitempty"`     // the capture.exclude that Exclusions were made from
+
 	LastRun *lastRun `json:"last_run,omitempty"` // nil until the reconciler has seen the domain run
 }
 

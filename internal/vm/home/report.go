@@ -31,7 +31,8 @@ type report struct {
 	UUID    string           `json:"uuid"` // of the group
 	Machine *adminv1.Machine `json:"machine"`
 
-	Readiness *Readiness `json:"readiness,omitempty"`
+	Readiness *Readiness       `json:"readiness,omitempty"`
+	Capture   *adminv1.Capture `json:"capture,omitempty"`
 }
 
 // report tells the secondary of each change of the status, until ctx ends.
@@ -44,8 +45,11 @@ func (k *Reconciler) report(ctx context.Context) {
 		case <-again:
 		}
 		again = time.After(refreshEvery)
+		if k.group.Role().Moved { // the site listens to the VM's present host
+			continue
+		}
 		// That the site is away is told by the group's link.
-		if k.host.Call(ctx, reportMethod, report{k.id, k.group.Status().UUID, k.status.Load(), k.readiness.Load()}, new(any)) != nil {
+		if k.host.Call(ctx, reportMethod, report{k.id, k.group.Status().UUID, k.status.Load(), k.readiness.Load(), k.capture.reported.Load()}, new(any)) != nil {
 			again = time.After(roundEvery)
 		}
 	}

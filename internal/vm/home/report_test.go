@@ -22,7 +22,7 @@ func TestAHostReportsItsOwnMachinesOnly(t *testing.T) {
 	propose(catalog.PutNode{Node: catalog.NodeInfo{ID: "t1", Addr: "t1:7700", Instance: "i"}})
 	propose(catalog.CreateGroup{ID: "g", UUID: "u", Source: "h", Disks: []redoubt.Disk{{ID: 1, Name: "d", Size: 1 << 20}}, K: 1, Now: 1})
 	c, host := site.Catalog(), pki.Identity{Role: pki.RoleSource, Name: "h"}
-	r := report{"g", "u", &adminv1.Machine{Name: "web\nserver", State: "running", Host: "other"}, &Readiness{Lacks: []string{"no\nbridge"}}}
+	r := report{"g", "u", &adminv1.Machine{Name: "web\nserver", State: "running", Host: "other"}, &Readiness{Lacks: []string{"no\nbridge"}}, nil}
 	for _, stranger := range []pki.Identity{{Role: pki.RoleSource, Name: "other"}, {Role: pki.RoleViewer, Name: "h"}} {
 		if _, err := r.file(c, stranger); !errors.Is(err, redoubt.ErrDenied) {
 			t.Errorf("from %s: %v", stranger, err)

@@ -45,6 +45,8 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 	r := k.records.now()
 	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown}
 	switch {
+	case k.movedAway(d):
+		return m
 	case d != nil:
 		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
 		k.noteObstacle(m, d)
@@ -91,6 +93,9 @@ func (k *Reconciler) unnamed() error {
 // checkDisks returns an error if the VM writes, now or after its next start, to a disk that is
 // not replicated, or if another domain writes to its disks.
 func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
+	if k.group.Captured() {
+		return k.checkCapturedDisks(d)
+	}
 	const back = "run `redoubt vm definition` to print the VM's definition with its protected disks"
 	switch {
 	case k.clone != "":
@@ -105,10 +110,14 @@ func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
 			return trouble(d.Name, k.protectHint(d, disk.Target), "disk %s is not protected", disk.Target)
 		}
 		if disk.Disk != "" && !slices.Contains(k.exports(d.Config), disk.Disk) {
-			return trouble(d.Name, "add the disk to the definition with virsh edit, or remove it with virsh detach-disk --live", "disk %s is attached to the running VM but missing from its definition, so a failover would start the VM without it", disk.Target)
+			return errUndefinedDisk(d, disk.Target)
 		}
 	}
 	return nil
+}
+
+func errUndefinedDisk(d *libvirt.Domain, target string) error {
+	return trouble(d.Name, "add the disk to the definition with virsh edit, or remove it with virsh detach-disk --live", "disk %s is attached to the running VM but missing from its definition, so a failover would start the VM without it", target)
 }
 
 // protectHint says how the unprotected disk at a target becomes protected.
@@ -130,7 +139,7 @@ func (k *Reconciler) protectHint(d *libvirt.Domain, target string) string {
 func (k *Reconciler) disks(d *libvirtxml.Domain) (out []*adminv1.MachineDisk) {
 	excluded := k.records.now().Exclusions
 	for _, disk := range d.Devices.Disks {
-		if name, ours := libvirt.ExportOf(disk.Source, k.socket); ours || writable(disk) {
+		if name, ours := k.nameOf(disk); ours || writable(disk) {
 			out = append(out, &adminv1.MachineDisk{Target: disk.Target.Dev, Disk: name, Missed: !ours && !excluded.Covers(disk)})
 		}
 	}
@@ -141,7 +150,21 @@ func writable(disk libvirtxml.DomainDisk) bool {
 	return disk.ReadOnly == nil && (disk.Device == "disk" || disk.Device == "lun")
 }
 
-func (k *Reconciler) uses(d *libvirtxml.Domain) bool { return len(k.exports(d)) > 0 }
+// nameOf returns the name that a disk of the domain has in the group.
+func (k *Reconciler) nameOf(disk libvirtxml.DomainDisk) (name string, ok bool) {
+	if !k.group.Captured() {
+		return libvirt.ExportOf(disk.Source, k.socket)
+	}
+	if _, ok := k.group.Volume(disk.Target.Dev); !ok || !writable(disk) {
+		return "", false
+	}
+	return disk.Target.Dev, true
+}
+
+// uses reports whether the group's own domain has disks of the group.
+func (k *Reconciler) uses(d *libvirtxml.Domain) bool {
+	return k.group.Captured() || len(k.exports(d)) > 0
+}
 
 // exports names the group's disks that a domain has, be it below the overlay of a snapshot.
 func (k *Reconciler) exports(d *libvirtxml.Domain) (names []string) {

@@ -26,6 +26,9 @@ type census struct {
 // clones returns the other domains that have disks of the group. Unless fresh is set, it may
 // miss those that are newer than the census.
 func (k *Reconciler) clones(ctx context.Context, fresh bool) (out []*libvirt.Domain, _ error) {
+	if k.group.Captured() {
+		return nil, nil
+	}
 	c, now := &k.host.census, k.host.Now()
 	all := cmp.Or(c.domains.Load(), new([]*libvirt.Domain))
 	if last := c.began.Load(); fresh || (last == nil || now.Sub(*last) >= censusEvery) && c.began.CompareAndSwap(last, &now) {
@@ -68,6 +71,9 @@ func (k *Reconciler) stopClones(ctx context.Context, fresh bool) error {
 
 // VetRemoval refuses to take a disk from a domain that has it; "" is the whole group.
 func (k *Reconciler) VetRemoval(ctx context.Context, disk string) error {
+	if k.group.Captured() {
+		return k.vetCapturedRemoval(ctx, disk)
+	}
 	named := k.records.now().Name != ""
 	if !k.isMachine() || !named && disk == vm.DefinitionDisk {
 		return nil

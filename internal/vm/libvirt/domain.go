@@ -30,6 +30,7 @@ type Domain struct {
 	Starting   bool  // it is Paused only because libvirt is still setting QEMU up
 	ShutDown   bool  // it is off because its guest shut down; libvirt forgets that when it restarts
 	Destroyed  bool  // the same, because its plug was pulled through libvirt
+	Migrated   bool  // the same, because it has migrated to another host
 	Asleep     bool  // it is Paused because its guest has suspended itself to RAM
 	Panicked   bool  // it is Paused because its guest has crashed
 	Persistent bool
@@ -70,6 +71,7 @@ func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 	if out.State = nameState(state, reason); out.State == Off {
 		why := golibvirt.DomainShutoffReason(reason)
 		out.ShutDown, out.Destroyed = why == golibvirt.DomainShutoffShutdown, why == golibvirt.DomainShutoffDestroyed
+		out.Migrated = why == golibvirt.DomainShutoffMigrated
 	}
 	persistent, err := l.DomainIsPersistent(d)
 	if err != nil {

@@ -70,6 +70,9 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	if err := d.Unmarshal(xml); err != nil {
 		return "", err
 	}
+	if why := blocked(g.Records, d.UUID); why != "" {
+		return why, nil
+	}
 	records, err := guardedRecords(g.Records)
 	if err != nil {
 		return "", err

@@ -65,7 +65,7 @@ func (h *Host) writeHook(ctx context.Context) error {
 	}
 	// This file exists once libvirt has been told about the hook.
 	loaded := filepath.Join(h.records, "hook.loaded")
-	if len(records) == 0 {
+	if len(records) == 0 && len(gateFiles(h.records, "")) == 0 {
 		return errors.Join(removeFile(loaded), removeFile(hookPath))
 	}
 	program, err := h.program()

@@ -44,6 +44,7 @@ type Host struct {
 	report          Reporter
 	records, runDir string
 	program         func() (string, error) // finds the program redoubt, for libvirt's hook
+	adopted         bool                   // Protect has taken over a lost host's group, which gets no point until the operator acts
 }
 
 // Open returns the host of a local daemon.

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -26,8 +27,8 @@ const ListLimit = 8 * time.Second
 func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	ctx, cancel := context.WithTimeout(ctx, ListLimit)
 	defer cancel()
-	out := &adminv1.HostInventory{Host: r.cfg.Name, State: states.InventoryListed, ProtectAllowed: r.cfg.Libvirt.AllowRemoteProtect}
-	h := r.host(newAttempt(""))
+	out := &adminv1.HostInventory{Host: r.cfg.Name, State: states.InventoryListed, ProtectAllowed: r.cfg.Libvirt.AllowRemoteProtect, SnapshotCapture: true}
+	h := daemonHost(r.cfg, newAttempt(""))
 	if !h.virt.Present() && r.cfg.Libvirt.Socket == "" {
 		out.State = states.InventoryNoLibvirt
 		return out
@@ -41,6 +42,13 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	if err == nil {
 		versions, err = h.virt.Versions(ctx)
 	}
+	var groups *adminv1.GetConfigResponse
+	if err == nil {
+		err = r.withHost(h.report, func(h *Host) (err error) {
+			groups, err = h.daemon.GetConfig(ctx, &adminv1.GetConfigRequest{})
+			return err
+		})
+	}
 	if err != nil {
 		out.State, out.Problem, out.Hint = states.InventoryFailed, errtext.Describe(err), redoubt.Hint(err)
 		return out
@@ -49,7 +57,7 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 		out.AllowHint = r.allowHint()
 	}
 	for _, d := range all {
-		one := h.examine(ctx, d, versions)
+		one := h.examine(ctx, d, versions, groups)
 		r.mu.Lock()
 		moving := r.running != nil && r.running.name == d.Name
 		r.mu.Unlock()
@@ -80,9 +88,12 @@ func (r *Remote) addAttempt(out *adminv1.InventoryMachine, a *attempt, moving bo
 }
 
 // examine describes a machine by what libvirt and its record say.
-func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.Versions) *adminv1.InventoryMachine {
-	described := h.describe(ctx, d)
+func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.Versions, groups *adminv1.GetConfigResponse) *adminv1.InventoryMachine {
+	described := h.describe(ctx, d, groups)
 	out := &adminv1.InventoryMachine{Name: d.Name, State: described.State, Group: described.Group}
+	if out.Group != "" {
+		out.Capture = cmp.Or(described.Capture, config.CaptureContinuous)
+	}
 	m := &mover{Host: h, name: d.Name}
 	var obstacle error
 	m.record, obstacle = readRecord(h.recordPath(d))
@@ -101,7 +112,14 @@ func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.
 	case out.Group != "" && len(missing) == 0:
 		out.Protection = states.MachineProtected
 		return out
+	case out.Capture == config.CaptureSnapshot: // the group's status says why a disk is not added
+		out.Protection = states.MachinePartial
+		return out
 	}
+	out.SnapshotPossible = out.Group == "" && versions.Check() == nil && !d.Migrated &&
+		slices.ContainsFunc(missing, func(k *adminv1.InventoryDisk) bool {
+			return libvirt.CheckProtectable(*attached(d.Live, k.Target)) == nil
+		})
 	if err := versions.Check(); err != nil {
 		obstacle = tooOld(err)
 	}

@@ -23,7 +23,12 @@ type Options struct {
 	Group            string   // empty: named as the machine
 	Exclude          []string // targets that stay unprotected; nil: as before
 	Labels, Settings map[string]string
-	AcceptDisks      bool // go on with disks that may be half merged
+	Capture          string // a capture.mode; empty: as before, or as the site's policies say
+	Interval         string // a capture.interval; empty: likewise
+	AcceptDisks      bool   // go on with disks that may be half merged
+
+	// MoveFlag names a flag that was given and applies only if disks are moved, if there is one.
+	MoveFlag string
 
 	by       string // who asks through Remote; empty: the host's administrator
 	recorded func() // called once the plan is on disk; may be nil
@@ -97,6 +102,9 @@ func (h *Host) Release(ctx context.Context, name string, o Options) error {
 }
 
 func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err error) {
+	if done, err := m.runCaptured(ctx, d, way); done || err != nil {
+		return err
+	}
 	draft, carryOut := m.planProtection, m.protect
 	if way == release {
 		draft, carryOut = m.planRelease, m.release

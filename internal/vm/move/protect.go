@@ -159,13 +159,31 @@ func (m *mover) setMachine(ctx context.Context, name string) error {
 // serve gives the new images to the daemon.
 func (m *mover) serve(ctx context.Context) error {
 	p := m.Plan
-	err := m.createGroup(ctx)
+	err := m.underFreeName(p, func() error {
+		if err := m.save(); err != nil {
+			return err
+		}
+		return m.createGroup(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	m.passed("served")
+	g, err := m.production(ctx, p.Group)
+	if err != nil {
+		return err
+	}
+	p.Socket = diskOf(g, vm.DefinitionDisk).GetSocket()
+	return m.save()
+}
+
+// underFreeName calls create, with other names in p.Group for as long as the name is taken.
+func (m *mover) underFreeName(p *plan, create func() error) error {
+	err := create()
 	taken := err
 	for n := 2; errors.Is(err, redoubt.ErrExists) && p.NewGroup && p.AnyName && n <= maxNames; n++ {
 		p.Group = fmt.Sprintf("%s-%d", plainName(m.name), n)
-		if err = m.save(); err == nil {
-			err = m.createGroup(ctx)
-		}
+		err = create()
 	}
 	if errors.Is(err, redoubt.ErrExists) && !p.AnyName {
 		return &redoubt.Error{Op: "use the name given with --group", Err: err, Hint: fmt.Sprintf("choose another name, or omit --group; to free the name of a released VM's group, run at the secondary site: "+
@@ -176,13 +194,7 @@ func (m *mover) serve(ctx context.Context) error {
 	if taken != nil {
 		m.report.Warn(fmt.Sprintf("the group is named %s, because the VM's own name is not available (%v)", p.Group, taken))
 	}
-	m.passed("served")
-	g, err := m.production(ctx, p.Group)
-	if err != nil {
-		return err
-	}
-	p.Socket = diskOf(g, vm.DefinitionDisk).GetSocket()
-	return m.save()
+	return nil
 }
 
 // createGroup makes the plan's group, or gives it what it lacks.

@@ -140,13 +140,17 @@ func (m *mover) dissolve(ctx context.Context) error {
 		m.report.Warn(fmt.Sprintf("group %[1]s is kept, because it has disks that the VM does not use (%[2]s); to remove it, run redoubt group delete %[1]s", g.Id, strings.Join(others, ", ")))
 		return m.removeDisks(ctx, ours)
 	}
-	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: g.Id})
+	return m.deleteGroup(ctx, g.Id)
+}
+
+func (m *mover) deleteGroup(ctx context.Context, group string) error {
+	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: group})
 	if errors.Is(err, redoubt.ErrState) || errors.Is(err, redoubt.ErrUnavailable) { // the way out needs no secondary
-		r, err = ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: g.Id, Force: true})
+		r, err = ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: group, Force: true})
 	}
 	if err == nil {
 		m.report.Warn(r.Warnings...)
-		m.report.Say("group %s was deleted on this host; its recovery points remain at the secondary site", g.Id)
+		m.report.Say("group %s was deleted on this host; its recovery points remain at the secondary site", group)
 	}
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -36,7 +37,7 @@ var errSuspended = errors.New("redoubtd is shutting down")
 
 // Remote lists and protects the machines of this host on behalf of the secondary site. It runs in
 // the daemon, and uses the daemon's admin socket exactly as "redoubt vm protect" does. Requests
-// cannot name paths or settings: the host chooses where the images go.
+// cannot name paths or arbitrary settings: the host chooses where the images go.
 //
 // It runs one move at a time, because each plan counts on the space that is free when it is made.
 // It is safe for concurrent use.
@@ -58,16 +59,16 @@ func NewRemote(cfg *config.Config, log *slog.Logger) *Remote {
 	return r
 }
 
-func (r *Remote) records() string { return filepath.Join(r.cfg.DataDir, "moves") }
+func recordsOf(cfg *config.Config) string { return filepath.Join(cfg.DataDir, "moves") }
 
-// host returns a Host that cannot call the daemon, which is enough for listing.
-func (r *Remote) host(report Reporter) *Host {
-	return &Host{virt: libvirt.New(r.cfg.Libvirt.Socket), report: report, records: r.records(), runDir: filepath.Clean(r.cfg.RunDir), program: installedClient}
+// daemonHost returns a Host for use inside the daemon. It cannot call the daemon.
+func daemonHost(cfg *config.Config, report Reporter) *Host {
+	return &Host{virt: libvirt.New(cfg.Libvirt.Socket), report: report, records: recordsOf(cfg), runDir: filepath.Clean(cfg.RunDir), program: installedClient}
 }
 
 // withHost runs do with a Host that can call the daemon.
 func (r *Remote) withHost(report Reporter, do func(*Host) error) (err error) {
-	h := r.host(report)
+	h := daemonHost(r.cfg, report)
 	if h.daemon, err = admin.Dial("unix:"+r.cfg.AdminSocket(), nil); err != nil {
 		return err
 	}
@@ -107,7 +108,7 @@ func (r *Remote) Protect(ctx context.Context, by string, q *adminv1.ProtectMachi
 	if err := config.CheckLabels("labels", q.GetLabels()); err != nil {
 		return nil, err
 	}
-	o := Options{Group: q.GetGroup(), Labels: q.GetLabels(), DryRun: q.GetDryRun(), by: by}
+	o := Options{Group: q.GetGroup(), Labels: q.GetLabels(), DryRun: q.GetDryRun(), Capture: q.GetCapture(), Interval: q.GetInterval(), by: by}
 	if len(q.GetExclude()) > 0 {
 		o.Exclude = q.GetExclude()
 	}
@@ -126,6 +127,26 @@ func (r *Remote) Protect(ctx context.Context, by string, q *adminv1.ProtectMachi
 	}
 	now := a.snapshot()
 	return &adminv1.ProtectMachineResponse{Notes: now.notes, Warnings: now.warnings}, nil
+}
+
+// CheckRemoteCapture refuses a request for snapshot capture if its host is too old for that. Such
+// a host would ignore the mode, and move the VM's disks.
+func CheckRemoteCapture(ctx context.Context, c adminv1connect.AdminServiceClient, q *adminv1.ProtectMachineRequest) error {
+	if q.GetCapture() != config.CaptureSnapshot && q.GetInterval() == "" {
+		return nil
+	}
+	r, err := c.ListMachines(ctx, &adminv1.ListMachinesRequest{Host: q.GetHost()})
+	for _, h := range r.GetHosts() {
+		switch {
+		case h.SnapshotCapture:
+		case h.Problem != "":
+			return &redoubt.Error{Op: "protect VM", Object: q.GetName(), Err: redoubt.NewRemoteError(h.Problem, redoubt.ErrUnavailable), Hint: h.Hint}
+		default:
+			return &redoubt.Error{Op: "protect VM", Object: q.GetName(), Hint: "upgrade " + h.Host,
+				Err: redoubt.NewRemoteError("the version of redoubtd on "+h.Host+" has no snapshot capture", redoubt.ErrVersion)}
+		}
+	}
+	return err
 }
 
 // begin starts a move, and waits until it is recorded or refused.
@@ -245,7 +266,7 @@ func (r *Remote) Run(ctx context.Context) {
 }
 
 func (r *Remote) resumeAll(ctx context.Context) {
-	records, _ := guardedRecords(r.records()) // The folder is missing until the first move.
+	records, _ := guardedRecords(recordsOf(r.cfg)) // The folder is missing until the first move.
 	for _, uuid := range slices.Sorted(maps.Keys(records)) {
 		rec := records[uuid]
 		if rec.Plan == nil || rec.Plan.By == "" || rec.Plan.Cancelled {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -16,8 +17,9 @@ import (
 type Machine struct {
 	Name      string   `json:"name"`
 	State     string   `json:"state"`
-	Group     string   `json:"group"` // empty: none
-	Move      string   `json:"move"`  // "protect" or "release" while that is unfinished
+	Group     string   `json:"group"`             // empty: none
+	Capture   string   `json:"capture,omitempty"` // "snapshot" if the machine keeps its own disks
+	Move      string   `json:"move"`              // "protect" or "release" while that is unfinished
 	Disks     []Disk   `json:"disks"`
 	Originals []string `json:"originals"`
 	Problem   string   `json:"problem"`
@@ -35,14 +37,18 @@ type Disk struct {
 
 // Machines returns the host's machines, by name.
 func (h *Host) Machines(ctx context.Context) (out []Machine, _ error) {
+	c, err := ask(ctx, h.daemon.GetConfig, &adminv1.GetConfigRequest{})
+	if err != nil {
+		return nil, err
+	}
 	all, err := h.virt.InspectAll(ctx)
 	for _, d := range all {
-		out = append(out, h.describe(ctx, d))
+		out = append(out, h.describe(ctx, d, c))
 	}
 	return out, err
 }
 
-func (h *Host) describe(ctx context.Context, d *libvirt.Domain) Machine {
+func (h *Host) describe(ctx context.Context, d *libvirt.Domain, c *adminv1.GetConfigResponse) Machine {
 	out := Machine{Name: d.Name, State: string(d.State), Disks: []Disk{}, Originals: []string{}}
 	r, err := readRecord(h.recordPath(d))
 	if err != nil {
@@ -73,6 +79,14 @@ func (h *Host) describe(ctx context.Context, d *libvirt.Domain) Machine {
 		out.Disks = append(out.Disks, one)
 	}
 	out.Unguarded = out.Group != "" && (!r.guarded() || !hookInstalled())
+	if g := capturing(c, d); g != nil {
+		out.Group, out.Capture = g.Name, config.CaptureSnapshot
+		for i := range out.Disks {
+			k := &out.Disks[i]
+			k.Protected, k.Copied = hasDisk(g.Disks, k.Target), nil
+			k.Excluded = !k.Protected && slices.Contains(splitList(g.Settings[config.KeyCaptureExclude].GetValue()), k.Target)
+		}
+	}
 	return out
 }
 
@@ -83,10 +97,14 @@ const absence = 10 * time.Second
 // way, it warns and returns.
 func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 	d, err := h.find(ctx, name)
+	if err != nil || h.adopted {
+		return err
+	}
+	c, err := ask(ctx, h.daemon.GetConfig, &adminv1.GetConfigRequest{})
 	if err != nil {
 		return err
 	}
-	group := h.describe(ctx, d).Group
+	group := h.describe(ctx, d, c).Group
 	var defined *adminv1.SetMachineResponse
 	underWay := time.Now()
 	return until(ctx, func() (bool, error) {
@@ -100,7 +118,10 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 				done, total, joining = j.DoneBytes, j.TotalBytes, true
 			}
 		}
-		if g.State == states.Protected && !joining {
+		if g.State == states.Protected && !joining && !followsDisks(g) {
+			if g.Capture != nil { // each of its points has a definition
+				return true, nil
+			}
 			if defined == nil {
 				if defined, err = h.define(ctx, group, name); err != nil {
 					return false, err
@@ -119,6 +140,11 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 		}
 		return false, nil
 	})
+}
+
+// followsDisks reports whether the daemon is about to add a disk to a group with snapshot capture.
+func followsDisks(g *adminv1.Group) bool {
+	return g.Capture != nil && g.Machine.GetProblem() == "" && slices.ContainsFunc(g.Machine.GetDisks(), (*adminv1.MachineDisk).GetMissed)
 }
 
 // define has the daemon write the machine's definition now: an added disk enters it only when
@@ -141,6 +167,8 @@ func holdUp(g *adminv1.Group) string {
 	switch {
 	case !slices.Contains([]string{states.InitialSync, states.Resyncing, states.Protected}, g.State):
 		return "the group is in state " + g.State
+	case g.Capture.GetProblem() != "":
+		return g.Capture.Problem
 	case !g.Link.GetConnected():
 		return "the secondary site is not responding"
 	}

@@ -122,18 +122,14 @@ func (m *mover) choose(ctx context.Context, d *libvirt.Domain, wanted func(libvi
 func (m *mover) vetDisk(d *libvirt.Domain, k libvirtxml.DomainDisk) error {
 	target := k.Target.Dev
 	without := "protect the VM without this disk by adding --exclude " + target
-	encrypted := func(s *libvirtxml.DomainDiskSource) bool { return s != nil && s.Encryption != nil }
-	switch {
-	case libvirt.Address(attached(d.Live, target).Source) != libvirt.Address(attached(d.Config, target).Source):
+	if libvirt.Address(attached(d.Live, target).Source) != libvirt.Address(attached(d.Config, target).Source) {
 		return refusal("correct the definition with virsh edit "+Word(m.name)+", or shut the VM down and start it again", "disk %s of the running VM differs from the one in its definition", target)
-	case k.Shareable != nil:
-		return refusal(without, "disk %s is shared with other VMs", target)
-	case k.Transient != nil:
-		return refusal(without, "disk %s is transient", target)
-	case k.Device == "lun", libvirt.Address(k.Source) == "":
-		return refusal(without, "disk %s is passed through to the guest", target)
-	case k.Encryption != nil, slices.ContainsFunc(libvirt.Layers(k), encrypted):
-		return refusal("use encryption inside the guest instead, or "+without, "QEMU encrypts disk %s, and its copy would be unencrypted", target)
+	}
+	if err := libvirt.CheckProtectable(k); err != nil {
+		if libvirt.Encrypted(k) {
+			without = "use encryption inside the guest instead, or " + without
+		}
+		return refusal(without, "%v", err)
 	}
 	return nil
 }

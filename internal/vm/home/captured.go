@@ -1,0 +1,192 @@
+package home
+
+// With snapshot capture the domain keeps its own disks, and the Reconciler is the group's
+// capture.Machine. The group's settings name the domain, and its disks are named after their targets.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// Groups is the host's list of groups.
+type Groups interface {
+	CapturedVM(group string) (uuid string, exclude []string)
+	AddCapturedDisk(group, name string, size uint64) error
+	RemoveDisk(ctx context.Context, group, name string) (d redoubt.Disk, forgotten bool, err error)
+}
+
+// captureState is the part of a Reconciler that only snapshot capture uses.
+type captureState struct {
+	opened   time.Time
+	machine  atomic.Pointer[snapshot.Machine]
+	defined  atomic.Bool // the definition has been written since this host became the writer
+	reported atomic.Pointer[adminv1.Capture]
+	gate     sync.Mutex // held by updateGate
+
+	// Guarded by Reconciler.turn.
+	changing  chan error // the result of the change of disks that is under way, or nil
+	changeErr error      // of the last one
+}
+
+var _ capture.Machine = (*Reconciler)(nil)
+
+func (h *Host) machine(id uuid.UUID) *snapshot.Machine {
+	l := h.Config.Libvirt
+	return snapshot.New(snapshot.Options{Libvirt: libvirt.New(l.Socket), UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group, Logger: h.Logger.With("vm", id.String())})
+}
+
+// Forget removes what a deleted group has left with its VM. If the VM has moved to another host,
+// its bitmaps belong to that host.
+func (h *Host) Forget(ctx context.Context, group, domain string, moved bool) error {
+	id, err := uuid.Parse(domain)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(h.Gate.Forget(gateOwner(redoubt.GroupID(group)), domain), h.Gate.UpdateHook(ctx))
+	if moved {
+		return err
+	}
+	if left := h.machine(id).Forget(ctx); !errors.Is(left, redoubt.ErrNotFound) {
+		err = errors.Join(err, left)
+	}
+	return err
+}
+
+func (k *Reconciler) machine() (*snapshot.Machine, error) {
+	if m := k.capture.machine.Load(); m != nil {
+		return m, nil
+	}
+	r, err := k.records.load()
+	if err != nil || r.UUID == uuid.Nil {
+		return nil, cmp.Or(err, fmt.Errorf("the group's VM is not known yet: %w", redoubt.ErrUnavailable))
+	}
+	k.capture.machine.CompareAndSwap(nil, k.host.machine(r.UUID))
+	return k.capture.machine.Load(), nil
+}
+
+// readyMachine returns the machine if a cut of it would be a recovery point that can be started.
+func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error) {
+	if !k.capture.defined.Load() {
+		return nil, redoubt.NewRemoteError("the VM's definition has not been copied yet", capture.ErrBusy)
+	}
+	d, err := k.libvirt.Find(ctx, k.records.now().UUID)
+	if err != nil {
+		return nil, err
+	}
+	if d.Migrated {
+		return nil, &redoubt.Error{Op: "take a snapshot of VM", Object: d.Name, Err: redoubt.NewRemoteError("the VM has migrated to a host that has not taken over its protection", capture.ErrBusy),
+			Hint: "join that host to the site and list both hosts in libvirt.cluster on each of them, or migrate the VM back"}
+	}
+	return k.machine()
+}
+
+// Cut implements capture.Machine.
+func (k *Reconciler) Cut(ctx context.Context, since string, disks []string) (capture.Cut, error) {
+	m, err := k.readyMachine(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cut, err := m.Cut(ctx, since, disks)
+	if job, _ := k.departure.underWay(k.host.Now()); job != 0 && err == nil {
+		// The VM may have been started since the last round saw it off. No round may answer in between.
+		k.turn.Lock()
+		defer k.turn.Unlock()
+		if state, _ := k.libvirt.State(ctx, k.records.now().Name); state != libvirt.Off {
+			k.departure.answer(job, false, nil)
+		}
+	}
+	return cut, err
+}
+
+// Unchanged implements capture.Machine.
+func (k *Reconciler) Unchanged(ctx context.Context, since string, disks []string) bool {
+	m, err := k.readyMachine(ctx)
+	return err == nil && m.Unchanged(ctx, since, disks)
+}
+
+// Open implements capture.Machine.
+func (k *Reconciler) Open(ctx context.Context, disks []string) (capture.Storage, error) {
+	m, err := k.machine()
+	if err != nil {
+		return nil, err
+	}
+	if err := k.updateGate(); err != nil { // not all storage has locks
+		return nil, err
+	}
+	return m.Open(ctx, disks)
+}
+
+// findCaptured returns the domain that the group's settings name, and brings the record up to date with them.
+func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) {
+	domain, exclude := k.host.Groups.CapturedVM(string(k.id))
+	id, err := uuid.Parse(domain)
+	if err != nil {
+		return nil, trouble("of group "+string(k.id), "set capture.vm to the output of virsh domuuid", "the group's settings name no VM")
+	}
+	d, err := k.libvirt.Find(ctx, id)
+	return d, errors.Join(err, k.records.change(func(r *record) {
+		if r.UUID != id {
+			*r = record{UUID: id, Tenure: tenure(k.group.Role()), Idle: err == nil && d.State == libvirt.Off}
+			k.capture.machine.Store(nil)
+		}
+		if err != nil {
+			return
+		}
+		if r.Name = d.Name; !slices.Equal(r.Exclude, exclude) {
+			r.Exclude, r.Exclusions = exclude, libvirt.Exclude(d, exclude)
+		}
+	}))
+}
+
+// tendCaptured is tend for snapshot capture. d may be nil, for the reason in unseen.
+func (k *Reconciler) tendCaptured(ctx context.Context, d *libvirt.Domain, job uint64, unseen error) error {
+	err := errors.Join(unseen, k.updateGate(), k.host.Gate.UpdateHook(ctx))
+	role := k.group.Role()
+	switch {
+	case role.Moved, d == nil:
+		return err
+	case k.movedAway(d):
+		k.departure.answer(job, false, trouble(d.Name, "try again when that host has taken over its protection", "the VM has migrated to another host"))
+		return err
+	}
+	err = errors.Join(err, k.tend(ctx, d, job), k.thawLeftover(ctx))
+	if job == 0 && k.group.MayWrite() == nil && !k.records.now().FailedOver {
+		k.followDisks(ctx, d)
+	}
+	return err
+}
+
+// movedAway reports whether the VM is another host's, without a failover. d may be nil.
+func (k *Reconciler) movedAway(d *libvirt.Domain) bool {
+	role := k.group.Role()
+	migrated := d != nil && d.Migrated && !k.records.now().FailedOver
+	return role.Moved || k.group.Captured() && role.Mode == source.ModeWriter && migrated
+}
+
+// keepDefined makes a transient domain persistent before it is stopped. It would otherwise vanish,
+// and the last cut and the failback could not find its disks.
+func (k *Reconciler) keepDefined(ctx context.Context, d *libvirt.Domain) error {
+	if d.Persistent || !k.group.Captured() {
+		return nil
+	}
+	xml, err := k.libvirt.WholeXML(ctx, d.Name)
+	if err != nil {
+		return err
+	}
+	return k.libvirt.Define(ctx, xml)
+}

@@ -1,0 +1,75 @@
+package home
+
+import (
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// cutGrace is for how long a cut may be overdue before its error is reported. Cuts give way to
+// every start, snapshot and migration of the VM.
+const cutGrace = 30 * time.Second
+
+// CaptureOf describes the cuts of a group. It returns nil for a group with continuous capture.
+func CaptureOf(g *source.Group, st source.Status, now time.Time) *adminv1.Capture {
+	var opened time.Time
+	if k, ok := g.Tenant().(*Reconciler); ok {
+		opened = k.capture.opened
+	}
+	return describeCapture(st, opened, now)
+}
+
+func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {
+	c := st.Capture
+	if c == nil {
+		return nil
+	}
+	out := &adminv1.Capture{IntervalSeconds: c.Every.Seconds()}
+	if st.Role.Mode != source.ModeWriter {
+		return out
+	}
+	out.UnreadBytes, out.UncomparedBytes = c.Owed, c.Doubt
+	if !c.NewestStored.IsZero() {
+		out.NewestStored = timestamppb.New(c.NewestStored)
+	}
+	due := opened
+	if !c.LastCut.IsZero() {
+		out.LastSnapshot, due = timestamppb.New(c.LastCut), c.LastCut.Add(c.Every)
+	}
+	onPurpose := st.Hold.State != "" || st.Stopped != nil || st.Seeding || st.Delays.FirstCopy != ""
+	if c.Err != nil && !onPurpose && now.Sub(due) > cutGrace {
+		out.Problem, out.Hint = redoubt.Clip(plain(c.Err.Error()), 1000), redoubt.Clip(redoubt.Hint(c.Err), 1000)
+		out.Postponed = errors.Is(c.Err, capture.ErrBusy) || errors.Is(c.Err, redoubt.ErrUnavailable)
+	}
+	return out
+}
+
+// noteCapture reports the interval, and the start and end of a problem. Each report is a change of
+// the catalog, so an error whose text merely varies is not reported again.
+func (k *Reconciler) noteCapture() {
+	if !k.group.Captured() {
+		return
+	}
+	c := describeCapture(k.group.Status(), k.capture.opened, k.host.Now())
+	before := k.capture.reported.Swap(&adminv1.Capture{IntervalSeconds: c.IntervalSeconds, Problem: c.Problem, Hint: c.Hint, Postponed: c.Postponed})
+	sameProblem := (before.GetProblem() == "") == (c.Problem == "") && before.GetPostponed() == c.Postponed
+	if !sameProblem || before.GetIntervalSeconds() != c.IntervalSeconds {
+		k.news.Ring()
+	}
+}
+
+// ReportedCapture returns what the source of g last reported of its cuts, fit for a terminal, or nil.
+func ReportedCapture(c *catalog.Catalog, g catalog.Group) *adminv1.Capture {
+	r, _ := reports.Get(c, string(g.ID)) // the site's health reports a document that cannot be read
+	if r == nil || r.UUID != g.UUID || r.Capture == nil {
+		return nil
+	}
+	return &adminv1.Capture{IntervalSeconds: r.Capture.IntervalSeconds, Problem: plain(r.Capture.Problem), Hint: plain(r.Capture.Hint), Postponed: r.Capture.Postponed}
+}

@@ -1,0 +1,139 @@
+package home
+
+// With snapshot capture, the group's disks follow those that the domain has now.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+func hasWritable(d *libvirtxml.Domain, target string) bool {
+	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool { return disk.Target.Dev == target && writable(disk) })
+}
+
+// detached reports whether a captured disk is about to be removed from the group.
+func (k *Reconciler) detached(d *libvirt.Domain, name string) bool {
+	return k.group.Captured() && !wantsDisk(d.Live, k.records.now().Exclusions, name)
+}
+
+func wantsDisk(d *libvirtxml.Domain, excluded libvirt.Exclusions, target string) bool {
+	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool {
+		return disk.Target.Dev == target && writable(disk) && !excluded.Covers(disk) && libvirt.CheckProtectable(disk) == nil
+	})
+}
+
+// diskChanges returns the targets that a group with these disks must add and remove. A group keeps
+// its disks until the domain has one to replace them.
+func diskChanges(d *libvirtxml.Domain, excluded libvirt.Exclusions, have []redoubt.Disk) (add, remove []string) {
+	var kept []string
+	for _, disk := range have {
+		if wantsDisk(d, excluded, disk.Name) {
+			kept = append(kept, disk.Name)
+		} else if disk.Name != vm.DefinitionDisk {
+			remove = append(remove, disk.Name)
+		}
+	}
+	for _, disk := range d.Devices.Disks {
+		if target := disk.Target.Dev; wantsDisk(d, excluded, target) && !slices.Contains(kept, target) {
+			add = append(add, target)
+		}
+	}
+	if len(kept) == 0 {
+		return add, nil
+	}
+	return add, remove
+}
+
+// followDisks adds and removes disks in the background. A round must not wait for the list of
+// groups, which in turn waits for the round while it deletes the group.
+func (k *Reconciler) followDisks(ctx context.Context, d *libvirt.Domain) {
+	c := &k.capture
+	select {
+	case c.changeErr = <-c.changing:
+		c.changing = nil
+	default:
+	}
+	if c.changing != nil || d.Starting {
+		return
+	}
+	add, remove := diskChanges(d.Live, k.records.now().Exclusions, k.group.Disks())
+	if len(add)+len(remove) == 0 {
+		c.changeErr = nil
+		return
+	}
+	result := make(chan error, 1)
+	c.changing = result
+	go func() {
+		var err error
+		for _, target := range remove {
+			_, _, failed := k.host.Groups.RemoveDisk(ctx, string(k.id), target)
+			err = errors.Join(err, failed)
+		}
+		for _, target := range add {
+			err = errors.Join(err, k.addDisk(ctx, target))
+		}
+		if result <- err; err == nil {
+			k.due.Ring()
+		}
+	}()
+}
+
+func (k *Reconciler) addDisk(ctx context.Context, target string) error {
+	size, err := k.libvirt.Capacity(ctx, k.records.now().Name, target)
+	if err != nil {
+		return err
+	}
+	return k.host.Groups.AddCapturedDisk(string(k.id), target, size-size%redoubt.SectorSize)
+}
+
+// checkCapturedDisks is checkDisks for snapshot capture. A disk that is just being added is no problem.
+func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
+	excluded := k.records.now().Exclusions
+	for _, disk := range d.Live.Devices.Disks {
+		target := disk.Target.Dev
+		if !writable(disk) || excluded.Covers(disk) {
+			continue
+		}
+		why := libvirt.CheckProtectable(disk)
+		if _, ours := k.nameOf(disk); !ours {
+			why = cmp.Or(why, k.capture.changeErr)
+		}
+		if why != nil {
+			return trouble(d.Name, fmt.Sprintf("to leave the disk out, run on %s: redoubt vm protect %s --exclude %s", k.host.Config.Name, d.Name, target), "disk %s is not protected: %w", target, why)
+		}
+		if !hasWritable(d.Config, target) {
+			return errUndefinedDisk(d, target)
+		}
+	}
+	return nil
+}
+
+// checkCopied returns an error while the VM has a disk that recovery points do not have yet.
+func (k *Reconciler) checkCopied(d *libvirt.Domain) error {
+	if add, _ := diskChanges(d.Live, k.records.now().Exclusions, k.group.Members()); k.group.Captured() && len(add) > 0 {
+		return trouble(d.Name, "wait until the disk has been copied; redoubt status "+string(k.id)+" shows the progress", "the new disk %s is in no recovery point yet", add[0])
+	}
+	return nil
+}
+
+// vetCapturedRemoval refuses to remove a disk that would be added again. The VM does not need the group.
+func (k *Reconciler) vetCapturedRemoval(ctx context.Context, disk string) error {
+	if disk == "" || !k.isMachine() || k.group.MayWrite() != nil {
+		return nil
+	}
+	d, err := k.libvirt.Find(ctx, k.records.now().UUID)
+	if err != nil || disk != vm.DefinitionDisk && k.detached(d, disk) {
+		return err
+	}
+	return &redoubt.Error{Op: "remove disk", Object: disk, Err: fmt.Errorf("the disk is still used by VM %s: %w", d.Name, redoubt.ErrState),
+		Hint: "leave a disk out with redoubt vm protect --exclude, or end the VM's protection with redoubt vm release"}
+}

@@ -1,0 +1,91 @@
+package move
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/config"
+)
+
+// gateSuffix ends the name of a Gate's file, UUID.OWNER.start, which lies beside the records of
+// moves. Any content blocks the start and is shown as the reason, so damage cannot lift a block.
+const gateSuffix = ".start"
+
+// Gate has the libvirt hook refuse to start domains, by their UUIDs, even while the daemon is down.
+// A domain may start unless one of the owners blocks it. Each change is durable, and repeating one
+// writes nothing. Only calls for the same owner and domain must not overlap.
+type Gate struct{ host *Host }
+
+// NewGate returns the Gate of a daemon.
+func NewGate(cfg *config.Config, log *slog.Logger) *Gate {
+	return &Gate{daemonHost(cfg, logReporter{log})}
+}
+
+// Block refuses the domain's start, with a reason that is not empty.
+func (g *Gate) Block(owner, uuid, why string) error { return g.write(owner, uuid, why+"\n") }
+
+// Allow lifts the owner's block, but keeps the hook installed, so that the next block takes effect at once.
+func (g *Gate) Allow(owner, uuid string) error { return g.write(owner, uuid, "") }
+
+// Forget lifts the owner's block for good.
+func (g *Gate) Forget(owner, uuid string) error { return removeFile(g.path(owner, uuid)) }
+
+// UpdateHook installs the hook if a domain needs it, and deletes it otherwise.
+func (g *Gate) UpdateHook(ctx context.Context) error {
+	if _, err := os.Stat(g.host.records); os.IsNotExist(err) {
+		return nil
+	}
+	if err := g.host.writeHook(ctx); err != nil {
+		return fmt.Errorf("cannot update the libvirt hook %s, which keeps a VM from starting after its failover: %w", hookPath, err)
+	}
+	return nil
+}
+
+func (g *Gate) path(owner, uuid string) string {
+	return filepath.Join(g.host.records, uuid+"."+owner+gateSuffix)
+}
+
+func (g *Gate) write(owner, uuid, text string) error {
+	path := g.path(owner, uuid)
+	if now, err := os.ReadFile(path); err == nil && string(now) == text {
+		return nil
+	}
+	if err := vfs.MakeDir(vfs.OS, g.host.records, 1); err != nil {
+		return err
+	}
+	return vfs.WriteAtomic(vfs.OS, path, []byte(text))
+}
+
+// gateFiles returns the Gate's files whose names begin with prefix.
+func gateFiles(records, prefix string) (paths []string) {
+	entries, _ := os.ReadDir(records) // guardedRecords reports the error
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), prefix) && strings.HasSuffix(e.Name(), gateSuffix) {
+			paths = append(paths, filepath.Join(records, e.Name()))
+		}
+	}
+	return paths
+}
+
+// blocked returns why the Gate refuses a domain, or "".
+func blocked(records, uuid string) string {
+	for _, path := range gateFiles(records, uuid+".") {
+		if st, err := os.Stat(path); err == nil && st.Size() > 0 {
+			why, _ := os.ReadFile(path) // the path is reason enough
+			return fmt.Sprintf("%s (%s)", strings.TrimSpace(string(why)), path)
+		}
+	}
+	return ""
+}
+
+// logReporter is a Reporter that writes to the daemon's log.
+type logReporter struct{ log *slog.Logger }
+
+func (r logReporter) Say(format string, v ...any)   { r.log.Info(fmt.Sprintf(format, v...)) }
+func (r logReporter) Warn(warnings ...string)       { r.log.Warn(strings.Join(warnings, "; ")) }
+func (logReporter) Progress(string, uint64, uint64) {}
