@@ -179,6 +179,15 @@ var tiers = []*group{
 			"systest/vmcorpus", "systest/testdata/machines/",
 		},
 	},
+	// Snapshot capture of a guest that keeps its own disks.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestCaptureFollowsTheVM TestCaptureLifeCycle`},
+		code: []string{
+			"source/capture", "source/moved", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
+			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
+		},
+	},
 	// QEMU without libvirt, and guests that use their kernel's NBD client.
 	{
 		tier: platform,
@@ -265,6 +274,15 @@ var tiers = []*group{
 		tier: long,
 		tests: map[string]string{
 			"systest": `TestCorpus TestCorpusFromNewerHome TestCorpusWithBackports`,
+		},
+		timeout: 60 * time.Minute,
+	},
+	// Snapshot capture with each kind of storage, libvirt version and fault.
+	{
+		tier: long,
+		tests: map[string]string{
+			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureLifeCycleWithBackports TestCapturePoints
+				TestCaptureSurvivesAdministration`,
 		},
 		timeout: 60 * time.Minute,
 	},

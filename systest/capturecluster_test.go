@@ -1,0 +1,98 @@
+package systest
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+var captureMigrations = flag.Int("capture.migrations", 3, "live migrations in TestCaptureFollowsTheVM")
+
+// Protection follows a writing guest through live migrations and the crash of its host, as one
+// group with one history. A failover then keeps the VM from starting on either host.
+func TestCaptureFollowsTheVM(t *testing.T) {
+	b := newCaptureBed(t, 2, virt.Options{})
+	b.boot("qcow2", "rbd")
+	definition := b.at.Virsh("dumpxml", vmName, "--inactive")
+	b.protect()
+	first := b.newest
+	b.on(b.node, "retention", "pin", vmName, "first", pointPosition(first).String())
+
+	for i := range *captureMigrations {
+		var flags []string // without any, the VM is transient on a host that has no definition of it
+		if i%4 >= 2 {
+			flags = []string{"--persistent", "--undefinesource"}
+		}
+		b.at.Migrate(vmName, b.otherHost().Host, flags...)
+		b.runsOn(b.otherHost())
+		b.stillProtected(fmt.Sprint("migration ", i+1, flags))
+		b.capturedBy(b.at)
+	}
+
+	crashed, spare := b.at, b.otherHost()
+	crashed.DefineXML(definition)
+	crashed.Crash()
+	crashed.daemon.Kill()
+	spare.DefineXML(definition)
+	spare.Virsh("start", vmName)
+	b.runsAt(spare)
+	b.stillProtected("the host's crash")
+	crashed.Boot()
+	b.startDaemon(crashed)
+	b.runsOn(spare)
+	b.stillProtected("the host's return")
+	epoch := b.capturedBy(spare)
+
+	// The clone has the original's metadata and empty disks, so that a point of it would be wrong.
+	clone := b.cloneXML(spare.Virsh("dumpxml", vmName, "--inactive"), crashed)
+	crashed.DefineXML(clone)
+	crashed.Virsh("start", "clone", "--paused")
+	b.checkMorePoints(5)
+	if now := b.capturedBy(spare); now != epoch {
+		t.Fatalf("the clone has started epoch %d", now)
+	}
+	crashed.Virsh("destroy", "clone")
+
+	b.on(b.node, "failover", "planned", vmName)
+	b.startsNowhere()
+	b.movedTo(b.node)
+	b.failBack(spare)
+	b.checkPoint(first)
+}
+
+func (b *captureBed) otherHost() captureHost {
+	if b.at == b.hosts[0] {
+		return b.hosts[1]
+	}
+	return b.hosts[0]
+}
+
+// capturedBy checks that the site has one group, whose writer is h, and returns its epoch.
+func (b *captureBed) capturedBy(h captureHost) uint64 {
+	b.Helper()
+	st, g, err := b.site.Status(b.ctx, b.node.daemon)
+	b.must(err)
+	if len(st.Groups) != 1 || g.Writer != "source/"+h.daemon.Name {
+		b.Fatalf("the site has %d groups, and the writer is %s; want one group on %s", len(st.Groups), g.Writer, h.daemon.Name)
+	}
+	return g.Epoch
+}
+
+// cloneXML gives a definition another name, another UUID and new disks, as virt-clone does.
+func (b *captureBed) cloneXML(original string, h captureHost) string {
+	var d libvirtxml.Domain
+	b.must(d.Unmarshal(original))
+	d.Name, d.UUID = "clone", ""
+	for i := range d.Devices.Disks {
+		k := &d.Devices.Disks[i]
+		image := h.NewDisk("clone-"+k.Target.Dev, k.Driver.Type, capturedSize)
+		k.Source, k.BackingStore = &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: image.Path}}, nil
+	}
+	xml, err := d.Marshal()
+	b.must(err)
+	return xml
+}
