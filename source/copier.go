@@ -133,14 +133,15 @@ func (c *copier) save() error { return c.putState(c.key, c.snapshot()) }
 func (c *copier) Progress() (done, total uint64, complete bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.captured() && !c.state.Done {
+	byCuts := c.captured() && c.key == copyKey
+	if byCuts && !c.state.Done {
 		st := c.capture.status()
 		if st.LastCut.IsZero() {
 			return 0, c.size(), false
 		}
 		return c.size() - min(c.size(), st.Owed+st.Doubt), c.size(), false
 	}
-	if c.state.Resync != nil || c.captured() {
+	if c.state.Resync != nil || byCuts {
 		return c.compared(), c.size(), c.state.Done
 	}
 	return min(c.state.Copied, c.state.Total), c.state.Total, c.state.Done

@@ -76,7 +76,6 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: bell.New()}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
-	g.roster.adds.capture = g.capture
 	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
 	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, capture: g.capture, news: bell.New()}
 	g.tuner = &tuner{Group: g, postponed: bell.New()}
