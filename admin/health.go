@@ -60,6 +60,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	if m := g.GetMachine(); m.GetProblem() != "" {
 		h.add(m.Critical, "machine", m.Hint, "%s", m.Problem)
 	}
+	h.capture()
 	h.stream()
 	h.journal()
 	h.gap()
@@ -181,6 +182,17 @@ func (h *health) stream() {
 		h.add(false, "reverse-silent", "check that redoubtd is running on the protected host and that no firewall blocks its port", "reverse replication has no contact with %s", r.GetPeer())
 	}
 	h.lag()
+}
+
+// capture reports snapshots that keep failing or stay postponed. The lag shows how much that matters.
+func (h *health) capture() {
+	switch c := h.g.GetCapture(); {
+	case c.GetProblem() == "":
+	case c.Postponed:
+		h.add(false, "snapshot-postponed", c.Hint, "there are no new recovery points, because the VM's next snapshot has to wait: %s", c.Problem)
+	default:
+		h.add(true, "snapshot-failed", c.Hint, "there are no new recovery points, because snapshots of the VM fail: %s", c.Problem)
+	}
 }
 
 func (h *health) journal() {

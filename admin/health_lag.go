@@ -9,9 +9,10 @@ import (
 )
 
 // LagLimits returns the replication lags from which a group's health is Warning and Critical.
-// The first is the group's RPO target, or one minute if no policy sets a target.
+// The first is the group's RPO target, or one minute if no policy sets a target. With snapshot
+// capture, that minute begins when the next snapshot is due.
 func LagLimits(g *adminv1.Group) (warning, critical time.Duration) {
-	warning = lagWarning
+	warning = lagWarning + fromSeconds(g.GetCapture().GetIntervalSeconds())
 	if g.GetRpoTargetSeconds() > 0 {
 		warning = fromSeconds(g.GetRpoTargetSeconds())
 	}
@@ -29,11 +30,15 @@ func (h *health) lag() {
 		lag = max(lag, fromSeconds(*reverse))
 	}
 	applies := h.ships() || hasTarget && g.GetState() == states.Paused
+	oldest := "the oldest unreplicated write"
+	if g.GetCapture() != nil {
+		oldest = "the newest replicated snapshot"
+	}
 	switch warning, critical := LagLimits(g); {
 	case !applies || lag < warning:
 	case hasTarget:
-		h.add(lag >= critical, "lag", h.limitHint(), "the RPO target of %s is exceeded: the oldest unreplicated write is %s old", timeline.FormatSpan(warning), lag.Round(time.Second))
+		h.add(lag >= critical, "lag", h.limitHint(), "the RPO target of %s is exceeded: %s is %s old", timeline.FormatSpan(warning), oldest, lag.Round(time.Second))
 	default:
-		h.add(lag >= critical, "lag", h.limitHint(), "replication lag: the oldest unreplicated write is %s old", lag.Round(time.Second))
+		h.add(lag >= critical, "lag", h.limitHint(), "replication lag: %s is %s old", oldest, lag.Round(time.Second))
 	}
 }

@@ -48,6 +48,10 @@ type text struct {
 		FirstCopy     *string `yaml:"first_copy"`
 		CoalesceAfter *string `yaml:"coalesce_after"`
 	} `yaml:"link"`
+	Capture struct {
+		Mode     *string `yaml:"mode"`
+		Interval *string `yaml:"interval"`
+	} `yaml:"capture"`
 	NBD struct {
 		Clients []string `yaml:"clients"`
 	} `yaml:"nbd"`
@@ -83,6 +87,7 @@ func (t *text) forHost() map[string]*string {
 		"bookmark_every": t.BookmarkEvery, "verify.every": t.Verify.Every, "verify.rate": t.Verify.Rate,
 		"link.limit": t.Link.Limit, "link.first_copy": t.Link.FirstCopy, "nbd.clients": clients,
 		"link.coalesce_after": t.Link.CoalesceAfter, "safe_at": t.SafeAt, "relay_copies": t.RelayCopies, "relay_wait": t.RelayWait,
+		config.KeyCaptureMode: t.Capture.Mode, config.KeyCaptureInterval: t.Capture.Interval,
 	}
 }
 

@@ -79,6 +79,9 @@ func (a *app) findWaiting(ctx context.Context, group string) (*adminv1.WaitingGr
 
 // nameDisks checks that the disks are exactly those of w. The only disk of a group needs no name.
 func nameDisks(c *cobra.Command, disks []*adminv1.ConfiguredDisk, w *adminv1.WaitingGroup) error {
+	if spec := waitingSpec(w); spec.Captured() {
+		return usage(c, spec.CapturedHint(), "group %s captures a VM by snapshots, so its disks have no paths", w.Name)
+	}
 	if len(disks) == 1 && len(w.Disks) == 1 && disks[0].Name == "" {
 		disks[0].Name = w.Disks[0].Name
 	}
@@ -123,6 +126,10 @@ func printAdopted(w io.Writer, g *adminv1.ConfiguredGroup, failedOver bool) {
 func printWaiting(out io.Writer, waiting []*adminv1.WaitingGroup) {
 	for _, w := range waiting {
 		spec := waitingSpec(w)
+		if spec.Captured() {
+			fmt.Fprintf(out, "\nGroup %s has the disks %s. To get it back, %s\n", w.Name, spec.DiskList(iec), spec.CapturedHint())
+			continue
+		}
 		fmt.Fprintf(out, "\nGroup %s needs these disks on this host: %s. To give their paths, run:\n  %s\n", w.Name, spec.DiskList(iec), spec.Command())
 		if w.FailedOver {
 			fmt.Fprintln(out, "The group has failed over. Add --create to create empty images, or --overwrite to use disks that hold data.")
@@ -133,7 +140,7 @@ func printWaiting(out io.Writer, waiting []*adminv1.WaitingGroup) {
 }
 
 func waitingSpec(w *adminv1.WaitingGroup) groupspec.Waiting {
-	out := groupspec.Waiting{Name: w.Name}
+	out := groupspec.Waiting{Name: w.Name, Spec: groupspec.Spec{Settings: w.Settings}}
 	for _, d := range w.Disks {
 		out.Disks = append(out.Disks, groupspec.Disk{Name: d.Name, Path: d.OldPath, Size: d.Size})
 	}

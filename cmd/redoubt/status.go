@@ -23,7 +23,8 @@ func statusCommand(a *app) *cobra.Command {
 		Use: "status [GROUP]", Short: "show the state and health of this daemon, its groups and the cluster", Args: args("[GROUP]"),
 		Long: `HEAD is the newest known write, and SAFE the newest write stored at the secondary site. LAG is the age of the
 oldest unreplicated write (the RPO); "one-site" means that new writes exist only at the secondary site after a
-failover. The lines below the table explain any HEALTH other than Normal.
+failover. The lines below the table explain any HEALTH other than Normal. With snapshot capture, LAG is the
+age of the newest snapshot at the secondary site.
 
 --watch adds request rates and 99th-percentile latencies (P99). UNSHIPPED counts unreplicated writes,
 UNAPPLIED is journal data not yet written to the images, COMMIT/S and RECORDS are journal commits per second
@@ -117,6 +118,11 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("VM %s on %s: %s", m.Name, m.Host, m.State)
 	} else if m.GetName() != "" {
 		add("VM %s", m.Name)
+	}
+	if c := g.GetCapture(); c.GetUnreadBytes()+c.GetUncomparedBytes() > 0 {
+		add("capture: %s; %s of changes remain to be read, and %s to be compared or copied", captureMode(c.IntervalSeconds), iec(c.UnreadBytes), iec(c.UncomparedBytes))
+	} else if c != nil {
+		add("capture: %s", captureMode(c.IntervalSeconds))
 	}
 	if g.Error != "" {
 		add("FAILED: %s", g.Error)

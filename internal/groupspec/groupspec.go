@@ -64,11 +64,22 @@ func (w Waiting) DiskList(formatSize func(uint64) string) string {
 	return strings.Join(disks, ", ")
 }
 
+// Captured reports whether the group captures a VM by snapshots. Its disks then have no paths.
+func (s Spec) Captured() bool { return s.Settings["capture.vm"] != "" }
+
+// CapturedHint says how a host gets a group with snapshot capture back.
+func (w Waiting) CapturedHint() string {
+	return "define the VM with its old UUID and disks of the old sizes (redoubt vm definition " + w.Name + " on a node prints its XML), then run " + w.Command()
+}
+
 var plainWord = regexp.MustCompile(`^[\w/.:,=+@-]+$`)
 
 // Command returns the command that gives the group to its host, with the old paths. A path that
 // is unknown, or would mean something to a shell, is shown as PATH.
 func (w Waiting) Command() string {
+	if w.Captured() {
+		return "redoubt vm protect NAME"
+	}
 	command := "redoubt group adopt " + w.Name
 	for _, d := range w.Disks {
 		if !plainWord.MatchString(d.Path) {

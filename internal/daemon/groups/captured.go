@@ -56,10 +56,6 @@ func (g Group) Captured() bool { return g.config.Capture.Every() > 0 }
 
 func (d Disk) captured() bool { return config.Disk(d).Captured() }
 
-func (s Spec) hasDefinition() bool {
-	return slices.ContainsFunc(s.Disks, func(d Disk) bool { return d.Name == vm.DefinitionDisk })
-}
-
 // checkSameCapture refuses a change of the capture mode or of the VM, and an image that nothing could write to.
 func checkSameCapture(was, next record) error {
 	captured := slices.ContainsFunc(was.Disks, Disk.captured)

@@ -49,7 +49,7 @@ func (g Group) report() policy.Group {
 		u, unapplied := g.Unapplied[key]
 		switch {
 		case !policy.HostKey(key):
-		case s.From == g.From, u.From == g.From:
+		case s.From == g.From, u.From == g.From, g.Deviations[key] != Setting{}:
 			r.Own[key] = policy.OneLine(s.Value)
 		case unapplied:
 			r.Failed[key] = redoubt.Clip(policy.OneLine(u.Why), longest)

@@ -98,7 +98,8 @@ func resolve(c *config.Config, rec record, p Policy) Group {
 		switch _, said := rec.Settings[key]; {
 		case config.HostOnly(key):
 			g.Unapplied[key] = Unapplied{s, "this setting can only be changed on the host itself"}
-		case key == config.KeyCaptureMode && !rec.hasDefinition(): // only a VM has a choice
+		case key == config.KeyCaptureMode && s.Value != g.config.Capture.Mode: // a group keeps the mode that it was created with
+			g.Deviations[key] = s
 		case !said:
 			open[key], g.lenient = s, true
 		case canonical(key, s.Value) != canonical(key, rec.Settings[key]):

@@ -11,10 +11,18 @@ import (
 func groupShelf() shelf[*adminv1.Group] {
 	type group = *adminv1.Group
 	s := shelf[group]{prefix: "redoubt_group_", labels: []string{"group", "role", "state"}}
-	s.gauge("lag_seconds", "Replication lag: age of the oldest unreplicated write (RPO).",
+	s.gauge("lag_seconds", "Replication lag: age of the oldest unreplicated write, or with snapshot capture of the newest replicated snapshot (RPO).",
 		func(g group) (float64, bool) { return g.GetLagSeconds(), g.LagSeconds != nil })
 	s.gauge("rpo_target_seconds", "RPO target: the replication lag that a site policy allows; absent if no policy sets one.",
 		func(g group) (float64, bool) { return g.GetRpoTargetSeconds(), g.RpoTargetSeconds != nil })
+	s.gauge("capture_interval_seconds", "Time between two snapshots of the VM; absent with continuous capture.",
+		func(g group) (float64, bool) {
+			return g.Capture.GetIntervalSeconds(), g.Capture.GetIntervalSeconds() > 0
+		})
+	s.gauge("capture_pending_bytes", "With snapshot capture: data that the host has yet to read or compare before the next recovery point; 0 on nodes.",
+		func(g group) (float64, bool) {
+			return float64(g.Capture.GetUnreadBytes() + g.Capture.GetUncomparedBytes()), g.Capture != nil
+		})
 	s.gauge("head_lsn", "Sequence number (LSN) of the newest known write.", func(g group) (float64, bool) { return known(g.GetHead().GetLsn()) })
 	s.gauge("committed_lsn", "Sequence number (LSN) of the newest replicated write.", func(g group) (float64, bool) { return known(g.GetCommitted().GetLsn()) })
 	s.gauge("epoch", "Current epoch; each failover or failback starts a new one.", func(g group) (float64, bool) { return known(g.GetEpoch()) })

@@ -84,6 +84,13 @@ func (s *bookmarks) barrierPeers(ctx context.Context, r *adminv1.AddBookmarkSetR
 	if err := s.target.Node.Barrier(ctx); err != nil {
 		return nil, nil, err
 	}
+	for _, id := range groups { // its host would refuse too, but only after the others were frozen
+		if _, captured := s.target.Node.Catalog().NewestCut(redoubt.GroupID(id)); captured {
+			return nil, nil, &redoubt.Error{Op: "add the multi-group bookmark", Object: r.GetName(),
+				Err:  fmt.Errorf("group %s is captured by snapshots, so its writes cannot be held back: %w", id, redoubt.ErrState),
+				Hint: "leave the group out, and give it a bookmark of its own with the same name; a recovery plan uses both"}
+		}
+	}
 	var clients []*admin.Client
 	closeAll = func() {
 		for _, c := range clients {

@@ -73,7 +73,17 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 
 // possibleLoss warns of writes that an unplanned failover may leave behind.
 func (s *failovers) possibleLoss(id redoubt.GroupID) []string {
-	return slices.Concat(s.sourceAnswers(id), s.troubleAtHome(id), s.leftAtRelays(id))
+	return slices.Concat(s.sourceAnswers(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id))
+}
+
+// sinceNewestCut warns of what a VM with snapshot capture has written since its newest point.
+func (s *failovers) sinceNewestCut(id redoubt.GroupID) []string {
+	newest, _ := s.target.Node.Catalog().NewestCut(id)
+	if newest.Time == 0 {
+		return nil
+	}
+	at := time.Unix(0, newest.Time)
+	return []string{fmt.Sprintf("the newest snapshot of the VM is from %s (%s ago); what the VM has written since is lost", at.UTC().Format(time.RFC3339), max(0, time.Since(at)).Round(time.Second))}
 }
 
 // troubleAtHome warns of a machine whose recovery points do not have all of it.

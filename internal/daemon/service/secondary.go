@@ -77,6 +77,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 	} else if contact.IsZero() && g.State == catalog.StateProtected && time.Since(s.node.Started) > firstContact {
 		out.Link = &adminv1.Link{Peer: g.Writer}
 	}
+	s.noteCapture(out, g)
 	s.noteDelays(out, &g)
 	if g.PromotedAt != 0 {
 		out.Promotion = promotion(g)
@@ -100,6 +101,22 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 	fault := s.target.Exports.Fault(g)
 	out.Error, out.Hint = fault.Text, fault.Hint
 	return out
+}
+
+// noteCapture makes the lag of a group with snapshot capture at least the age of its newest point.
+func (s *secondary) noteCapture(out *adminv1.Group, g catalog.Group) {
+	c := s.target.Node.Catalog()
+	newest, captured := c.NewestCut(g.ID)
+	if !captured || g.State == catalog.StateUnprotected {
+		return
+	}
+	out.Capture = cmp.Or(home.ReportedCapture(c, g), &adminv1.Capture{})
+	if newest.Time == 0 {
+		out.LagSeconds = nil
+		return
+	}
+	out.Capture.NewestStored = admin.FromNanos(newest.Time)
+	out.LagSeconds = new(max(out.GetLagSeconds(), *lag(time.Unix(0, newest.Time))))
 }
 
 // contactFresh is how old the last heartbeat of a connected writer may be.

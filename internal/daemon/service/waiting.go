@@ -39,9 +39,12 @@ func (s *health) waitingForHost(g *adminv1.Group) []*adminv1.HealthReason {
 
 func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason {
 	hint += w.Command()
-	if w.FailedOver {
+	switch {
+	case w.Captured():
+		hint = "on " + host + ", " + w.CapturedHint()
+	case w.FailedOver:
 		hint += "; add --create to create empty images"
-	} else {
+	default:
 		hint += "; if the disks are lost, first fail over at the secondary site"
 	}
 	return &adminv1.HealthReason{Level: admin.HealthWarning, Code: "group-waiting", Hint: hint,

@@ -28,7 +28,7 @@ func TestAHostReportsItsOwnMachinesOnly(t *testing.T) {
 			t.Errorf("from %s: %v", stranger, err)
 		}
 	}
-	if _, err := (report{"g", "u", &adminv1.Machine{Name: strings.Repeat("x", maxReport)}, nil}).file(c, host); !errors.Is(err, redoubt.ErrInvalid) {
+	if _, err := (report{"g", "u", &adminv1.Machine{Name: strings.Repeat("x", maxReport)}, nil, nil}).file(c, host); !errors.Is(err, redoubt.ErrInvalid) {
 		t.Errorf("a long report: %v", err)
 	}
 	docs, err := r.file(c, host)

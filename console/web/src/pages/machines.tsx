@@ -1,4 +1,5 @@
 // The virtual machines of all hosts, the unprotected ones first.
+import { useState } from "preact/hooks";
 import { api } from "../api";
 import { bytes, count, list, parseLabels, plural, sentence } from "../format";
 import type { HostInventory, InventoryMachine } from "../gen/admin/v1/inventory_pb";
@@ -6,7 +7,7 @@ import { changed, every } from "../live";
 import { useLoad } from "../load";
 import { href } from "../router";
 import { Action } from "../ui/action";
-import { Field, LabelsField, Option, text } from "../ui/field";
+import { Field, LabelsField, Option, Select, text } from "../ui/field";
 import { Card, Heading, Progress, Table } from "../ui/layout";
 import { Answer, Badge, Empty, Hint, Notice, type Tone } from "../ui/notice";
 import { Warnings } from "../ui/point";
@@ -103,7 +104,7 @@ function Host({ host }: { host: HostInventory }) {
           host.protectAllowed &&
           ((machine) => (
             <>
-              {protectable(machine) && <Protect host={host.host} machine={machine} />}
+              {protectable(machine) && <Protect host={host} machine={machine} />}
               {["protecting", "failed"].includes(machine.protection) && <Cancel host={host.host} name={machine.name} />}
             </>
           ))
@@ -115,10 +116,12 @@ function Host({ host }: { host: HostInventory }) {
 
 function Protection({ machine }: { machine: InventoryMachine }) {
   const { protection, doneBytes, totalBytes, problem, hint, warnings } = machine;
-  const [tone, label] = protections[protection] ?? ["plain", sentence(protection)];
+  const shown = protection === "blocked" && machine.snapshotPossible ? "unprotected" : protection;
+  const [tone, label] = protections[shown] ?? ["plain", sentence(protection)];
   return (
     <>
       <Badge tone={tone}>{label}</Badge>
+      {machine.capture === "snapshot" && <small>By snapshots</small>}
       {protection === "protecting" && totalBytes > 0n && (
         <>
           <Progress label="Disks moved" done={doneBytes} total={totalBytes} />
@@ -129,6 +132,7 @@ function Protection({ machine }: { machine: InventoryMachine }) {
       )}
       {problem && <p>{sentence(problem)}</p>}
       <Hint text={hint} />
+{shown !== protection && <small>Snapshot capture may protect it as it is.</small>}
       {warnings.map((warning) => (
         <small key={warning}>{warning}</small>
       ))}
@@ -136,14 +140,25 @@ function Protection({ machine }: { machine: InventoryMachine }) {
   );
 }
 
-/** A blocked machine can be protected without the disks that are at fault. */
-function protectable({ protection, disks }: InventoryMachine): boolean {
+/** A blocked machine can be protected by snapshots, or without the disks that are at fault. */
+function protectable({ protection, disks, snapshotPossible }: InventoryMachine): boolean {
+  if (snapshotPossible && protection === "blocked") return true;
   if (protection === "blocked") return disks.some((disk) => disk.problem) && disks.some((disk) => !disk.problem);
   return ["unprotected", "partial", "failed"].includes(protection);
 }
 
-function Protect({ host, machine }: { host: string; machine: InventoryMachine }) {
+const captures = { "": "As the policies say", continuous: "Continuous", snapshot: "Snapshots" };
+
+const effects: Record<string, string> = {
+"": "Capture is continuous unless a policy sets capture.mode. The preview shows what happens to the disks.",
+continuous: "The disks are copied into images that Redoubt serves, and every write is a recovery point.",
+snapshot: "The machine keeps its own disks, and gets one recovery point per interval.",
+};
+
+function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInventory; machine: InventoryMachine }) {
   const { name, group } = machine;
+const [chosen, setChosen] = useState("");
+const capture = snapshotCapture ? machine.capture || chosen : "continuous";
   const disks = machine.disks.filter((disk) => !disk.protected);
   const leftOut = (fields: FormData) =>
     disks.map(({ target }) => target).filter((target) => !fields.getAll("disk").includes(target));
@@ -156,6 +171,8 @@ function Protect({ host, machine }: { host: string; machine: InventoryMachine })
       group: text(fields, "group"),
       labels: parseLabels(text(fields, "labels")),
       exclude: exclude.length ? exclude : ["none"],
+capture,
+interval: text(fields, "interval"),
       dryRun,
     });
   }
@@ -174,11 +191,13 @@ function Protect({ host, machine }: { host: string; machine: InventoryMachine })
       )}
       run={(fields) => protect(fields, false)}
     >
-      <p>The machine's disks are copied into images that Redoubt serves on {host}. A running machine keeps running.</p>
+{snapshotCapture && !group && <Select label="Capture" name="capture" options={captures} value={chosen} onChange={setChosen} />}
+<p>{effects[capture]} A running machine keeps running.</p>
+{capture === "snapshot" && <Field label="Interval" name="interval" help="Such as 30s or 5m. Leave it empty for the policy's interval, or else 10s." />}
       <fieldset class="field">
         <legend>Disks to protect</legend>
         {disks.map((disk) => (
-          <Option key={disk.target} name="disk" value={disk.target} on={!disk.excluded && !disk.problem}>
+          <Option key={disk.target + capture} name="disk" value={disk.target} on={!disk.excluded && (!disk.problem || capture === "snapshot")}>
             {disk.target}
             <small>{disk.problem || disk.source}</small>
           </Option>
