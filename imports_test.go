@@ -47,6 +47,7 @@ var importTable = []importRule{
 	{"internal/s3test", []string{"internal/base/loopback"}},
 	{"internal/nbdclient", []string{"."}},
 	{"internal/vm", with(libraries, "internal/nbdclient")},
+	{"internal/vm/hostcluster", with(libraries, "internal/vm", "internal/groupspec", "cluster/catalog")},
 	{"internal/vm/move", with(libraries, "internal/vm", "internal/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/config", "admin/v1", "blockdev", "source", "cluster")},
 	{"journal", libraries},

@@ -113,7 +113,8 @@ type Welcome struct {
 	Accepted   bool             `json:"accepted,omitempty"` // set by the Receiver: a stream is open
 	Epoch      redoubt.Epoch    `json:"epoch"`
 	Lineage    redoubt.Lineage  `json:"lineage,omitempty"`
-	Writer     string           `json:"writer"` // "source/NAME" or "target/NODE": who may write in Epoch
+	Writer     string           `json:"writer"`           // "source/NAME" or "target/NODE": who may write in Epoch
+	Source     string           `json:"source,omitempty"` // the group's host, which changes when its VM moves
 	Committed  redoubt.Position `json:"committed"`
 	Baseline   redoubt.LSN      `json:"baseline"`
 	Resync     bool             `json:"resync,omitempty"` // the receiver's disks differ; see DirtyAfter

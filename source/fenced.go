@@ -2,7 +2,6 @@ package source
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
@@ -44,7 +43,7 @@ func (m fenced) enter(w ship.Welcome) error {
 	if err != nil {
 		return err
 	}
-	r.Moved = m.captured() && strings.HasPrefix(w.Writer, "source/") && w.Writer != "source/"+m.host.Name
+	r.Moved = m.movedAway(w)
 	if err := m.authority.endHold(); err != nil {
 		return err
 	}
@@ -57,6 +56,11 @@ func (m fenced) enter(w ship.Welcome) error {
 	m.receipts.ensure()
 	m.log.Warn("fenced: a newer epoch has started in which this host may not write, so the disks on this host are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
 	return nil
+}
+
+// movedAway reports whether the group belongs to another host of the cluster now.
+func (m fenced) movedAway(w ship.Welcome) bool {
+	return m.captured() && w.Source != "" && w.Source != m.host.Name
 }
 
 // strangerTo reports whether the secondary has its history from another journal, and
@@ -78,7 +82,7 @@ func (m fenced) repeat(w ship.Welcome) {
 		return
 	}
 	r, err := r.after(evRepeated, cause{lineage: w.Lineage, reason: w.Reason})
-	if err == nil {
+	if r.Moved = m.movedAway(w); err == nil {
 		err = m.authority.amend(r)
 	}
 	if err == nil {

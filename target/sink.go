@@ -203,7 +203,7 @@ func (s *sink) redirect(g *catalog.Group) (ship.Welcome, error) {
 // welcome describes the group's present state to a sender.
 func (s *sink) welcome(g *catalog.Group) ship.Welcome {
 	st := s.catalog.Standing(g.ID)
-	w := ship.Welcome{Epoch: g.Epoch, Lineage: g.Lineage, Writer: g.Writer, Committed: g.Committed, Baseline: g.Baseline,
+	w := ship.Welcome{Epoch: g.Epoch, Lineage: g.Lineage, Writer: g.Writer, Source: g.Source, Committed: g.Committed, Baseline: g.Baseline,
 		State: g.State.String(), Owner: string(g.Owner), Anew: st.Anew, Jobs: true, Job: jobOrder(s.catalog, g), Life: s.catalog.Lives(g.ID).Life}
 	w.Disks, w.NextDisk = g.Disks, s.catalog.NextDisk(g.ID)
 	w.Cuts = s.catalog.OnlyCuts(g.ID, g.Epoch)

@@ -22,6 +22,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/relay"
+	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -40,9 +41,10 @@ type node struct {
 	fatal   chan error // an error that ends the daemon
 	sockets *handover.Sockets
 	events  *events.Recorder
-	groups  *groups.Registry // nil without the role source
-	relay   *relay.Relay     // nil without that role
-	next    *handover.State  // not nil: this life ends so that another one goes on
+	groups  *groups.Registry    // nil without the role source
+	member  *hostcluster.Member // nil without that role
+	relay   *relay.Relay        // nil without that role
+	next    *handover.State     // not nil: this life ends so that another one goes on
 }
 
 // serve runs the daemon, with what an earlier life left for it, until it is told
@@ -117,6 +119,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		src.start()
 		undo.add(inBackground(src.policies.Run))
 		undo.add(inBackground(n.groups.RunSync))
+		undo.add(inBackground(n.member.Run))
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
 	undo.add(keepEventLog(n, svc, tgt))
@@ -124,6 +127,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	serveDiagnosis(n, svc, tgt)
 	inventory := shareInventory(n, svc, src, tgt)
 	if tgt != nil {
+		tgt.serveClusters(n)
 		tgt.serveHosts(n)
 		undo.add(inBackground(tgt.archiver.Run))
 	}
@@ -242,7 +246,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 		t = &service.Target{Node: tgt.node, Keys: tgt.keys, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Detector: tgt.detector, Archiver: tgt.archiver, Policies: tgt.policies, Specs: tgt.specs, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
 	}
 	s := service.New(service.Node{
-		Config: n.cfg, Groups: n.groups, Relay: n.relay, Events: n.events,
+		Config: n.cfg, Groups: n.groups, Member: n.member, Relay: n.relay, Events: n.events,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
 		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, Logger: n.log,
 	}, host, t)

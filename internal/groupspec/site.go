@@ -54,11 +54,12 @@ func NewSite(c Cluster, labels func(host, group string) map[string]string) *Site
 
 // Serve answers hosts, each about its own groups.
 func (s *Site) Serve(hosts *rpc.Server) {
-	rpc.HandleJSON(hosts, MethodStore, forHosts(s.Store))
-	rpc.HandleJSON(hosts, MethodFind, forHosts(s.Find))
+	rpc.HandleJSON(hosts, MethodStore, ForHosts(s.Store))
+	rpc.HandleJSON(hosts, MethodFind, ForHosts(s.Find))
 }
 
-func forHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(context.Context, pki.Identity, Q) (A, error) {
+// ForHosts returns a handler that refuses callers other than hosts, and gives h the name of the host.
+func ForHosts[Q, A any](h func(context.Context, string, Q) (A, error)) func(context.Context, pki.Identity, Q) (A, error) {
 	return func(ctx context.Context, peer pki.Identity, question Q) (none A, _ error) {
 		if peer.Role != pki.RoleSource && peer.Role != pki.RoleTarget { // a master target may be a host too
 			return none, &redoubt.Error{Op: "answer a request about group settings from", Object: peer.String(), Err: fmt.Errorf("the caller is not a protected host: %w", redoubt.ErrDenied)}

@@ -3,7 +3,9 @@ package service
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -12,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/receipt"
+	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -76,9 +79,41 @@ func (s *branches) keptBranch(b source.Branch, disks []redoubt.Disk) *adminv1.Br
 	return m
 }
 
+// branchesAtSource lists the branches that the group's present and former hosts keep. After an
+// error it still returns those of the hosts that answered.
 func (s *branches) branchesAtSource(ctx context.Context, id redoubt.GroupID) ([]*adminv1.Branch, error) {
-	r, err := callHost(ctx, s.peers, sourcePatience, client.ListBranches, &adminv1.ListBranchesRequest{Group: string(id)})
-	return r.GetBranches(), err
+	request := &adminv1.ListBranchesRequest{Group: string(id)}
+	r, err := callHost(ctx, s.peers, sourcePatience, client.ListBranches, request)
+	all := r.GetBranches()
+	former, unknown := hostcluster.FormerHosts(s.target.Node.Catalog(), id)
+	ctx, cancel := context.WithTimeout(ctx, sourcePatience)
+	defer cancel()
+	for _, host := range slices.Sorted(maps.Keys(former)) {
+		c, failed := s.peers.host(ctx, id, host, former[host])
+		if failed == nil {
+			r, failed = c.ListBranches(ctx, request)
+			all = append(all, r.GetBranches()...)
+			c.Close()
+		}
+		if !errors.Is(failed, redoubt.ErrNotFound) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return all, errors.Join(err, unknown)
+}
+
+// keeper returns a client of the host that keeps a branch, or else of the group's present host.
+func (s *branches) keeper(ctx context.Context, id redoubt.GroupID, branch string) (*admin.Client, error) {
+	former, err := hostcluster.FormerHosts(s.target.Node.Catalog(), id)
+	if err == nil && len(former) > 0 {
+		all, _ := s.branchesAtSource(ctx, id) // the present host reports a branch that is not found
+		for _, b := range all {
+			if host := strings.TrimPrefix(b.KeptBy, "source/"); b.Id == branch && former[host] != "" {
+				return s.peers.host(ctx, id, host, former[host])
+			}
+		}
+	}
+	return s.peers.source(ctx, id)
 }
 
 // tail returns a branch that the source or a master target keeps, in a form that can be opened.
@@ -87,9 +122,6 @@ func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) 
 		return s.unstoredTail(ctx, id, branch)
 	}
 	bs, err := s.branchesAtSource(ctx, id)
-	if err != nil {
-		return export.Tail{}, err
-	}
 	for _, b := range bs {
 		if b.Id != branch {
 			continue
@@ -97,13 +129,16 @@ func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) 
 		return export.Tail{ID: b.Id, After: redoubt.Position{Epoch: redoubt.Epoch(b.Epoch), LSN: redoubt.LSN(b.AfterLsn)}, Head: redoubt.LSN(b.HeadLsn),
 			Base: ship.Fingerprint{LSN: redoubt.LSN(b.Base.GetLsn()), Time: b.Base.GetTime(), Sum: b.Base.GetSum()},
 			Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
-				c, err := s.peers.source(ctx, id)
+				c, err := s.keeper(ctx, id, branch)
 				if err != nil {
 					return err
 				}
 				defer c.Close()
 				return c.ReadBranch(ctx, id, branch, fn)
 			}}, nil
+	}
+	if err != nil {
+		return export.Tail{}, err
 	}
 	return export.Tail{}, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + branch, Err: redoubt.ErrNotFound, Hint: "run `redoubt branch list` to see the branches; if the branch's writes are stored as recovery points, open it with --at instead of --branch"}
 }
@@ -122,7 +157,12 @@ func (s *branches) DropBranch(ctx context.Context, r *adminv1.DropBranchRequest)
 		st := g.Status()
 		return &adminv1.DropBranchResponse{Dropped: s.keptBranch(b, slices.Concat(st.Disks, st.Gone))}, nil
 	}
-	out, err := callHost(ctx, s.peers, 0, client.DropBranch, r)
+	c, err := s.keeper(ctx, id, r.GetId())
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	out, err := c.DropBranch(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -72,9 +72,14 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 		site.Unlisted = s.node.Groups.Trouble()
 		site.Leftovers = s.node.Groups.Host().Leftovers()
 	}
+	if s.node.Member != nil {
+		for _, err := range s.node.Member.Trouble() {
+			site.Others = append(site.Others, &adminv1.HealthReason{Level: admin.HealthWarning, Code: "host-cluster", Text: err.Error(), Hint: redoubt.Hint(err)})
+		}
+	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
-		site.Others = s.unstoredWithoutGroup()
+		site.Others = append(site.Others, s.unstoredWithoutGroup()...)
 		site.Others = append(site.Others, s.target.missingKeys()...)
 		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {

@@ -70,10 +70,15 @@ func (p *peers) source(ctx context.Context, id redoubt.GroupID) (*admin.Client, 
 	if !ok {
 		return nil, noGroup(id)
 	}
-	if g.SourceAddr == "" {
+	return p.host(ctx, id, g.Source, g.SourceAddr)
+}
+
+// host returns a client of a present or former host of the group.
+func (p *peers) host(ctx context.Context, id redoubt.GroupID, name, addr string) (*admin.Client, error) {
+	if addr == "" {
 		return nil, &redoubt.Error{Op: "contact the host of group", Object: string(id), Err: redoubt.ErrUnavailable, Hint: "the host has not reported an address: set listen and advertise in its redoubtd.yaml"}
 	}
-	return p.forward(ctx, g.SourceAddr, pki.Identity{Role: pki.RoleSource, Name: g.Source})
+	return p.forward(ctx, addr, pki.Identity{Role: pki.RoleSource, Name: name})
 }
 
 // callHost sends a request to the host that protects its group. A timeout of 0 means no limit.

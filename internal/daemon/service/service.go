@@ -25,6 +25,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
+	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/source"
@@ -45,9 +46,10 @@ type Node struct {
 	Logger      *slog.Logger
 
 	Config *config.Config
-	Events *events.Recorder   // nil discards events
-	Groups *registry.Registry // nil without the role source
-	Relay  *relay.Relay       // nil without that role
+	Events *events.Recorder    // nil discards events
+	Groups *registry.Registry  // nil without the role source
+	Member *hostcluster.Member // nil without the role source
+	Relay  *relay.Relay        // nil without that role
 }
 
 // Source is what a Service asks of the role source.

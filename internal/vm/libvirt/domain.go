@@ -28,6 +28,7 @@ type Domain struct {
 	State      State
 	Run        int32 // libvirt's ID, another at each start; -1 while it is off
 	Starting   bool  // it is Paused only because libvirt is still setting QEMU up
+	Migrating  bool  // it is Paused because it is migrating to or from this host
 	ShutDown   bool  // it is off because its guest shut down; libvirt forgets that when it restarts
 	Destroyed  bool  // the same, because its plug was pulled through libvirt
 	Migrated   bool  // the same, because it has migrated to another host
@@ -66,6 +67,10 @@ func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 		return nil, err
 	}
 	out.Starting = state == int32(golibvirt.DomainPaused) && reason == int32(golibvirt.DomainPausedStartingUp)
+	switch golibvirt.DomainPausedReason(reason) {
+	case golibvirt.DomainPausedMigration, golibvirt.DomainPausedPostcopy, golibvirt.DomainPausedPostcopyFailed:
+		out.Migrating = state == int32(golibvirt.DomainPaused)
+	}
 	out.Asleep = state == int32(golibvirt.DomainPmsuspended)
 	out.Panicked = state == int32(golibvirt.DomainCrashed)
 	if out.State = nameState(state, reason); out.State == Off {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
+	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 )
 
@@ -25,6 +26,18 @@ func (c *Conn) InspectAll(ctx context.Context) (out []*Domain, err error) {
 	})
 	slices.SortFunc(out, func(a, b *Domain) int { return strings.Compare(a.Name, b.Name) })
 	return out, err
+}
+
+// Runs returns Domain.Run for each of the host's domains, by UUID. It is a single request.
+func (c *Conn) Runs(ctx context.Context) (map[uuid.UUID]int32, error) {
+	runs := map[uuid.UUID]int32{}
+	return runs, c.call(ctx, "list", "VMs", func(l *golibvirt.Libvirt) error {
+		all, _, err := l.ConnectListAllDomains(1, 0)
+		for _, d := range all {
+			runs[uuid.UUID(d.UUID)] = d.ID
+		}
+		return err
+	})
 }
 
 // WholeXML is Domain.XML with passwords: what can be edited and defined again.

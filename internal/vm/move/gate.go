@@ -2,6 +2,7 @@ package move
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -34,6 +35,25 @@ func (g *Gate) Allow(owner, uuid string) error { return g.write(owner, uuid, "")
 
 // Forget lifts the owner's block for good.
 func (g *Gate) Forget(owner, uuid string) error { return removeFile(g.path(owner, uuid)) }
+
+// Replace sets all of an owner's reasons, by UUID, and updates the hook. An empty reason is Allow,
+// and the owner's other domains are forgotten.
+func (g *Gate) Replace(ctx context.Context, owner string, reasons map[string]string) (err error) {
+	concerned := len(reasons) > 0
+	for _, path := range gateFiles(g.host.records, "") {
+		uuid, _, _ := strings.Cut(filepath.Base(path), ".")
+		if _, keep := reasons[uuid]; !keep && path == g.path(owner, uuid) {
+			concerned, err = true, errors.Join(err, removeFile(path))
+		}
+	}
+	for uuid, why := range reasons {
+		err = errors.Join(err, g.write(owner, uuid, why))
+	}
+	if !concerned {
+		return nil
+	}
+	return errors.Join(err, g.UpdateHook(ctx))
+}
 
 // UpdateHook installs the hook if a domain needs it, and deletes it otherwise.
 func (g *Gate) UpdateHook(ctx context.Context) error {

@@ -1,0 +1,63 @@
+package groups
+
+import (
+	"context"
+
+	"github.com/google/uuid"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
+)
+
+// Captured implements hostcluster.Groups.
+func (r *Registry) Captured() (out []hostcluster.Captured) {
+	for name, spec := range *r.site.specs.Load() {
+		id, err := uuid.Parse(spec.Settings[config.KeyCaptureVM])
+		if err != nil {
+			continue
+		}
+		c := hostcluster.Captured{Group: redoubt.GroupID(name), VM: id, Spec: groupspec.Spec{Labels: spec.Labels, Settings: spec.Settings}}
+		if g, err := r.served(name); err == nil {
+			c.GroupUUID = g.Status().UUID
+		}
+		out = append(out, c)
+	}
+	return out
+}
+
+// Continue implements hostcluster.Groups. The previous host's settings pass the same checks as
+// those of a host that is replaced, so one host cannot make another run a script.
+func (r *Registry) Continue(ctx context.Context, e hostcluster.Entry) error {
+	s := Spec{Name: string(e.Group), Settings: map[string]string{config.KeyCaptureMode: config.CaptureSnapshot, config.KeyCaptureVM: e.VM.String()}}
+	if exclude, ok := e.Spec.Settings[config.KeyCaptureExclude]; ok {
+		s.Settings[config.KeyCaptureExclude] = exclude
+	}
+	for _, d := range e.Disks {
+		s.Disks = append(s.Disks, Disk{Name: d.Name, CapturedSize: config.Size(d.Size)})
+	}
+	s.Disks = r.withDefinition(s)
+	how := Adoption{Required: true}
+	rec, notes := r.restore(record{Spec: s}, &groupspec.Waiting{Reported: true, Spec: e.Spec}, how)
+	if _, err := r.Create(ctx, how, rec.Spec); err != nil {
+		return err
+	}
+	for _, note := range notes {
+		r.at.Logger.Warn(note, "group", s.Name)
+	}
+	return nil
+}
+
+// GiveUp implements hostcluster.Groups. The journal has nothing that the VM's own disks lack.
+func (r *Registry) GiveUp(ctx context.Context, e hostcluster.Entry) (deleted bool, err error) {
+	g, err := r.served(string(e.Group))
+	if err != nil {
+		return false, err
+	}
+	if branches, err := g.Branches(); err != nil || len(branches) > 0 {
+		return false, err
+	}
+	_, _, err = r.Delete(ctx, string(e.Group), "the VM's move to "+e.Owner, true)
+	return err == nil, err
+}

@@ -1,0 +1,213 @@
+package hostcluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	pollEvery    = 2 * time.Second
+	claimTimeout = 15 * time.Second
+	// troubleGrace is how long rounds must fail before health shows it.
+	troubleGrace = 10 * time.Second
+)
+
+// Groups is the host's list of groups.
+type Groups interface {
+	// Captured returns the groups that capture a VM. GroupUUID is empty if a group is not open.
+	Captured() []Captured
+	// Continue creates a group that has moved to this host.
+	Continue(context.Context, Entry) error
+	// GiveUp deletes a group that has moved away. It keeps a group that has branches.
+	GiveUp(context.Context, Entry) (deleted bool, err error)
+}
+
+// Hypervisor is what a Member needs of a libvirt.Conn.
+type Hypervisor interface {
+	Runs(context.Context) (map[uuid.UUID]int32, error)
+	Find(context.Context, uuid.UUID) (*libvirt.Domain, error)
+	Destroy(ctx context.Context, name string) error
+}
+
+// Member is a host's side of the protocol.
+type Member struct {
+	Name       string
+	Hosts      []string // libvirt.cluster
+	Call       rpc.CallFunc
+	Groups     Groups
+	Hypervisor Hypervisor
+	// Gate stores, by UUID, why each VM of the cluster must not start here, or "" if it may.
+	Gate   func(context.Context, map[string]string) error
+	Logger *slog.Logger
+
+	known   listing
+	gated   map[string]string   // what Gate was last given
+	claimed map[claim]time.Time // when the site first listed each open claim of this host
+	trouble atomic.Pointer[[]error]
+}
+
+// Run takes part in the cluster until ctx is done. On a host without a cluster it only undoes what
+// an earlier configuration has left.
+func (m *Member) Run(ctx context.Context) {
+	if len(m.Hosts) == 0 {
+		if err := m.Gate(ctx, nil); err != nil {
+			m.Logger.Error("cannot allow the VMs of this host's former cluster to start", "err", err)
+		}
+		if len(m.Groups.Captured()) == 0 {
+			return
+		}
+	}
+	for fine := time.Now(); ctx.Err() == nil; _ = uptime.Sleep(ctx, pollEvery) {
+		errs := m.round(ctx)
+		switch {
+		case len(errs) == 0:
+			fine = time.Now()
+			if m.trouble.Store(nil); len(m.Hosts) == 0 {
+				return
+			}
+		case time.Since(fine) >= troubleGrace && len(m.Hosts) > 0:
+			if m.trouble.Swap(&errs) == nil {
+				m.Logger.Warn("protection may not follow VMs between the hosts of the cluster", "err", errors.Join(errs...), "hint", redoubt.Hint(errs[0]))
+			}
+		}
+	}
+}
+
+// Trouble returns why protection may not follow some VMs. It is safe for concurrent use.
+func (m *Member) Trouble() []error {
+	if errs := m.trouble.Load(); errs != nil {
+		return *errs
+	}
+	return nil
+}
+
+func (m *Member) round(ctx context.Context) (errs []error) {
+	note := func(op string, id redoubt.GroupID, err error) {
+		if err != nil {
+			errs = append(errs, &redoubt.Error{Op: op, Object: string(id), Err: err, Hint: redoubt.Hint(err)})
+		}
+	}
+	if note("ask the secondary site for the VMs of this host's cluster", "", m.fetch(ctx)); errs != nil {
+		return errs
+	}
+	note("keep failed-over VMs from starting", "", m.updateGate(ctx))
+	runs, err := m.Hypervisor.Runs(ctx) // after the listing, which has the claims that it answers
+	if err != nil {
+		return append(errs, err)
+	}
+	local := map[redoubt.GroupID]Captured{}
+	for _, c := range m.Groups.Captured() {
+		local[c.Group] = c
+	}
+	unlisted, claimed := maps.Clone(local), m.claimed
+	m.claimed = map[claim]time.Time{}
+	for _, e := range m.known.Entries {
+		delete(unlisted, e.Group)
+		c, here := local[e.Group]
+		switch {
+		case e.Owner != m.Name:
+			note("delete this host's journal of group", e.Group, m.giveUp(ctx, e, here && c.VM == e.VM))
+			if slices.Contains(m.Hosts, e.Owner) {
+				note("follow the VM of group", e.Group, m.watch(ctx, e, runs[e.VM], local, claimed))
+			}
+		case here && c.GroupUUID == e.GroupUUID:
+			note("report the VM of group", e.Group, m.report(ctx, c, e))
+		case !here && e.Arriving && !e.Unprotected && len(m.Hosts) > 0:
+			note("take over group", e.Group, m.Groups.Continue(ctx, e))
+		}
+	}
+	for _, c := range unlisted {
+		if len(m.Hosts) > 0 && c.GroupUUID != "" {
+			note("report the VM of group", c.Group, m.report(ctx, c, Entry{}))
+		}
+	}
+	return errs
+}
+
+func (m *Member) fetch(ctx context.Context) error {
+	var next listing
+	err := m.Call(ctx, methodList, m.known.Tag, &next)
+	if err == nil && next.Tag != m.known.Tag {
+		m.known = next
+	}
+	return err
+}
+
+// updateGate blocks the failed-over VMs of the other hosts. On its owner, the group blocks a VM.
+func (m *Member) updateGate(ctx context.Context) error {
+	reasons := map[string]string{}
+	for _, e := range m.known.Entries {
+		switch id := e.VM.String(); {
+		case e.Unprotected, reasons[id] != "", !slices.Contains(m.Hosts, e.Owner):
+		case (e.FailedOver || e.FailingOver) && e.Owner != m.Name:
+			reasons[id] = fmt.Sprintf("the VM has failed over to the secondary site, or is failing over. Bring it back to host %s with redoubt failback %s", e.Owner, e.Group)
+		default:
+			reasons[id] = ""
+		}
+	}
+	if m.gated != nil && maps.Equal(reasons, m.gated) {
+		return nil
+	}
+	m.gated = nil
+	err := m.Gate(ctx, reasons)
+	if err == nil {
+		m.gated = reasons
+	}
+	return err
+}
+
+// report brings the site's entry for a group of this host up to date, and answers its claims.
+func (m *Member) report(ctx context.Context, c Captured, e Entry) error {
+	d, err := m.find(ctx, c.VM)
+	if err != nil {
+		return err
+	}
+	r := Report{Captured: c, Hosts: m.Hosts, Presence: presenceOf(d), Storage: e.Storage, Clones: e.Clones}
+	if d != nil && !d.Migrated { // the definition that a migration leaves behind may be out of date
+		r.Storage = storageOf(d, false)
+	}
+	if r.Presence == Running && !e.Arriving {
+		r.Clones = e.Claims
+	}
+	before, _ := json.Marshal(e.Report) // plain structs always encode
+	if now, _ := json.Marshal(r); bytes.Equal(now, before) && !e.Arriving {
+		return nil
+	}
+	return m.Call(ctx, methodReport, r, new(any))
+}
+
+func (m *Member) giveUp(ctx context.Context, e Entry, here bool) error {
+	if here {
+		if deleted, err := m.Groups.GiveUp(ctx, e); !deleted {
+			return err
+		}
+	}
+	if !e.Former {
+		return nil
+	}
+	return m.Call(ctx, methodLeave, e.Group, new(any))
+}
+
+// find returns nil if the host has no such VM.
+func (m *Member) find(ctx context.Context, id uuid.UUID) (*libvirt.Domain, error) {
+	d, err := m.Hypervisor.Find(ctx, id)
+	if errors.Is(err, redoubt.ErrNotFound) {
+		return nil, nil
+	}
+	return d, err
+}
