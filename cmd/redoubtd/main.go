@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
 	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
 
 // Exit codes.
@@ -32,8 +33,15 @@ func run() int {
 	path := flag.String("config", "/etc/redoubt/redoubtd.yaml", "configuration file")
 	check := flag.Bool("check", false, "check the configuration, the disks, the freeze scripts and the certificate, and exit")
 	showVersion := flag.Bool("version", false, "print the version and exit")
+	guard := flag.String(snapshot.GuardFlag, "", "internal: end the VM snapshots of the daemon with this run `directory`")
 	flag.Parse()
 	switch {
+	case *guard != "":
+		if err := snapshot.Guard(*guard, newLogger(config.Log{})); err != nil {
+			complain(err)
+			return exitFailed
+		}
+		return exitOK
 	case *showVersion || flag.NArg() == 1 && flag.Arg(0) == "version":
 		fmt.Println("redoubtd", version.String())
 		return exitOK

@@ -27,6 +27,7 @@ func TestPackagedUnit(t *testing.T) {
 		{"Before", "virtqemud.service", "the same, with libvirt's modular daemons"},
 		{"Before", "libvirt-guests.service", "guests write while the host shuts them down"},
 		{"RuntimeDirectoryMode", "0710", "systemd sets it at each reload, and QEMU must still get through"},
+		{"ExecStopPost", "--snapshot-guard", "a snapshot that stays open blocks migrations and fills its scratch space"},
 		{"OOMPolicy", "continue", "a script that takes too much memory ends alone, not the disks"},
 		{"FileDescriptorStoreMax", "4096", "the clients' connections outlive a restart there"},
 		{"RuntimeDirectoryPreserve", "yes", "the sockets of redoubtd.socket lie there"},

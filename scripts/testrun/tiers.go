@@ -165,8 +165,9 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/move":   `TestVolumeGroup`,
-			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
+			"internal/vm/move":     `TestVolumeGroup`,
+			"internal/vm/snapshot": `TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay`,
+			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade

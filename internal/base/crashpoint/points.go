@@ -66,6 +66,11 @@ func HomePoints() []string {
 	return []string{"home.guest.frozen", "home.shutdown.asked", "home.evict.autostart", "home.welcome.state", "home.started"}
 }
 
+// SnapshotPoints are those of the daemon in a cut of a running VM, in order.
+func SnapshotPoints() []string {
+	return []string{"snapshot.recorded", "snapshot.reserved", "snapshot.tracking", "snapshot.begun", "snapshot.exported", "snapshot.closing", "snapshot.released"}
+}
+
 // MoveSteps are those of `redoubt vm protect` and `release`; their points are
 // vm.protect.STEP and vm.release.STEP.
 func MoveSteps() []string {

@@ -18,18 +18,27 @@ import (
 // group is the name or number of a group that QEMU runs in; "" is the distribution's, if the
 // host has one. It does not ask libvirt, which starts later at boot.
 func Admit(group, runDir, socket string) error {
+	return admit(group, runDir, socket, unix.R_OK|unix.W_OK)
+}
+
+// AdmitToDir is Admit for a directory in which QEMU creates a socket.
+func AdmitToDir(group, runDir, dir string) error {
+	return admit(group, runDir, dir, unix.W_OK|unix.X_OK)
+}
+
+func admit(group, runDir, path string, rights uint16) error {
 	gid, err := groupID(group)
 	if err != nil && group == "" {
 		return nil
 	}
 	if err == nil {
-		err = allow(socket, gid, unix.R_OK|unix.W_OK)
+		err = allow(path, gid, rights)
 	}
-	for dir := filepath.Dir(socket); err == nil && dir != "/" && strings.HasPrefix(dir, filepath.Clean(runDir)); dir = filepath.Dir(dir) {
+	for dir := filepath.Dir(path); err == nil && dir != "/" && strings.HasPrefix(dir, filepath.Clean(runDir)); dir = filepath.Dir(dir) {
 		err = allow(dir, gid, unix.X_OK)
 	}
 	if err != nil {
-		return &redoubt.Error{Op: "give QEMU access to", Object: socket, Err: err, Hint: "set libvirt.group to the group that QEMU runs in (see group in /etc/libvirt/qemu.conf)"}
+		return &redoubt.Error{Op: "give QEMU access to", Object: path, Err: err, Hint: "set libvirt.group to the group that QEMU runs in (see group in /etc/libvirt/qemu.conf)"}
 	}
 	return nil
 }

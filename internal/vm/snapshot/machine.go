@@ -1,15 +1,28 @@
-// Package snapshot implements capture.Machine for a libvirt domain.
 package snapshot
 
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/google/uuid"
+	"libvirt.org/go/libvirtxml"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
+)
+
+const (
+	// yieldAfter is how long a cut of a running VM should be read.
+	yieldAfter = 4 * time.Second
+	// overdueAfter is when the guard ends a cut. Jobs that wait in libvirt give up after 30 seconds.
+	overdueAfter = 15 * time.Second
+	// callTimeout limits a series of calls to libvirt, and a wait for the guard.
+	callTimeout = 10 * time.Second
 )
 
 // Options configure a Machine.
@@ -28,26 +41,164 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// Machine is a libvirt domain, running or off.
-type Machine struct{ o Options }
+// Machine is a libvirt domain, running or off. A program that cuts a running domain must call
+// Guard when it is started with GuardFlag.
+type Machine struct {
+	o       Options
+	storage *storage.Host
+	backups backupWatch
+	// orphaned is since when libvirt has reported a backup job that it cannot describe.
+	orphaned time.Time
+}
 
 var _ capture.Machine = (*Machine)(nil)
 
 // New returns the machine. It does not connect to libvirt.
-func New(o Options) *Machine { return &Machine{o} }
+func New(o Options) *Machine {
+	if o.Target == nil {
+		o.Target = func(name string) string { return name }
+	}
+	if o.Logger == nil {
+		o.Logger = slog.Default()
+	}
+	return &Machine{o: o, storage: storage.NewHost(o.Libvirt, o.RunDir)}
+}
+
+func busy(why string) error { return fmt.Errorf("%w: %s", capture.ErrBusy, why) }
+
+// asBusy marks the errors that end without help.
+func asBusy(err error) error {
+	if errors.Is(err, redoubt.ErrState) || errors.Is(err, storage.ErrInUse) || libvirt.IsLockTimeout(err) {
+		return redoubt.NewRemoteError(err.Error(), err, capture.ErrBusy)
+	}
+	return err
+}
+
+// domain is the machine at one moment.
+type domain struct {
+	name     string
+	activity libvirt.Activity
+	disks    map[string]libvirtxml.DomainDisk // those that were asked for, by name
+	nodes    graph                            // empty while it is off
+}
+
+// inspect returns the domain, unless it is absent or changing.
+func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) {
+	d := &domain{disks: map[string]libvirtxml.DomainDisk{}}
+	err := m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) (err error) {
+		d.name = s.Name()
+		if d.activity, err = s.Activity(); err != nil || d.activity == libvirt.Changing {
+			return err
+		}
+		all, err := s.Disks()
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			for _, k := range all {
+				if k.Target != nil && k.Source != nil && k.Target.Dev == m.o.Target(name) {
+					d.disks[name] = k
+				}
+			}
+		}
+		if d.activity != libvirt.Inactive {
+			d.nodes, err = queryGraph(s)
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, redoubt.ErrNotFound):
+		return nil, busy("it is not defined on this host")
+	case err == nil && d.activity == libvirt.Changing:
+		return nil, busy("it is starting, stopping, migrating, or being saved or snapshotted")
+	}
+	return d, err
+}
 
 // Cut implements capture.Machine.
-func (m *Machine) Cut(ctx context.Context, since string, disks []string) (capture.Cut, error) {
-	return nil, errors.ErrUnsupported
+func (m *Machine) Cut(ctx context.Context, since string, disks []string) (cut capture.Cut, err error) {
+	if err := m.awaitEnded(ctx); err != nil {
+		return nil, err
+	}
+	d, err := m.inspect(ctx, disks)
+	switch {
+	case err != nil:
+	case d.activity == libvirt.Inactive || len(d.disks) == 0:
+		cut, err = m.cutStopped(ctx, d, since)
+	default:
+		cut, err = m.cutRunning(ctx, d, since)
+	}
+	return cut, asBusy(err)
 }
 
 // Unchanged implements capture.Machine.
-func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) bool { return false }
-
-// Open implements capture.Machine.
-func (m *Machine) Open(ctx context.Context, disks []string) (capture.Storage, error) {
-	return nil, errors.ErrUnsupported
+func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) bool {
+	if len(m.openCuts()) > 0 {
+		return false // Cut has them ended
+	}
+	d, err := m.inspect(ctx, disks)
+	if err != nil || len(d.disks) != len(disks) {
+		return false
+	}
+	if d.activity == libvirt.Inactive {
+		return m.unchangedStopped(ctx, d, since)
+	}
+	for _, k := range d.disks {
+		top := d.nodes.top(k)
+		if top == nil || writtenByOthers(k) {
+			return false
+		}
+		if b, size := top.tracking(since); b == nil || b.Count > 0 || size != top.Image.Size {
+			return false
+		}
+	}
+	return true
 }
 
+// Size returns the bytes that the guest sees of a disk. It needs only the options Libvirt and UUID.
+func (m *Machine) Size(ctx context.Context, name string) (uint64, error) {
+	d, err := m.inspect(ctx, []string{name})
+	if err != nil {
+		return 0, err
+	}
+	k, ok := d.disks[name]
+	if !ok || d.activity != libvirt.Inactive {
+		return m.o.Libvirt.Capacity(ctx, d.name, m.o.Target(name))
+	}
+	disk, err := m.storage.Open(ctx, k, false)
+	if err != nil {
+		return 0, err
+	}
+	return disk.Size(), disk.Close()
+}
+
+// writtenByOthers reports whether a disk may get writes that this QEMU does not see.
+func writtenByOthers(k libvirtxml.DomainDisk) bool { return k.Shareable != nil || k.Device == "lun" }
+
 // Forget removes Redoubt's bitmaps, backup job and scratch files from the machine.
-func (m *Machine) Forget(ctx context.Context) error { return errors.ErrUnsupported }
+func (m *Machine) Forget(ctx context.Context) error {
+	for _, r := range m.openCuts() {
+		if err := r.revoke(); err != nil {
+			return err
+		}
+	}
+	if err := m.awaitEnded(ctx); err != nil {
+		return err
+	}
+	err := m.o.Libvirt.Session(ctx, "remove Redoubt's bitmaps from VM", m.o.UUID, func(s *libvirt.Session) error {
+		nodes, err := queryGraph(s)
+		if err != nil {
+			return err
+		}
+		return transact(s, nodes.removeBitmaps(""))
+	})
+	if noQEMU(err) {
+		return nil
+	}
+	return err
+}
+
+// noQEMU reports whether a QMP command has failed because the domain is off or gone.
+func noQEMU(err error) bool {
+	return errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrState)
+}

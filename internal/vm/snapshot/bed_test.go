@@ -1,0 +1,184 @@
+package snapshot
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+const diskSize = 16 << 20
+
+func TestMain(m *testing.M) {
+	guard := flag.String(GuardFlag, "", "run as the guard")
+	if flag.Parse(); *guard == "" {
+		m.Run()
+	} else if err := Guard(*guard, slog.Default()); err != nil {
+		panic(err)
+	}
+}
+
+// bed is a domain without a guest. QEMU's monitor writes through its devices instead.
+type bed struct {
+	*testing.T
+	*virt.Host
+	m     *Machine
+	vm    string
+	names []string
+}
+
+func onBothVersions(t *testing.T, test func(*testing.T, *virt.Host)) {
+	if testing.Short() {
+		t.Skip("starts libvirt")
+	}
+	for _, name := range []string{"installed", "backports"} {
+		t.Run(name, func(t *testing.T) {
+			test(t, virt.NewHostWith(t, virt.Options{Backports: name == "backports", SharedLoopback: true}))
+		})
+	}
+}
+
+func newBed(t *testing.T, h *virt.Host, disks ...virt.Disk) *bed {
+	b := &bed{T: t, Host: h, vm: filepath.Base(h.Dir)}
+	h.Define(virt.Domain{Name: b.vm, Disks: disks})
+	for i := range disks {
+		b.names = append(b.names, fmt.Sprintf("vd%c", 'a'+i))
+	}
+	b.m = New(Options{Libvirt: libvirt.New(h.Socket), UUID: uuid.MustParse(h.Virsh("domuuid", b.vm)),
+		RunDir: filepath.Join(h.Dir, "run"), ScratchDir: filepath.Join(h.Dir, "scratch")})
+	b.must(os.Mkdir(b.m.o.RunDir, 0o700))
+	return b
+}
+
+// localDisks returns a qcow2 image with a backing file named "base", a raw image and a device.
+func localDisks(t *testing.T, h *virt.Host) []virt.Disk {
+	top := virt.Disk{Path: filepath.Join(h.Dir, "top"), Format: "qcow2"}
+	base := h.NewDisk("base", "qcow2", diskSize)
+	h.Run("qemu-io", "-c", "write -P 99 8M 4k", base.Path)
+	h.Run("qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", base.Path, top.Path)
+	loop := strings.TrimSpace(h.Run("losetup", "--find", "--show", h.NewDisk("loop", "raw", diskSize).Path))
+	f, err := os.Open(loop)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	h.Run("losetup", "--detach", loop) // takes effect at the last close
+	return []virt.Disk{top, h.NewDisk("raw", "raw", diskSize), {Path: loop, Format: "raw", Block: true}}
+}
+
+func (b *bed) must(err error) {
+	b.Helper()
+	if err != nil {
+		b.Fatal(err)
+	}
+}
+
+func (b *bed) start() { b.Virsh("start", b.vm, "--paused") }
+
+func block(off uint64) redoubt.Extent { return redoubt.Extent{Off: off, Len: 4096} }
+
+func writeCommand(disk int, e redoubt.Extent, fill byte) string {
+	return fmt.Sprintf(`qemu-io -d virtio-disk%d/virtio-backend "write -P %d %d %d"`, disk, fill, e.Off, e.Len)
+}
+
+// write fills a range of every disk.
+func (b *bed) write(e redoubt.Extent, fill byte) {
+	b.Helper()
+	for i := range b.names {
+		var out string
+		b.must(b.m.o.Libvirt.QMP(b.Context(), b.vm, "human-monitor-command", object{"command-line": writeCommand(i, e, fill)}, &out))
+		if out != "" {
+			b.Fatal(out)
+		}
+	}
+}
+
+func (b *bed) cut(since string) capture.Cut {
+	b.Helper()
+	c, err := b.m.Cut(b.Context(), since, append([]string{"absent"}, b.names...))
+	b.must(err)
+	if c.Disk("absent") != nil {
+		b.Fatal("the cut has a disk that the VM lacks")
+	}
+	return c
+}
+
+// finish checks and closes a cut, and returns its ID.
+func (b *bed) finish(c capture.Cut) string {
+	b.Helper()
+	b.must(c.Check())
+	b.must(c.Close())
+	return c.ID()
+}
+
+func (b *bed) wantBusy() {
+	b.Helper()
+	if _, err := b.m.Cut(b.Context(), "", b.names); !errors.Is(err, capture.ErrBusy) {
+		b.Fatalf("Cut returned %v, want ErrBusy", err)
+	}
+}
+
+func (b *bed) wantUnchanged(since string, want bool) {
+	b.Helper()
+	for _, name := range b.names {
+		if got := b.m.Unchanged(b.Context(), since, []string{name}); got != want {
+			b.Fatalf("Unchanged(%s) = %t", name, got)
+		}
+	}
+}
+
+func (b *bed) wantChanges(c capture.Cut, wantKnown bool, want ...redoubt.Extent) capture.Cut {
+	b.Helper()
+	for _, name := range b.names {
+		var got []redoubt.Extent
+		known, err := c.Disk(name).Changed(func(e redoubt.Extent) { got = append(got, e) })
+		if b.must(err); known != wantKnown || !slices.Equal(got, want) {
+			b.Fatalf("changes of %s: %t %v, want %t %v", name, known, got, wantKnown, want)
+		}
+	}
+	return c
+}
+
+func (b *bed) wantData(c capture.Cut, e redoubt.Extent, fill byte) {
+	b.Helper()
+	for _, name := range b.names {
+		p := make([]byte, e.Len)
+		if b.must(c.Disk(name).ReadAt(p, e.Off)); bytes.Count(p, []byte{fill}) != len(p) {
+			b.Fatalf("%s is not filled with %d at %v; it begins with %d", name, fill, e, p[0])
+		}
+		if data, ok := c.Disk(name).NextData(e.Off); fill != 0 && (!ok || data.Off != e.Off) {
+			b.Fatalf("NextData of %s skips %v", name, e)
+		}
+	}
+}
+
+func (b *bed) nodes() string {
+	return b.Virsh("qemu-monitor-command", b.vm, `{"execute":"query-named-block-nodes"}`)
+}
+
+// awaitClean waits until nothing is left of any cut but bitmaps.
+func (b *bed) awaitClean() {
+	b.Helper()
+	b.Until("the end of the cut", func() error {
+		if left := append(listRecords(b.m.o.RunDir), filesIn(b.m.o.ScratchDir, "*.scratch")...); len(left) > 0 {
+			return fmt.Errorf("%v are left", left)
+		}
+		return nil
+	})
+	if nodes := b.nodes(); strings.Contains(nodes, ".scratch") || strings.Contains(nodes, "copy-before-write") {
+		b.Fatal("QEMU still has nodes of a cut:", nodes)
+	}
+}

@@ -1,0 +1,120 @@
+package snapshot
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+const (
+	// settleTime is how long libvirt gets to finish beginning or ending a job by itself.
+	settleTime = 3 * time.Second
+	endRetry   = 200 * time.Millisecond
+)
+
+// end returns when neither libvirt nor QEMU has anything left of a revoked cut, or its record is gone.
+func (r *record) end(log *slog.Logger) {
+	for try := 0; ; try++ {
+		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+		err := libvirt.At(r.Libvirt).Session(ctx, "end the snapshot of VM", r.UUID, r.endIn)
+		cancel()
+		if _, gone := os.Stat(r.path()); err == nil || noQEMU(err) || errors.Is(gone, os.ErrNotExist) {
+			return
+		}
+		if try%300 == 1 {
+			log.Warn("cannot end a snapshot yet", "err", err)
+		}
+		time.Sleep(endRetry)
+	}
+}
+
+func (r *record) endIn(s *libvirt.Session) error {
+	frozen, err := r.frozen(s)
+	if err != nil {
+		return err
+	}
+	if frozen {
+		_ = os.Chmod(r.path(), intactMode) // otherwise the daemon distrusts its reads
+		if err := abort(s); err != nil {
+			return err
+		}
+	}
+	for began := time.Now(); ; time.Sleep(guardPoll) {
+		settled := time.Since(began) > settleTime
+		socket, anyBackup, err := s.Backup()
+		switch {
+		case err != nil:
+			return err
+		case socket == r.socket() && settled:
+			return errors.Join(errors.New("libvirt has not ended the backup job"), abort(s))
+		case socket == r.socket():
+			continue
+		}
+		nodes, err := queryGraph(s)
+		if err != nil {
+			return err
+		}
+		left := r.scratchNodes(nodes)
+		if len(left) == 0 {
+			return nil
+		}
+		if settled {
+			return r.removeOrphans(s, left, anyBackup)
+		}
+	}
+}
+
+// abort hides the kind of its error, because noQEMU would mistake "no job is active".
+func abort(s *libvirt.Session) error {
+	if err := s.AbortJob(); err != nil {
+		return errors.New(err.Error())
+	}
+	return nil
+}
+
+// frozen reports whether the cut's job still preserves the view of every disk.
+func (r *record) frozen(s *libvirt.Session) (bool, error) {
+	jobs, err := queryJobs(s)
+	if err != nil || slices.ContainsFunc(r.Disks, func(k recordedDisk) bool { return !jobActive(jobs[k.job()]) }) {
+		return false, err
+	}
+	socket, _, err := s.Backup()
+	return socket == r.socket(), err
+}
+
+// scratchNodes returns the cut's nodes in an order in which they can be deleted.
+func (r *record) scratchNodes(g graph) (nodes []*node) {
+	for _, k := range r.Disks {
+		format, file := g.scratch(k.Scratch)
+		nodes = append(nodes, format, file)
+	}
+	return slices.DeleteFunc(nodes, func(n *node) bool { return n == nil })
+}
+
+// removeOrphans removes from QEMU what libvirt has lost track of in a crash. If libvirt has another
+// backup by now, QEMU's jobs and NBD server belong to that.
+func (r *record) removeOrphans(s *libvirt.Session, nodes []*node, otherBackup bool) error {
+	activity, err := s.Activity()
+	if err != nil {
+		return err
+	}
+	if !otherBackup && activity != libvirt.Changing {
+		// Each of these may be gone already. If one remains, its node cannot be deleted.
+		_ = s.QMP("nbd-server-stop", nil, nil)
+		for _, k := range r.Disks {
+			_ = s.QMP("job-cancel", object{"id": k.job()}, nil)
+		}
+		for _, k := range r.Disks {
+			_ = s.QMP("job-dismiss", object{"id": k.job()}, nil)
+		}
+	}
+	for _, n := range nodes {
+		err = errors.Join(err, s.QMP("blockdev-del", object{"node-name": n.Name}, nil))
+	}
+	return err
+}

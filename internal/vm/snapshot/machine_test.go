@@ -1,0 +1,192 @@
+package snapshot
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+func TestCutsOfLocalDisks(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		disks := localDisks(t, h)
+		b := newBed(t, h, disks...)
+		b.testRunning()
+		b.testStopped(disks)
+
+		open, err := b.m.Open(t.Context(), []string{"vdb"})
+		b.must(err)
+		if _, err := h.Try("start", b.vm); err == nil {
+			t.Fatal("the VM has started on a disk that is open for writing")
+		}
+		b.must(open.Close())
+
+		b.names = b.names[:1]
+		c := b.cut("")
+		b.wantData(c, block(8<<20), 99)
+		b.wantUnchanged(b.finish(c), true)
+		h.Run("qemu-io", "-c", "write 8M 4k", filepath.Join(h.Dir, "base"))
+		b.wantUnchanged(c.ID(), false)
+
+		h.Virsh("undefine", b.vm)
+		b.wantBusy()
+		b.must(b.m.Forget(t.Context()))
+	})
+}
+
+func TestCutsOfRBD(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		disk := virt.NewCeph(t, h).NewDisk("a", diskSize)
+		b := newBed(t, h, disk)
+		b.testRunning()
+		b.testStopped([]virt.Disk{disk})
+	})
+}
+
+func (b *bed) testRunning() {
+	b.start()
+	if _, err := b.m.Open(b.Context(), b.names); err == nil {
+		b.Fatal("the disks of a running VM were opened")
+	}
+	b.write(block(0), 1)
+	c := b.wantChanges(b.cut(""), false)
+	b.write(block(0), 2)
+	b.wantData(c, block(0), 1)
+	first := b.finish(c)
+	b.wantUnchanged(first, false)
+
+	b.write(block(1<<20), 3)
+	c = b.cut(first)
+	b.write(block(2<<20), 4)
+	b.wantData(c, block(0), 2)
+	b.wantData(c, block(2<<20), 0)
+	second := b.finish(b.wantChanges(c, true, block(0), block(1<<20)))
+
+	// A caller that has crashed names the older cut again.
+	third := b.finish(b.wantChanges(b.cut(first), true, block(0), block(1<<20), block(2<<20)))
+	b.wantUnchanged(third, true)
+	last := b.finish(b.wantChanges(b.cut(second), false))
+	b.awaitClean()
+
+	b.Virsh("destroy", b.vm)
+	b.wantUnchanged(last, false)
+	b.start()
+	b.wantUnchanged(last, false)
+	b.finish(b.wantChanges(b.cut(last), false))
+	b.Virsh("destroy", b.vm)
+}
+
+func (b *bed) testStopped(disks []virt.Disk) {
+	c := b.wantChanges(b.cut(""), false)
+	b.wantData(c, block(1<<20), 3)
+	first := b.finish(c)
+	b.m = New(b.m.o)
+	if size, err := b.m.Size(b.Context(), "vda"); err != nil || size != diskSize {
+		b.Fatalf("Size returned %d, %v", size, err)
+	}
+	b.wantUnchanged(first, true)
+
+	c = b.wantChanges(b.cut(first), true)
+	for _, k := range disks {
+		b.Host.Run("qemu-io", "-f", k.Format, "-c", "write -P 5 0 4k", k.Source())
+	}
+	if c.Check() == nil {
+		b.Fatal("Check has missed a write")
+	}
+	b.must(c.Close())
+	b.wantUnchanged(first, false)
+
+	// A second domain on the same disks stands for the VM on another host.
+	c = b.wantChanges(b.cut(first), false)
+	b.Define(virt.Domain{Name: "elsewhere", Disks: disks})
+	b.Virsh("start", "elsewhere", "--paused")
+	if c.Check() == nil {
+		b.Fatal("Check has missed a start")
+	}
+	b.must(c.Close())
+	for _, name := range b.names {
+		_, cutErr := b.m.Cut(b.Context(), "", []string{name})
+		if _, err := b.m.Open(b.Context(), []string{name}); err == nil || !errors.Is(cutErr, capture.ErrBusy) {
+			b.Fatalf("%s is in use, but Open returned %v and Cut %v", name, err, cutErr)
+		}
+	}
+	b.Virsh("destroy", "elsewhere")
+
+	open, err := b.m.Open(b.Context(), b.names)
+	b.must(err)
+	for _, name := range b.names {
+		d := open.Disk(name)
+		b.must(errors.Join(d.WriteAt(bytes.Repeat([]byte{6}, 512), 512), d.Zero(block(1<<20), true), d.Sync()))
+	}
+	b.must(open.Close())
+	for _, k := range disks {
+		b.Host.Run("qemu-io", "-f", k.Format, "-c", "read -P 5 0 512", "-c", "read -P 6 512 512", "-c", "read -P 0 1M 4k", k.Source())
+	}
+}
+
+func TestCutsGiveWay(t *testing.T) {
+	virt.Require(t, "virtnbdbackup")
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBed(t, h, h.NewDisk("a", "qcow2", diskSize))
+		b.start()
+
+		t.Log("an internal snapshot waits for the cut, and a revert loses the changes")
+		c := b.cut("")
+		snapshot := h.Command(t.Context(), "virsh", "snapshot-create-as", b.vm, "inner")
+		b.must(snapshot.Start())
+		<-c.Yield()
+		id := b.finish(c)
+		b.must(snapshot.Wait())
+		b.write(block(0), 1)
+		id = b.finish(b.wantChanges(b.cut(id), true, block(0)))
+		h.Virsh("snapshot-revert", b.vm, "inner")
+		b.wantUnchanged(id, false)
+		id = b.finish(b.wantChanges(b.cut(id), false))
+		h.Virsh("snapshot-delete", b.vm, "inner")
+
+		t.Log("resize")
+		h.Virsh("blockresize", b.vm, "vda", fmt.Sprint(2*diskSize, "B"))
+		b.wantUnchanged(id, false)
+		id = b.finish(b.wantChanges(b.cut(id), true, redoubt.Extent{Off: diskSize, Len: diskSize}))
+
+		t.Log("an overlay comes and goes between two cuts, and another one stays")
+		h.Virsh("snapshot-create-as", b.vm, "brief", "--disk-only", "--no-metadata")
+		b.write(block(0), 2)
+		b.wantUnchanged(id, false)
+		h.Virsh("blockcommit", b.vm, "vda", "--active", "--wait")
+		b.wantBusy()
+		h.Virsh("blockjob", b.vm, "vda", "--pivot")
+		id = b.finish(b.wantChanges(b.cut(id), true, redoubt.Extent{Len: 64 << 10}))
+		h.Virsh("snapshot-create-as", b.vm, "outer", "--disk-only", "--no-metadata")
+		id = b.finish(b.wantChanges(b.cut(id), false))
+
+		t.Log("virtnbdbackup starts during a cut")
+		for _, level := range []string{"full", "inc"} {
+			b.write(block(0), 3)
+			c = b.wantChanges(b.cut(id), true, block(0))
+			h.Run("virtnbdbackup", "-d", b.vm, "-l", level, "-o", filepath.Join(h.Dir, "backup"))
+			id = b.finish(c)
+		}
+
+		t.Log("another program aborts the cut, and begins a backup of its own")
+		c = b.cut(id)
+		h.Virsh("domjobabort", b.vm)
+		h.Run("virtnbdbackup", "-d", b.vm, "-l", "copy", "--startonly", "-S", h.Dir, "-f", filepath.Join(h.Dir, "root/var/lib/libvirt/qemu/nbd"), "-o", filepath.Join(h.Dir, "copy"))
+		if c.Check() == nil {
+			t.Fatal("Check has missed the abort")
+		}
+		b.must(c.Close())
+		b.wantBusy()
+		b.must(b.m.Forget(t.Context()))
+		h.Virsh("backup-dumpxml", b.vm)
+		if nodes := b.nodes(); strings.Contains(nodes, bitmapPrefix) || !strings.Contains(nodes, "virtnbdbackup.1") {
+			t.Fatal("Forget has left Redoubt's bitmaps, or removed others:", nodes)
+		}
+	})
+}

@@ -1,0 +1,128 @@
+package snapshot
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/google/uuid"
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+)
+
+const (
+	recordVersion = 1
+	recordSuffix  = ".json"
+	// intactMode is given to a record by the guard, if the view was still frozen when it was revoked.
+	intactMode = 0o400
+)
+
+// record tells the guard about a cut. Like QEMU it does not outlive a reboot, so it is not synced.
+type record struct {
+	Version int            `json:"version"`
+	Libvirt []string       `json:"libvirt"`
+	UUID    uuid.UUID      `json:"uuid"`
+	Disks   []recordedDisk `json:"disks"`
+
+	dir string // holds the cut's socket, and exists until the cut is revoked
+}
+
+type recordedDisk struct {
+	Target  string `json:"target"`
+	Node    string `json:"node"`
+	Size    uint64 `json:"size"`
+	Scratch string `json:"scratch"`
+}
+
+// job returns the ID that libvirt gives to any backup job of the disk.
+func (k recordedDisk) job() string { return "backup-" + k.Target + "-" + k.Node }
+
+func cutsDir(runDir string) string { return filepath.Join(runDir, "cuts") }
+
+func (r *record) path() string   { return r.dir + recordSuffix }
+func (r *record) socket() string { return filepath.Join(r.dir, "nbd.sock") }
+func (r *record) revoke() error  { return os.RemoveAll(r.dir) }
+func (r *record) revoked() bool  { return unix.Access(r.dir, unix.F_OK) != nil }
+
+// publish writes the record. It is locked until the returned file is closed.
+func (r *record) publish() (*os.File, error) {
+	if err := os.MkdirAll(r.dir, 0o700); err != nil {
+		return nil, err
+	}
+	f, err := os.CreateTemp(r.dir, "")
+	if err != nil {
+		return nil, errors.Join(err, r.revoke())
+	}
+	if err = errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_EX), json.NewEncoder(f).Encode(r)); err == nil {
+		err = os.Rename(f.Name(), r.path())
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close(), r.revoke())
+	}
+	return f, nil
+}
+
+func readRecord(path string) (*record, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	r := &record{dir: strings.TrimSuffix(path, recordSuffix)}
+	if err = json.Unmarshal(text, r); err == nil && r.Version != recordVersion {
+		err = fmt.Errorf("%s has the unknown version %d", path, r.Version)
+	}
+	return r, err
+}
+
+// filesIn returns the paths in dir whose names match a pattern.
+func filesIn(dir, pattern string) (paths []string) {
+	entries, _ := os.ReadDir(dir) // it is created by the first cut
+	for _, e := range entries {
+		if ok, _ := filepath.Match(pattern, e.Name()); ok {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths
+}
+
+func listRecords(runDir string) []string { return filesIn(cutsDir(runDir), "*"+recordSuffix) }
+
+// openCuts returns the machine's cuts that the guard has yet to end.
+func (m *Machine) openCuts() (records []*record) {
+	for _, path := range listRecords(m.o.RunDir) {
+		if r, err := readRecord(path); err == nil && r.UUID == m.o.UUID {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+// awaitEnded waits until the guard has ended the machine's cuts. It also removes scratch files
+// that a crash of the host has left.
+func (m *Machine) awaitEnded(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for len(m.openCuts()) > 0 {
+		if err := ensureGuard(ctx, m.o.RunDir); err != nil {
+			return err
+		}
+		if uptime.Sleep(ctx, guardPoll) != nil {
+			return &redoubt.Error{Op: "end the last snapshot of VM", Object: m.o.UUID.String(),
+				Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "check that libvirtd or virtqemud is running"}
+		}
+	}
+	for _, path := range filesIn(m.o.ScratchDir, m.scratchName("*", "*")) {
+		os.Remove(path)
+	}
+	return nil
+}
+
+func (m *Machine) scratchName(cut, target string) string {
+	return fmt.Sprintf("%s-%s-%s.scratch", m.o.UUID, cut, target)
+}

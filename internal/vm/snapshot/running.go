@@ -1,0 +1,252 @@
+package snapshot
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// changedBitmap is the name under which a view exports its changes.
+const changedBitmap = "changed"
+
+var errEnded = fmt.Errorf("the snapshot has ended early: %w", redoubt.ErrUnavailable)
+
+// runningCut is a cut of a running VM.
+type runningCut struct {
+	m      *Machine
+	id     string
+	time   time.Time
+	record *record
+	lock   *os.File
+	views  map[string]*runningView
+
+	yield     chan struct{}
+	stopWatch func()
+	watching  sync.WaitGroup
+}
+
+func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capture.Cut, error) {
+	if err := m.giveWay(ctx, d); err != nil {
+		return nil, err
+	}
+	c := &runningCut{m: m, id: rand.Text()[:12], views: map[string]*runningView{}, yield: make(chan struct{})}
+	c.record = &record{Version: recordVersion, Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
+	track := d.nodes.removeBitmaps(since)
+	for name, k := range d.disks {
+		top, target := d.nodes.top(k), k.Target.Dev
+		if top == nil || writtenByOthers(k) {
+			return nil, &redoubt.Error{Op: "take a snapshot of disk", Object: target, Err: errors.New("QEMU does not see all writes to this disk"),
+				Hint: "exclude disks that are shareable, passed through as a LUN, or served by vhost-user"}
+		}
+		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(c.id, target))}
+		c.record.Disks = append(c.record.Disks, disk)
+		c.views[name] = &runningView{record: c.record, disk: disk}
+		track = append(track, top.addBitmap(c.id))
+	}
+	var err error
+	if c.lock, err = c.record.publish(); err != nil {
+		return nil, err
+	}
+	var watch context.Context
+	watch, c.stopWatch = context.WithCancel(context.Background())
+	c.watching.Go(func() { c.watchBackups(watch, d.name) })
+	if err := c.open(ctx, track, since); err != nil {
+		if c.record.revoked() {
+			err = busy("the snapshot was given up before it began")
+		}
+		c.release()
+		if !errors.Is(err, redoubt.ErrUnavailable) {
+			_ = m.awaitEnded(ctx) // the next cut reports it
+		}
+		return nil, err
+	}
+	c.watching.Go(func() { c.watchGuard(watch) })
+	return c, nil
+}
+
+// open takes the steps of the package comment, once the record exists.
+func (c *runningCut) open(ctx context.Context, track []object, since string) error {
+	o := c.m.o
+	if err := errors.Join(ensureGuard(ctx, o.RunDir), libvirt.AdmitToDir(o.Group, o.RunDir, c.record.dir)); err != nil {
+		return err
+	}
+	crashpoint.Here("snapshot.recorded")
+	files, err := c.reserve()
+	if err != nil {
+		return err
+	}
+	crashpoint.Here("snapshot.reserved")
+	err = o.Libvirt.Session(ctx, "take a snapshot of VM", o.UUID, func(s *libvirt.Session) error {
+		if err := transact(s, track); err != nil {
+			return err
+		}
+		crashpoint.Here("snapshot.tracking")
+		if c.record.revoked() {
+			return errEnded
+		}
+		c.time = time.Now()
+		if err := s.BeginBackup(c.record.socket(), files); err != nil {
+			return err
+		}
+		crashpoint.Here("snapshot.begun")
+		return c.export(s, since)
+	})
+	if err != nil {
+		return err
+	}
+	crashpoint.Here("snapshot.exported")
+	for _, v := range c.views {
+		if v.client, err = nbdclient.Dial(ctx, nbdclient.Options{Socket: c.record.socket(), Export: v.export(), Timeout: overdueAfter}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reserve creates the scratch files, and returns them by target.
+func (c *runningCut) reserve() (map[string]string, error) {
+	o, files := c.m.o, map[string]string{}
+	if err := os.MkdirAll(o.ScratchDir, 0o711); err != nil {
+		return nil, err
+	}
+	for _, k := range c.record.Disks {
+		if err := createScratch(k.Scratch, k.Size); err != nil {
+			return nil, &redoubt.Error{Op: "reserve scratch space in", Object: o.ScratchDir, Err: err,
+				Hint: "free some space there, or set libvirt.scratch_dir to a directory on a larger local file system"}
+		}
+		if err := libvirt.Admit(o.Group, o.ScratchDir, k.Scratch); err != nil {
+			return nil, err
+		}
+		files[k.Target] = k.Scratch
+	}
+	return files, nil
+}
+
+// export adds an export for each disk whose changes are known. The others use libvirt's export.
+func (c *runningCut) export(s *libvirt.Session, since string) error {
+	nodes, err := queryGraph(s)
+	if err != nil {
+		return err
+	}
+	var copies, exports, reopens []object
+	for _, v := range c.views {
+		top := nodes.named(v.disk.Node)
+		format, file := nodes.scratch(v.disk.Scratch)
+		if top == nil || format == nil {
+			return errDisksChanged
+		}
+		reopens = append(reopens, object{"driver": "file", "node-name": file.Name, "filename": file.File,
+			"auto-read-only": true, "discard": "unmap", "cache": object{"no-flush": true}})
+		b, size := top.tracking(since)
+		if v.known, v.oldSize = b != nil, size; !v.known {
+			continue
+		}
+		copies = append(copies,
+			bitmapAction("add", object{"node": format.Name, "name": changedBitmap, "granularity": b.Granularity, "disabled": true}),
+			bitmapAction("merge", object{"node": format.Name, "target": changedBitmap, "bitmaps": []object{{"node": top.Name, "name": b.Name}}}))
+		exports = append(exports, object{"type": "nbd", "id": v.export(), "name": v.export(), "node-name": format.Name, "bitmaps": []string{changedBitmap}})
+	}
+	if err := transact(s, copies); err != nil {
+		return err
+	}
+	// Otherwise QEMU syncs the scratch files when it closes them, and holds up the guest meanwhile.
+	if err := s.QMP("blockdev-reopen", object{"options": reopens}, nil); err != nil {
+		c.m.o.Logger.Debug("cannot turn off flushes of the scratch files", "err", err)
+	}
+	for _, export := range exports {
+		if err := s.QMP("block-export-add", export, nil); err != nil {
+			return err
+		}
+	}
+	// The ID of a job names its node, so this also shows that the bitmaps are on the top nodes.
+	frozen, err := c.record.frozen(s)
+	if err == nil && !frozen {
+		return errDisksChanged
+	}
+	return err
+}
+
+var errDisksChanged = busy("its disks were reconfigured while the snapshot began")
+
+// watchBackups revokes the cut as soon as virtnbdbackup is started for the domain.
+func (c *runningCut) watchBackups(ctx context.Context, name string) {
+	for uptime.Sleep(ctx, guardScan) == nil {
+		if c.m.backups.running(name) && c.record.revoke() == nil {
+			return
+		}
+	}
+}
+
+// watchGuard replaces a guard that has died, and closes yield when it is time.
+func (c *runningCut) watchGuard(ctx context.Context) {
+	for began := time.Now(); uptime.Sleep(ctx, guardScan) == nil; {
+		failing := c.record.revoked() || ensureGuard(ctx, c.m.o.RunDir) != nil
+		if (failing || time.Since(began) > yieldAfter) && !isClosed(c.yield) {
+			close(c.yield)
+		}
+	}
+}
+
+func (c *runningCut) ID() string             { return c.id }
+func (c *runningCut) Time() time.Time        { return c.time }
+func (c *runningCut) Yield() <-chan struct{} { return c.yield }
+
+func (c *runningCut) Disk(name string) capture.View {
+	if v := c.views[name]; v != nil {
+		return v
+	}
+	return nil
+}
+
+// Check waits a while for libvirt to return, because an error costs a comparison of all disks.
+func (c *runningCut) Check() error {
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	defer cancel()
+	for {
+		var frozen bool
+		err := c.m.o.Libvirt.Session(ctx, "check the snapshot of VM", c.m.o.UUID, func(s *libvirt.Session) (err error) {
+			frozen, err = c.record.frozen(s)
+			return err
+		})
+		if st, err := c.lock.Stat(); frozen || err == nil && st.Mode().Perm() == intactMode {
+			return nil
+		}
+		if err == nil || noQEMU(err) {
+			return busy("it has stopped, or another program has aborted Redoubt's snapshot")
+		}
+		if uptime.Sleep(ctx, endRetry) != nil {
+			return err
+		}
+	}
+}
+
+func (c *runningCut) Close() error {
+	crashpoint.Here("snapshot.closing")
+	c.release()
+	crashpoint.Here("snapshot.released")
+	return c.m.awaitEnded(context.Background())
+}
+
+// release leaves the cut to the guard.
+func (c *runningCut) release() {
+	c.stopWatch()
+	c.watching.Wait()
+	for _, v := range c.views {
+		if v.client != nil {
+			v.client.Close()
+		}
+	}
+	c.lock.Close()
+}

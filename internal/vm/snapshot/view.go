@@ -1,0 +1,59 @@
+package snapshot
+
+import (
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+)
+
+// runningView is one disk of a runningCut. It discards replies that arrive after the cut was revoked.
+type runningView struct {
+	record  *record
+	disk    recordedDisk
+	client  *nbdclient.Client
+	known   bool   // the export has changedBitmap
+	oldSize uint64 // at the previous cut
+}
+
+func (v *runningView) export() string {
+	if v.known {
+		return "redoubt-" + v.disk.Target
+	}
+	return v.disk.Target
+}
+
+func (v *runningView) Size() uint64 { return v.client.Size() }
+
+func (v *runningView) ReadAt(p []byte, off uint64) error {
+	return v.unlessRevoked(v.client.ReadAt(p, off))
+}
+
+func (v *runningView) unlessRevoked(err error) error {
+	if v.record.revoked() {
+		return errEnded
+	}
+	return err
+}
+
+func (v *runningView) NextData(from uint64) (redoubt.Extent, bool) {
+	data, more := v.client.NextData(from)
+	if from < v.Size() && v.record.revoked() {
+		return redoubt.Extent{Off: from, Len: v.Size() - from}, true
+	}
+	return data, more
+}
+
+// Changed includes the part by which the disk has grown.
+func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
+	if !v.known {
+		return false, nil
+	}
+	err := v.client.Dirty(changedBitmap, func(e redoubt.Extent) {
+		if e = e.Intersect(redoubt.Extent{Len: v.oldSize}); !e.Empty() {
+			fn(e)
+		}
+	})
+	if err = v.unlessRevoked(err); err == nil && v.oldSize < v.Size() {
+		fn(redoubt.Extent{Off: v.oldSize, Len: v.Size() - v.oldSize})
+	}
+	return err == nil, err
+}

@@ -1,0 +1,120 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// Disk is an open disk, as its guest would see it.
+type Disk struct {
+	*nbdclient.Client
+	// opaque is set for a reader of RBD. To find holes, librbd takes the image's lock like a writer.
+	opaque bool
+	close  func() error
+}
+
+// NextData is that of nbdclient.Client.
+func (d *Disk) NextData(from uint64) (redoubt.Extent, bool) {
+	if d.opaque && from < d.Size() {
+		return redoubt.Extent{Off: from, Len: d.Size() - from}, true
+	}
+	return d.Client.NextData(from)
+}
+
+// Close returns once the disk's locks are released. It does not replace Sync.
+func (d *Disk) Close() error { return d.close() }
+
+// Open opens k, or returns ErrInUse. QEMU cannot start on a file or device that is open for
+// writing. A disk that is open for reading stops nobody.
+func (h *Host) Open(ctx context.Context, k libvirtxml.DomainDisk, writable bool) (*Disk, error) {
+	d, err := h.open(ctx, k, writable)
+	if err != nil {
+		return nil, diskError("open disk", k, err)
+	}
+	return d, nil
+}
+
+func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool) (*Disk, error) {
+	top, err := h.resolve(ctx, k)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.checkUnused(ctx, top); err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(h.runDir, "disk")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir) // qemu-nbd serves one connection, and then exits
+	socket := filepath.Join(dir, "nbd")
+	t := newTool("qemu-nbd", "--socket", socket)
+	options := top.options(func(value []byte) string {
+		id := fmt.Sprint("secret", len(t.inputs))
+		t.args = append(t.args, "--object", "secret,format=base64,id="+id+",file="+t.input(base64.StdEncoding.AppendEncode(nil, value)))
+		return id
+	})
+	if !writable {
+		t.args, options["force-share"] = append(t.args, "--read-only"), true
+	} else if k.Driver != nil && k.Driver.Discard == "unmap" { // other images keep their preallocation
+		t.args = append(t.args, "--discard=unmap")
+	}
+	text, err := json.Marshal(options)
+	if err != nil {
+		return nil, err
+	}
+	t.args = append(t.args, "--cache=writeback", "json:"+string(text))
+
+	life, terminate := context.WithCancel(context.Background())
+	exited := make(chan error, 1)
+	go func() {
+		exited <- t.run(life, nil)
+		terminate()
+	}()
+	client, err := connect(ctx, socket, life.Done())
+	if err != nil {
+		terminate()
+		return nil, cmp.Or(<-exited, err)
+	}
+	address := libvirt.Address(k.Source)
+	h.opened[address]++
+	return &Disk{client, !writable && top.usesRBD(), sync.OnceValue(func() error {
+		h.opened[address]--
+		client.Close()
+		defer time.AfterFunc(toolTimeout, terminate).Stop()
+		return <-exited
+	})}, nil
+}
+
+// connect waits until qemu-nbd serves its socket.
+func connect(ctx context.Context, socket string, exited <-chan struct{}) (*nbdclient.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, toolTimeout)
+	defer cancel()
+	for {
+		client, err := nbdclient.Dial(ctx, nbdclient.Options{Socket: socket})
+		if err == nil {
+			return client, nil
+		}
+		select {
+		case <-exited:
+			return nil, err
+		case <-ctx.Done():
+			return nil, errors.Join(err, ctx.Err())
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"syscall"
+
+	"libvirt.org/go/libvirtxml"
+)
+
+// object holds options of QEMU.
+type object = map[string]any
+
+// layer is one image of a disk's definition.
+type layer struct {
+	source     *libvirtxml.DomainDiskSource
+	format     string
+	path       string    // of a file or device
+	rbd        *rbdImage // otherwise
+	passphrase []byte    // for LUKS
+	backing    *layer
+	// followsHeader says that the definition leaves it to the image to name its backing file.
+	followsHeader bool
+}
+
+// resolve looks up the volumes and secrets of k, and returns its top layer.
+func (h *Host) resolve(ctx context.Context, k libvirtxml.DomainDisk) (*layer, error) {
+	source, format := *k.Source, "raw"
+	source.Encryption = cmp.Or(source.Encryption, k.Encryption)
+	if k.Driver != nil {
+		format = cmp.Or(k.Driver.Type, format)
+	}
+	return h.resolveLayer(ctx, &source, format, k.Auth, k.BackingStore)
+}
+
+func (h *Host) resolveLayer(ctx context.Context, s *libvirtxml.DomainDiskSource, format string, auth *libvirtxml.DomainDiskAuth, below *libvirtxml.DomainDiskBackingStore) (l *layer, err error) {
+	l = &layer{source: s, format: format, followsHeader: below == nil}
+	if n := s.Network; n != nil && n.Protocol == "rbd" {
+		l.rbd, err = h.resolveRBD(ctx, n, cmp.Or(n.Auth, auth))
+	} else if l.path, err = h.libvirt.PathOf(ctx, s); err == nil && l.path == "" {
+		err = errors.New("only files, block devices and RBD images can be opened while the VM is off")
+	}
+	if e := s.Encryption; err == nil && e != nil {
+		if e.Format != "luks" || e.Engine == "librbd" || len(e.Secrets) != 1 {
+			return nil, errors.New("only QEMU's LUKS encryption can be opened while the VM is off")
+		}
+		l.passphrase, err = h.libvirt.Secret(ctx, e.Secrets[0])
+	}
+	if err == nil && below != nil && below.Format != nil && below.Source != nil {
+		l.backing, err = h.resolveLayer(ctx, below.Source, below.Format.Type, nil, below.BackingStore)
+	}
+	return l, err
+}
+
+func (l *layer) usesRBD() bool { return l != nil && (l.rbd != nil || l.backing.usesRBD()) }
+
+// options returns QEMU's options for the layer and those below it. secret returns an ID for a value.
+func (l *layer) options(secret func([]byte) string) object {
+	var file object
+	if l.rbd != nil {
+		file = l.rbd.options(secret)
+	} else {
+		file = pathOptions(l.path)
+	}
+	if l.source.Slices != nil {
+		for _, s := range l.source.Slices.Slices {
+			file = object{"driver": "raw", "offset": s.Offset, "size": s.Size, "file": file}
+		}
+	}
+	o := object{"driver": l.format, "file": file}
+	if l.passphrase != nil && l.format == "raw" {
+		o["driver"], o["key-secret"] = "luks", secret(l.passphrase)
+	} else if l.passphrase != nil {
+		o["encrypt"] = object{"format": "luks", "key-secret": secret(l.passphrase)}
+	}
+	if l.backing != nil {
+		o["backing"] = l.backing.options(secret)
+	} else if !l.followsHeader && l.format != "raw" {
+		o["backing"] = nil
+	}
+	return o
+}
+
+// pathOptions bypasses the page cache where it can, because that does not see other hosts' writes.
+func pathOptions(path string) object {
+	o := object{"driver": "file", "filename": path}
+	if st, err := os.Stat(path); err == nil && st.Mode()&os.ModeDevice != 0 {
+		o["driver"] = "host_device"
+	}
+	if f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0); err == nil {
+		f.Close()
+		o["cache"] = object{"direct": true}
+	}
+	return o
+}

@@ -1,0 +1,129 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+)
+
+const (
+	// writeLockByte is the byte of an image that QEMU locks while it may write (block/file-posix.c).
+	writeLockByte = 101
+	// maxChain is libvirt's limit for the length of a backing chain.
+	maxChain = 200
+)
+
+// checkUnlocked takes no lock itself.
+func checkUnlocked(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	lock := unix.Flock_t{Type: unix.F_WRLCK, Start: writeLockByte, Len: 1}
+	if unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type != unix.F_UNLCK {
+		return ErrInUse
+	}
+	return nil
+}
+
+// stampPath returns the stamp of one file or device.
+func stampPath(ctx context.Context, path string) (string, error) {
+	f, err := os.Open(path) // makes NFS refresh the attributes
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	var st unix.Stat_t
+	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
+		return "", err
+	}
+	if st.Mode&unix.S_IFMT == unix.S_IFBLK {
+		if err := f.Sync(); err != nil { // writes are counted when they leave the page cache
+			return "", err
+		}
+		return stampDevice(st.Rdev)
+	}
+	// A write in the same tick of the file system's clock would keep the stamp, so let that tick pass.
+	tick := 20 * time.Millisecond
+	if st.Ctim.Nsec == 0 {
+		tick = 2 * time.Second
+	}
+	if wait := tick - time.Since(time.Unix(st.Ctim.Unix())); wait > 0 {
+		err = uptime.Sleep(ctx, min(wait, tick))
+	}
+	return fmt.Sprint(st.Ino, st.Size, st.Mtim, st.Ctim), err
+}
+
+// stampDevice uses the kernel's counts of written and discarded sectors.
+func stampDevice(dev uint64) (string, error) {
+	dir := fmt.Sprintf("/sys/dev/block/%d:%d/", unix.Major(dev), unix.Minor(dev))
+	read := func(path string) string {
+		text, _ := os.ReadFile(path) // not every kind of device has every attribute
+		return strings.TrimSpace(string(text))
+	}
+	const written, discarded = 6, 13
+	counts, whole := strings.Fields(read(dir+"stat")), dir
+	if read(dir+"partition") != "" {
+		whole += "../"
+	}
+	// The device mapper of older kernels counts regardless of this setting.
+	if len(counts) <= discarded || read(whole+"queue/iostats") == "0" && counts[0] == "0" {
+		return "", errors.New("the kernel keeps no I/O statistics for this device, so changes cannot be detected while the VM is off")
+	}
+	return fmt.Sprintln(read("/proc/sys/kernel/random/boot_id"), dev, read(whole+"diskseq"), read(dir+"dm/uuid"),
+		read(dir+"size"), counts[written], counts[discarded]), nil
+}
+
+// header is what an image says about the other files that it consists of.
+type header struct {
+	stamp         string // of the image when the header was read
+	Backing       string `json:"full-backing-filename"`
+	BackingFormat string `json:"backing-filename-format"`
+	Specific      struct {
+		Data struct {
+			DataFile string `json:"data-file"`
+		}
+	} `json:"format-specific"`
+}
+
+// stampChain returns the stamps of an image and of the local files that it refers to.
+func (h *Host) stampChain(ctx context.Context, path, format string, depth int) (string, error) {
+	if depth > maxChain {
+		return "", errors.New("the backing chain is too long")
+	}
+	stamp, err := stampPath(ctx, path)
+	if err != nil || format == "raw" {
+		return stamp, err
+	}
+	head := h.headers[path]
+	if head.stamp != stamp {
+		head = header{stamp: stamp}
+		if err := newTool("qemu-img", "info", "--force-share", "--output=json", "-f", format, path).decode(ctx, &head); err != nil {
+			return "", err
+		}
+		h.headers[path] = head
+	}
+	if head.Backing != "" && head.BackingFormat == "" {
+		// QEMU would guess it from data that a guest may have written.
+		return "", fmt.Errorf("%s does not name the format of its backing file; set it with qemu-img rebase -u -F", path)
+	}
+	for _, f := range []struct{ path, format string }{{head.Backing, head.BackingFormat}, {head.Specific.Data.DataFile, "raw"}} {
+		if filepath.IsAbs(f.path) {
+			more, err := h.stampChain(ctx, f.path, f.format, depth+1)
+			if err != nil {
+				return "", err
+			}
+			stamp += "\n" + more
+		}
+	}
+	return stamp, nil
+}

@@ -1,0 +1,71 @@
+// Package storage opens the disks of a libvirt domain that is off, through qemu-nbd, and tells
+// whether they have changed or are in use. It supports files, block devices and Ceph RBD.
+package storage
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// ErrInUse is returned for a disk that is open elsewhere.
+var ErrInUse = errors.New("the disk is in use by another program, or by a VM on another host")
+
+// Host gives access to disks. Calls of its methods and of Disk.Close must not overlap.
+type Host struct {
+	libvirt *libvirt.Conn
+	runDir  string
+	headers map[string]header // by path
+	opened  map[string]int    // counts the open Disks by the address of their source
+}
+
+// NewHost returns a Host that creates its sockets below runDir.
+func NewHost(conn *libvirt.Conn, runDir string) *Host {
+	return &Host{conn, runDir, map[string]header{}, map[string]int{}}
+}
+
+// Stamp returns a short text that changes when k is written, resized or replaced, or ErrInUse.
+//
+// It relies on what the storage records. It misses another host's writes to a block device, and for
+// an RBD image without an object map, rollbacks and writes through the kernel's client.
+func (h *Host) Stamp(ctx context.Context, k libvirtxml.DomainDisk) (string, error) {
+	top, err := h.resolve(ctx, k)
+	if err == nil {
+		err = h.checkUnused(ctx, top)
+	}
+	sum := sha256.New()
+	for l := top; err == nil && l != nil; l = l.backing {
+		var stamp string
+		switch {
+		case l.rbd != nil:
+			stamp, err = l.rbd.stamp(ctx)
+		case l.followsHeader:
+			stamp, err = h.stampChain(ctx, l.path, l.format, 0)
+		default:
+			stamp, err = stampPath(ctx, l.path)
+		}
+		err = errors.Join(err, json.NewEncoder(sum).Encode([]any{stamp, l.format, l.source, l.passphrase != nil}))
+	}
+	if err != nil {
+		return "", diskError("inspect disk", k, err)
+	}
+	return fmt.Sprintf("%x", sum.Sum(nil)[:12]), nil
+}
+
+func (h *Host) checkUnused(ctx context.Context, l *layer) error {
+	if l.rbd != nil {
+		return l.rbd.checkUnused(ctx, h.opened[libvirt.Address(l.source)])
+	}
+	return checkUnlocked(l.path)
+}
+
+func diskError(op string, k libvirtxml.DomainDisk, err error) error {
+	return &redoubt.Error{Op: op, Object: libvirt.Address(k.Source), Err: err, Hint: redoubt.Hint(err)}
+}
