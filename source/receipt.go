@@ -117,7 +117,7 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 // the one that is there is of another fence: a receipt stays until the next one.
 // Without it the fence stands all the same. The caller holds step.
 func (rs *receipts) ensure() {
-	if role := rs.authority.Role(); role.Mode == ModeFenced {
+	if role := rs.authority.Role(); role.Mode == ModeFenced && !role.Moved { // a VM takes its writes to its next host
 		rs.ensureFor(role, role.FencedBy)
 	}
 }
