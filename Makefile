@@ -126,6 +126,10 @@ vmlock: deps ## check that QEMU and Redoubt never write to the same image at onc
 corpus: deps ## fail 21 VM definitions over and back, with three pairs of libvirt versions; MACHINE=REGEXP (root)
 	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestCorpus(|WithBackports|FromNewerHome)$$/$(MACHINE)'
 
+.PHONY: capturetest
+capturetest: deps ## test snapshot capture on qcow2, raw and RBD, in a cluster and with faults: POINTS=200 MIGRATIONS=10 ONLY=REGEXP (root)
+	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestCapture$(ONLY)' -skip Benchmark -args -capture.points=$(or $(POINTS),200) -capture.migrations=$(or $(MIGRATIONS),10)
+
 .PHONY: siteyear
 siteyear: deps ## run a year's administrative tasks in random order, 2 minutes per round: ROUNDS=10 SEED=n
 	$(call JUDGE,-timeout 120m -run '^TestSiteYear$$',-judge.rounds=$(or $(ROUNDS),10))
@@ -191,6 +195,10 @@ bench-target: deps build ## measure node throughput for one and eight groups aga
 .PHONY: bench-proof
 bench-proof: build ## measure repeated and background verification of a 1 TiB disk with 10 GiB of data; BENCH="-data-mib 1024" (12 minutes, 30 GiB)
 	$(GO) run ./bench/proof $(BENCH)
+
+.PHONY: bench-capture
+bench-capture: deps ## measure RPO, guest throughput, traffic and idle cost of snapshot capture; ROUNDS=3 (root, 5 minutes)
+	$(GO) test -count=1 -v -timeout 60m ./systest -run '^TestCaptureBenchmark$$' -args -capture.rounds=$(or $(ROUNDS),3)
 
 .PHONY: generate
 generate: ## regenerate the admin RPC code and the generated pages in docs/reference

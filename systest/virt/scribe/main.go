@@ -1,6 +1,8 @@
 // Scribe runs in a guest. It checks the ledger on the disks that its argument names, as
 // "vda,vdb", and then adds entries and reads old ones back until /tmp/closing exists.
 // The first error ends it. /tmp/stall holds the longest time between two acknowledged entries.
+//
+// "scribe load FLAGS" runs a load for benchmarks instead.
 package main
 
 import (
@@ -18,6 +20,10 @@ import (
 )
 
 func main() {
+	if os.Args[1] == "load" {
+		load(os.Args[2:])
+		return
+	}
 	var disks []*os.File
 	var readers []io.ReaderAt
 	for name := range strings.SplitSeq(os.Args[1], ",") {
@@ -25,7 +31,7 @@ func main() {
 		disks, readers = append(disks, f), append(readers, f)
 	}
 	entries := must(ledger.Read(readers...))
-	sector := must(syscall.Mmap(-1, 0, ledger.Sector, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)) // aligned
+	sector := aligned(ledger.Sector)
 	var longest time.Duration
 	acked := time.Now()
 	for e := (ledger.Entry{Boot: rand.Uint64()}); !e.Closing; time.Sleep(40 * time.Millisecond) {
@@ -51,6 +57,11 @@ func main() {
 			log.Fatalf("entry %d has changed", old.N)
 		}
 	}
+}
+
+// aligned returns a buffer for direct I/O.
+func aligned(size int) []byte {
+	return must(syscall.Mmap(-1, 0, size, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE))
 }
 
 func must[T any](v T, err error) T {
