@@ -72,6 +72,9 @@ func (s Size) String() string {
 	return "0B"
 }
 
+// MarshalText is String.
+func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
 // UnmarshalText is ParseSize.
 func (s *Size) UnmarshalText(b []byte) (err error) {
 	*s, err = ParseSize(string(b))
