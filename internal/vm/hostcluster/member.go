@@ -2,6 +2,7 @@ package hostcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,7 +56,7 @@ type Member struct {
 	Gate   func(context.Context, map[string]string) error
 	Logger *slog.Logger
 
-	known   listing
+	known   atomic.Pointer[listing]
 	gated   map[string]string   // what Gate was last given
 	claimed map[claim]time.Time // when the site first listed each open claim of this host
 	trouble atomic.Pointer[[]error]
@@ -96,6 +97,19 @@ func (m *Member) Trouble() []error {
 	return nil
 }
 
+// Owner returns the other host that protects a VM, and its group, or empty strings. It is safe for
+// concurrent use.
+func (m *Member) Owner(vm string) (host string, group redoubt.GroupID) {
+	for _, e := range m.listed().Entries {
+		if e.VM.String() == vm && e.Owner != m.Name && !e.Unprotected && slices.Contains(m.Hosts, e.Owner) {
+			return e.Owner, e.Group
+		}
+	}
+	return "", ""
+}
+
+func (m *Member) listed() *listing { return cmp.Or(m.known.Load(), &listing{}) }
+
 func (m *Member) round(ctx context.Context) (errs []error) {
 	note := func(op string, id redoubt.GroupID, err error) {
 		if err != nil {
@@ -116,7 +130,7 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 	}
 	unlisted, claimed := maps.Clone(local), m.claimed
 	m.claimed = map[claim]time.Time{}
-	for _, e := range m.known.Entries {
+	for _, e := range m.listed().Entries {
 		delete(unlisted, e.Group)
 		c, here := local[e.Group]
 		switch {
@@ -141,9 +155,9 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 
 func (m *Member) fetch(ctx context.Context) error {
 	var next listing
-	err := m.Call(ctx, methodList, m.known.Tag, &next)
-	if err == nil && next.Tag != m.known.Tag {
-		m.known = next
+	err := m.Call(ctx, methodList, m.listed().Tag, &next)
+	if err == nil && next.Tag != m.listed().Tag {
+		m.known.Store(&next)
 	}
 	return err
 }
@@ -151,7 +165,7 @@ func (m *Member) fetch(ctx context.Context) error {
 // updateGate blocks the failed-over VMs of the other hosts. On its owner, the group blocks a VM.
 func (m *Member) updateGate(ctx context.Context) error {
 	reasons := map[string]string{}
-	for _, e := range m.known.Entries {
+	for _, e := range m.listed().Entries {
 		switch id := e.VM.String(); {
 		case e.Unprotected, reasons[id] != "", !slices.Contains(m.Hosts, e.Owner):
 		case (e.FailedOver || e.FailingOver) && e.Owner != m.Name:
