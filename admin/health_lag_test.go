@@ -36,3 +36,24 @@ func TestLagIsJudgedByTheRPOTarget(t *testing.T) {
 		}
 	}
 }
+
+func TestHealthOfSnapshotCapture(t *testing.T) {
+	for name, c := range map[string]struct {
+		lag, target float64
+		problem     string
+		postponed   bool
+		want        string
+	}{
+		"between two snapshots":     {lag: 3000, want: HealthNormal},
+		"overdue":                   {lag: 3700, want: HealthWarning},
+		"target below the interval": {lag: 3000, target: 60, want: HealthCritical},
+		"postponed":                 {problem: "a backup is running", postponed: true, want: HealthWarning},
+		"failing":                   {problem: "no space", want: HealthCritical},
+	} {
+		g := &adminv1.Group{State: "Protected", LagSeconds: &c.lag, RpoTargetSeconds: &c.target,
+			Capture: &adminv1.Capture{IntervalSeconds: 3600, Problem: c.problem, Postponed: c.postponed}}
+		if got := Health(g, Beside{}); got.Level != c.want {
+			t.Errorf("%s: got %v, want %s", name, got, c.want)
+		}
+	}
+}

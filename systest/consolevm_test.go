@@ -21,6 +21,7 @@ func TestConsoleWithAMachine(t *testing.T) {
 	b.must(os.WriteFile(b.site.Source.Config(), append(config, "libvirt: {allow_remote_protect: true}\n"...), 0o600))
 	homeBed{hypervisorBed: b}.restart()
 	b.home.Define(virt.Domain{Name: "vm2", Disks: []virt.Disk{b.home.NewDisk("b", "raw", 16<<20)}})
+	b.home.Define(virt.Domain{Name: "vm3", Disks: []virt.Disk{b.home.NewDisk("c", "qcow2", 16<<20)}})
 	b.home.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{b.home.NewDisk("a", "raw", 16<<20)}})
 	b.on(b.home, "vm", "protect", vmName)
 	b.away.Until("a runner", func() error { return b.site.Call(b.ctx, t1, nil, "vm", "check", vmName) })

@@ -124,6 +124,7 @@ func defaultTexts() map[string]string {
 	derived.derive()
 	// These defaults are applied where the value is used.
 	derived.Libvirt.TPM, derived.Libvirt.Shutdown = derived.Libvirt.TPMDir(), Duration(derived.Libvirt.ShutdownTimeout())
+	derived.Libvirt.Scratch = derived.Libvirt.ScratchDir()
 	derived.Target.Retention = timeline.DefaultPolicy().String()
 	derived.Source.Groups[0].Link.FirstCopy = "now"
 

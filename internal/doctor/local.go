@@ -243,7 +243,7 @@ func withoutDaemon(cfg *config.Config) *Computer {
 
 // ImageDirectory returns the directory of an image file, or nothing for a block device.
 func ImageDirectory(path string) []string {
-	if strings.HasPrefix(path, "/dev/") {
+	if path == "" || strings.HasPrefix(path, "/dev/") {
 		return nil
 	}
 	return []string{filepath.Dir(path)}

@@ -183,7 +183,7 @@ var tiers = []*group{
 	// Snapshot capture of a guest that keeps its own disks.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestCaptureFollowsTheVM TestCaptureLifeCycle TestCaptureSparesTheGuest`},
+		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFollowsTheVM TestCaptureLifeCycle TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "source/moved", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
@@ -283,7 +283,7 @@ var tiers = []*group{
 		tier: long,
 		tests: map[string]string{
 			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureLifeCycleWithBackports TestCapturePoints
-				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureSurvivesAdministration`,
+				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration`,
 		},
 		timeout: 60 * time.Minute,
 	},

@@ -65,7 +65,7 @@ func TestGroupsWaitForTheirDataDir(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	seed, _ := stored{3, []record{{Spec: Spec{Name: "g", Disks: []Disk{{"d", "/d", "raw"}}, Settings: pairs("lease=1m")}, Purge: true}}}.encode()
+	seed, _ := stored{3, []record{{Spec: Spec{Name: "g", Disks: []Disk{{"d", "/d", "raw", 0}}, Settings: pairs("lease=1m")}, Purge: true}}}.encode()
 	f.Add(seed)
 	f.Add(seed[:40])
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -30,7 +30,7 @@ func (fixedStatus) GetStatus(context.Context, *adminv1.GetStatusRequest) (*admin
 	leg := &adminv1.Leg{LagSeconds: proto.Float32(1), BytesPerSecond: proto.Uint64(1)}
 	relay := &adminv1.Relay{Name: "r1", LastsSeconds: proto.Float32(1), LimitBytesPerSecond: 1, Spools: []*adminv1.Spool{{Group: "db", Epoch: 1}, {Group: "db", Epoch: 3}}}
 	return &adminv1.GetStatusResponse{Relays: []*adminv1.Relay{relay}, Healing: healing, Node: &adminv1.NodeInfo{Certificates: []*adminv1.Certificate{{Holder: "target/t1", Kind: "node", Expires: timestamppb.Now()}}}, Cluster: []*adminv1.ClusterNode{{Id: "t1", State: "active", Domain: "r1", FreeBytes: proto.Uint64(1 << 30)}}, Groups: []*adminv1.Group{{
-		Id: "db", Role: "source", State: "Protected", LagSeconds: proto.Float64(0.5), RpoTargetSeconds: proto.Float64(30), Redundancy: &adminv1.Redundancy{}, Retention: &adminv1.RetentionStatus{}, Overflow: &adminv1.Overflow{}, Gap: &adminv1.Gap{},
+		Id: "db", Role: "source", State: "Protected", LagSeconds: proto.Float64(0.5), RpoTargetSeconds: proto.Float64(30), Redundancy: &adminv1.Redundancy{}, Retention: &adminv1.RetentionStatus{}, Overflow: &adminv1.Overflow{}, Gap: &adminv1.Gap{}, Capture: &adminv1.Capture{IntervalSeconds: 10},
 		Figures: &adminv1.GroupFigures{}, Verify: &adminv1.VerifyStatus{FullFinished: timestamppb.Now(), Last: &adminv1.Verification{Finished: timestamppb.Now()}}, Health: &adminv1.Health{Level: "Critical", Reasons: []*adminv1.HealthReason{{Level: "Critical", Code: "no-room"}, {Level: "Warning", Code: "no-room"}}},
 		LastCheck: &adminv1.Check{Script: "e2fsck", Node: "t1", Time: timestamppb.Now(), Rto: durationpb.New(time.Second)},
 		Bookmarks: &adminv1.BookmarkFigures{LastApp: timestamppb.Now(), LastFrozen: durationpb.New(time.Second)},

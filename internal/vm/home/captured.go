@@ -103,9 +103,7 @@ func (k *Reconciler) Cut(ctx context.Context, since string, disks []string) (cap
 	}
 	cut, err := m.Cut(ctx, since, disks)
 	if job, _ := k.departure.underWay(k.host.Now()); job != 0 && err == nil {
-		// The VM may have been started since the last round saw it off. No round may answer in between.
-		k.turn.Lock()
-		defer k.turn.Unlock()
+		// The VM may have been started since the last round saw it off.
 		if state, _ := k.libvirt.State(ctx, k.records.now().Name); state != libvirt.Off {
 			k.departure.answer(job, false, nil)
 		}
@@ -147,10 +145,24 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 		if err != nil {
 			return
 		}
+		if r.Name == "" { // on the VM's previous host, a protected disk may have replaced an excluded one
+			r.Exclude, r.Exclusions = exclude, libvirt.Exclude(d, slices.DeleteFunc(slices.Clone(exclude), k.isMember))
+		}
 		if r.Name = d.Name; !slices.Equal(r.Exclude, exclude) {
 			r.Exclude, r.Exclusions = exclude, libvirt.Exclude(d, exclude)
 		}
 	}))
+}
+
+// setCaptured is Set for snapshot capture, where the group's settings name the domain and the
+// exclusions. With retie, those apply to the disks that have their targets now.
+func (k *Reconciler) setCaptured(ctx context.Context, retie bool) error {
+	if retie {
+		if err := k.records.change(func(r *record) { r.Exclude = nil }); err != nil {
+			return err
+		}
+	}
+	return k.round(ctx)
 }
 
 // tendCaptured is tend for snapshot capture. d may be nil, for the reason in unseen.

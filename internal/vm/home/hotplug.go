@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -108,7 +109,8 @@ func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
 			why = cmp.Or(why, k.capture.changeErr)
 		}
 		if why != nil {
-			return trouble(d.Name, fmt.Sprintf("to leave the disk out, run on %s: redoubt vm protect %s --exclude %s", k.host.Config.Name, d.Name, target), "disk %s is not protected: %w", target, why)
+			all := strings.Join(append(excluded.Current(d), target), ",")
+			return trouble(d.Name, fmt.Sprintf("to leave the disk out, run on %s: redoubt vm protect %s --exclude %s", k.host.Config.Name, d.Name, all), "disk %s is not protected: %w", target, why)
 		}
 		if !hasWritable(d.Config, target) {
 			return errUndefinedDisk(d, target)

@@ -276,8 +276,8 @@ func (k *Reconciler) Set(ctx context.Context, name string, excluded []string) (_
 	defer k.turn.Unlock()
 	k.published = ""
 	switch {
-	case k.group.Captured(): // its settings name the domain and the exclusions
-		err = k.round(ctx)
+	case k.group.Captured():
+		err = k.setCaptured(ctx, len(excluded) > 0)
 	case name == "":
 		err = k.release(ctx)
 	default:

@@ -141,7 +141,7 @@ func (m *mover) protectCaptured(ctx context.Context, d *libvirt.Domain, c *admin
 	if err != nil {
 		return err
 	}
-	if _, err := ask(ctx, m.daemon.SetMachine, &adminv1.SetMachineRequest{Group: p.Group, Name: m.name}); err != nil {
+	if _, err := ask(ctx, m.daemon.SetMachine, &adminv1.SetMachineRequest{Group: p.Group, Name: m.name, Excluded: m.Targets}); err != nil {
 		m.report.Warn(err.Error()) // the daemon keeps trying
 	}
 	m.adopted = waiting != nil

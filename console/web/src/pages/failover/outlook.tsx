@@ -74,6 +74,18 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
   const { head, committed, link, machine } = group;
   const unreplicated = (head?.lsn ?? 0n) - (committed?.lsn ?? 0n);
   const uncounted = !head || group.gap || [GroupState.resyncRequired, GroupState.unprotected].includes(group.state);
+const missing = machine?.critical && (
+        <li>
+          Data that may be missing from the recovery points. {machine.host} last reported: {machine.problem}.
+        </li>
+);
+if (group.capture) {
+const taken = point?.time ?? group.capture.newestStored;
+return (<ul>
+<li>Everything that the machine has written since this snapshot{taken && <>, <Time at={taken} /> (<Ago at={taken} />)</>}.</li>
+{missing}
+</ul>);
+}
   return (
     <ul>
       {point?.onBranch && (
@@ -85,11 +97,7 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
           {plural(unreplicated, "write")} that {from} made but has not replicated.
         </li>
       )}
-      {machine?.critical && (
-        <li>
-          Data that may be missing from the recovery points. {machine.host} last reported: {machine.problem}.
-        </li>
-      )}
+      {missing}
       {uncounted && (
         <li>
           All other writes by {from} after {point ? <Time at={point.time} /> : "the recovery point"} (number unknown).
