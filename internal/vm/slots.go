@@ -122,6 +122,19 @@ func write(disk Device, d *Definition) error {
 	return patch(disk, slot, pad(binary.BigEndian.AppendUint32(b, redoubt.Checksum(b))))
 }
 
+// Prefill writes the files of d to the second slot of an empty disk, and leaves any other disk alone.
+// The disks of two hosts then differ in few blocks, however often each has revised the definition.
+func Prefill(disk Device, d *Definition) error {
+	if _, old, err := newest(disk); err != nil || old.Serial > 0 {
+		return nil // Write repairs or reports a damaged disk
+	}
+	_, body, err := encode(d)
+	if err != nil {
+		return err
+	}
+	return patch(disk, slotSize+block, pad(body))
+}
+
 // newest returns the offset of the slot that counts, or of the one that cannot be read.
 func newest(disk io.ReaderAt) (slot int64, h header, err error) {
 	for _, at := range []int64{0, slotSize} {

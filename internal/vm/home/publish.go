@@ -141,6 +141,11 @@ func (k *Reconciler) write(ctx context.Context, def *vm.Definition) error {
 	if !ok {
 		return fmt.Errorf("disk %s: %w", vm.DefinitionDisk, redoubt.ErrNotFound)
 	}
+	if k.group.Captured() { // each host of a cluster starts with an empty disk
+		if err := vm.Prefill(device{v}, def); err != nil {
+			return err
+		}
+	}
 	if err := vm.Write(device{v}, def); err != nil {
 		return err
 	}
