@@ -1,8 +1,10 @@
 package systest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
+	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirtxml"
@@ -47,21 +49,66 @@ func TestCaptureFollowsTheVM(t *testing.T) {
 	b.stillProtected("the host's return")
 	epoch := b.capturedBy(spare)
 
-	// The clone has the original's metadata and empty disks, so that a point of it would be wrong.
-	clone := b.cloneXML(spare.Virsh("dumpxml", vmName, "--inactive"), crashed)
-	crashed.DefineXML(clone)
-	crashed.Virsh("start", "clone", "--paused")
-	b.checkMorePoints(5)
+	// The clone has the original's name and UUID but empty disks, so that a point of it would be wrong.
+	crashed.DefineXML(b.withNewDisks(definition, crashed))
+	crashed.Virsh("start", vmName, "--paused")
+	crashed.Until("a warning about the clone", func() error {
+		if out, _ := b.try(crashed, "status"); !strings.Contains(out, "clone") {
+			return errors.New(out)
+		}
+		return nil
+	})
 	if now := b.capturedBy(spare); now != epoch {
 		t.Fatalf("the clone has started epoch %d", now)
 	}
-	crashed.Virsh("destroy", "clone")
+	crashed.Virsh("destroy", vmName)
+	crashed.DefineXML(definition)
 
 	b.on(b.node, "failover", "planned", vmName)
 	b.startsNowhere()
 	b.movedTo(b.node)
 	b.failBack(spare)
 	b.checkPoint(first)
+}
+
+// A failover stops the VM on a host that never captured it. The writes that it made there are kept as
+// a branch, which stays available when the VM moves on.
+func TestCaptureFailsOverWhileTheVMMoves(t *testing.T) {
+	b := newCaptureBed(t, 2, virt.Options{})
+	b.boot("qcow2", "raw")
+	b.protect()
+	home, other := b.at, b.otherHost()
+	other.daemon.Kill()
+	home.Migrate(vmName, other.Host, "--persistent")
+	b.runsOn(other)
+	lost := b.acked
+	if out, err := b.try(b.node, "failover", "planned", vmName); err == nil {
+		t.Fatalf("a planned failover has succeeded although the VM writes on another host:\n%s", out)
+	}
+	b.rewind()
+	b.on(b.node, "failover", "unplanned", vmName)
+	b.startDaemon(other)
+	b.startsNowhere()
+	abandoned := b.checkDisks("the stopped original", b.readImage(b.images[0]), b.readImage(b.images[1]))
+	b.runsAt(b.node)
+	b.failBack(home)
+
+	for range 3 { // home keeps the group for its branch, and uses it again in between
+		b.at.Migrate(vmName, b.otherHost().Host)
+		b.runsOn(b.otherHost())
+		b.stillProtected("a migration")
+		b.capturedBy(b.at)
+	}
+	t.Log(b.try(home, "status"))
+	b.checkAndDropBranch(len(abandoned), lost)
+	home.Until("the deletion of the group", func() error {
+		if out := b.on(home, "group", "list"); strings.Contains(out, vmName) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	b.runsOn(other)
+	b.stillProtected("the branch was dropped")
 }
 
 func (b *captureBed) otherHost() captureHost {
@@ -82,11 +129,10 @@ func (b *captureBed) capturedBy(h captureHost) uint64 {
 	return g.Epoch
 }
 
-// cloneXML gives a definition another name, another UUID and new disks, as virt-clone does.
-func (b *captureBed) cloneXML(original string, h captureHost) string {
+// withNewDisks gives a definition empty disks.
+func (b *captureBed) withNewDisks(original string, h captureHost) string {
 	var d libvirtxml.Domain
 	b.must(d.Unmarshal(original))
-	d.Name, d.UUID = "clone", ""
 	for i := range d.Devices.Disks {
 		k := &d.Devices.Disks[i]
 		image := h.NewDisk("clone-"+k.Target.Dev, k.Driver.Type, capturedSize)

@@ -183,9 +183,9 @@ var tiers = []*group{
 	// Snapshot capture of a guest that keeps its own disks.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFollowsTheVM TestCaptureLifeCycle TestCaptureSparesTheGuest`},
+		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFailsOverWhileTheVMMoves TestCaptureFollowsTheVM TestCaptureLifeCycle TestCaptureSparesTheGuest`},
 		code: []string{
-			"source/capture", "source/moved", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
+			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
 		},
 	},
