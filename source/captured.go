@@ -27,7 +27,7 @@ func withImages(disks []DiskConfig) []DiskConfig {
 }
 
 // machineDisks is the group's access to the disks of its machine: through a cut while this host
-// is the writer, and otherwise through the storage of the stopped machine.
+// is the writer, and through the storage of the stopped machine during reverse replication.
 type machineDisks struct {
 	*core
 	authority *authority
@@ -79,29 +79,26 @@ func (m *machineDisks) take(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// openStorage opens the storage of the stopped machine, unless it is open.
-func (m *machineDisks) openStorage() (capture.Storage, error) {
+// openStorage opens the storage of the stopped machine.
+func (m *machineDisks) openStorage() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.storage != nil {
-		return m.storage, nil
-	}
 	select {
 	case m.turn <- struct{}{}: // the caller may hold step, and so must not wait
 		defer func() { <-m.turn }()
 	default:
-		return nil, fmt.Errorf("a snapshot of the VM is still being read: %w", redoubt.ErrUnavailable)
+		return fmt.Errorf("a snapshot of the VM is still being read: %w", redoubt.ErrUnavailable)
 	}
 	machine, err := m.hypervisor()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	storage, err := machine.Open(context.Background(), m.names())
 	if err != nil {
-		return nil, &redoubt.Error{Op: "open the VM's disks for group", Object: string(m.cfg.Name), Err: err, Hint: redoubt.Hint(err)}
+		return &redoubt.Error{Op: "open the VM's disks for group", Object: string(m.cfg.Name), Err: err, Hint: redoubt.Hint(err)}
 	}
 	m.storage = storage
-	return storage, nil
+	return nil
 }
 
 func (m *machineDisks) closeStorage() error {
@@ -125,9 +122,9 @@ func (m *machineDisks) beginApplying() error {
 		if err := m.disks.Drain(context.Background()); err != nil {
 			return err
 		}
-		if err := m.closeStorage(); err != nil { // a disk may have been added or enlarged since
-			return err
-		}
+	}
+	if err := m.openStorage(); err != nil {
+		return err
 	}
 	for _, d := range m.authority.identity().Disks {
 		if !m.owns(d.Name) {
@@ -156,12 +153,21 @@ func (m *machineDisks) endApplying() error {
 	return m.closeStorage()
 }
 
+// fits reports whether the storage is open and has room for these disks.
+func (m *machineDisks) fits(disks []redoubt.Disk) bool {
+	return m.applying.Load() && !slices.ContainsFunc(disks, func(d redoubt.Disk) bool {
+		disk, err := m.stored(d.Name)
+		return m.owns(d.Name) && (err != nil || disk.Size() < d.Size)
+	})
+}
+
 func (m *machineDisks) stored(name string) (capture.Disk, error) {
-	storage, err := m.openStorage()
-	if err != nil {
-		return nil, err
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.storage == nil {
+		return nil, fmt.Errorf("the VM's disks are not open: %w", redoubt.ErrUnavailable)
 	}
-	if d := storage.Disk(name); d != nil {
+	if d := m.storage.Disk(name); d != nil {
 		return d, nil
 	}
 	return nil, errDetached(name)
@@ -216,7 +222,7 @@ func (d *capturedDisk) reader() (capture.Reader, error) {
 			return view, nil
 		}
 	}
-	if d.machine.authority.Role().Mode == ModeWriter {
+	if !d.machine.applying.Load() { // the VM may be running, here or on another host
 		return nil, errNoCut
 	}
 	return d.machine.stored(d.name)

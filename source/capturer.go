@@ -11,6 +11,7 @@ package source
 // since that cut, or the disks are compared.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +30,11 @@ const (
 	// cutRest is the pause after a cut that was open for as long as it may be. Snapshots, backups
 	// and migrations that wait for the machine start then.
 	cutRest = time.Second
-	// cutRetry is the longest pause after a cut that has failed or has not been taken.
-	cutRetry = 2 * time.Second
+	// The pause after a cut that was not taken doubles from cutRetryFirst to cutRetry. After one that
+	// has failed, and so has disturbed the machine, it doubles up to the interval or cutRetryFailed.
+	cutRetryFirst  = 100 * time.Millisecond
+	cutRetry       = 2 * time.Second
+	cutRetryFailed = time.Minute
 )
 
 // errUnfinished ends a cut that has not become a recovery point because work is left.
@@ -101,7 +105,8 @@ func (c *capturer) now() time.Time {
 
 // run takes a cut in every interval until ctx is done.
 func (c *capturer) run(ctx context.Context) {
-	for due := time.Duration(0); ctx.Err() == nil; {
+	var due, retry time.Duration
+	for ctx.Err() == nil {
 		settings := c.settings()
 		select {
 		case <-time.After(due):
@@ -114,23 +119,29 @@ func (c *capturer) run(ctx context.Context) {
 			continue // another task has taken one
 		}
 		err := c.point(ctx, cutSteps{})
-		switch due = max(c.untilDue(every), every/10); {
+		retry = min(max(2*retry, cutRetryFirst), every, cutRetryFailed)
+		switch {
 		case ctx.Err() != nil:
+		case err == nil:
+			due, retry = max(c.untilDue(every), min(every/10, cutRest)), 0
 		case errors.Is(err, errUnfinished):
-			due = ackPoll // point itself waits for restFor
-		case err != nil:
-			due = min(every, cutRetry)
-			if !errors.Is(err, capture.ErrBusy) && !errors.Is(err, errWaiting) && !errors.Is(err, redoubt.ErrReadOnly) {
-				c.complain("cannot take a snapshot of the VM; will retry", "err", err, "hint", redoubt.Hint(err))
-			}
+			due, retry = ackPoll, 0 // point itself waits for restFor
+		case errors.Is(err, errWaiting), errors.Is(err, redoubt.ErrReadOnly):
+			due = min(retry, cutRetry)
+		case errors.Is(err, capture.ErrBusy):
+			due = min(max(retry, cutRest), cutRetry)
+		default:
+			due = max(retry, cutRest)
+			c.complain("cannot take a snapshot of the VM; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }
 
 func (c *capturer) untilDue(every time.Duration) time.Duration {
+	connected := c.connected()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.began.IsZero() || c.st.Err != nil || c.st.Owed+c.st.Doubt > 0 {
+	if c.began.IsZero() || c.st.Err != nil || connected && c.st.Owed+c.st.Doubt > 0 {
 		return 0
 	}
 	return every - time.Since(c.began)
@@ -156,7 +167,8 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 	if ctx.Err() == nil {
 		c.noteOutcome(began, err)
 	}
-	if err == nil && steps.whole != nil {
+	isPoint := err == nil
+	if isPoint && steps.whole != nil {
 		err = steps.whole(cut)
 	}
 	if cut != nil {
@@ -169,10 +181,10 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 		}
 	}
 	c.clock.Store(nil)
-	if err != nil {
+	if !isPoint {
 		return err
 	}
-	return c.savePoint()
+	return cmp.Or(err, c.savePoint())
 }
 
 // rest waits until the next cut may begin. The caller holds turn.
@@ -205,6 +217,9 @@ func (c *capturer) cutOnce(ctx context.Context, steps cutSteps) (capture.Cut, er
 	now, names := c.host.Now(), c.names()
 	c.clock.Store(&now)
 	if steps.opened == nil && steps.whole == nil && c.since != "" && c.idle() && machine.Unchanged(ctx, c.since, names) {
+		if c.lastPointWaits() { // more of the same would only lengthen the backlog
+			return nil, nil
+		}
 		return nil, c.appendBaseline()
 	}
 	cut, err := machine.Cut(ctx, c.since, names)
@@ -325,6 +340,14 @@ func (c *capturer) dropStoredLocked() {
 			c.st.NewestStored = p.time
 		}
 	}
+}
+
+// lastPointWaits reports whether the journal ends with a recovery point that is not stored yet.
+func (c *capturer) lastPointWaits() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dropStoredLocked()
+	return len(c.unstored) > 0 && c.unstored[len(c.unstored)-1].at == c.journal.Head()
 }
 
 // behind reports whether the last cut has left work.

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -23,6 +25,8 @@ const (
 	// newDiskShare bounds what one cut copies of a new disk, because the other disks' next recovery
 	// point is sent after it.
 	newDiskShare = 64 << 20
+	// roomWait is how long an open cut waits for the full journal to be trimmed.
+	roomWait = 500 * time.Millisecond
 )
 
 // errYield ends the reading of a cut early.
@@ -72,7 +76,7 @@ func (r *reading) workOn(ctx context.Context, absent bool) error {
 			return err
 		}
 		for copied := uint64(0); w.scan != noScan && w.absent == absent && r.mayScan(w) && (!absent || copied < newDiskShare); {
-			if err := r.proceed(); err != nil {
+			if err := r.proceed(ctx); err != nil {
 				return err
 			}
 			scanned = true
@@ -89,11 +93,17 @@ func (r *reading) workOn(ctx context.Context, absent bool) error {
 }
 
 // proceed returns errYield if the cut is to end. Every cut takes at least one step, however slowly it opened.
-func (r *reading) proceed() error {
-	if r.steps++; r.steps > 1 && isClosed(r.cut.Yield()) || !r.journalHasRoom() {
+// It waits a little for room in the journal, so that a cut can be larger than that.
+func (r *reading) proceed(ctx context.Context) error {
+	if r.steps++; r.steps > 1 && isClosed(r.cut.Yield()) {
 		return errYield
 	}
-	return nil
+	for began := time.Now(); r.journalRoom() == 0; {
+		if time.Since(began) > roomWait || isClosed(r.cut.Yield()) || uptime.Sleep(ctx, ackPoll) != nil {
+			return errYield
+		}
+	}
+	return ctx.Err()
 }
 
 // scanOn takes the next step of a disk's scan, and adds what it finds to what is owed.
@@ -169,10 +179,10 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 // journalOwed journals the owed blocks of a disk.
 func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
 	for !w.owed.IsEmpty() {
-		if err := r.proceed(); err != nil {
+		if err := r.proceed(ctx); err != nil {
 			return err
 		}
-		runs := w.runs(cutBatch)
+		runs := w.runs(min(cutBatch, max(1, r.journalRoom())))
 		read := r.journalImage
 		if view := r.cut.Disk(w.disk.Name); r.owns(w.disk.Name) {
 			if hole := holeAt(view, runs[0], w); !hole.Empty() {
@@ -188,14 +198,21 @@ func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
 		}
 		var readers errgroup.Group
 		readers.SetLimit(cutReaders)
-		for _, e := range runs {
-			readers.Go(func() error { return read(ctx, w.disk, e) })
+		errs := make([]error, len(runs))
+		for i, e := range runs {
+			readers.Go(func() error {
+				errs[i] = read(ctx, w.disk, e)
+				return errs[i]
+			})
 		}
-		if err := readers.Wait(); err != nil {
+		err := readers.Wait()
+		for i, e := range runs {
+			if errs[i] == nil {
+				w.paid(e)
+			}
+		}
+		if err != nil {
 			return err
-		}
-		for _, e := range runs {
-			w.paid(e)
 		}
 	}
 	return nil
@@ -207,7 +224,7 @@ func holeAt(view capture.View, run redoubt.Extent, w *diskWork) redoubt.Extent {
 	if run.Len < redoubt.MaxWriteData {
 		return redoubt.Extent{}
 	}
-	end := w.disk.Size
+	end := w.scanned().End()
 	if data, more := view.NextData(run.Off); more && data.Off < end {
 		end = max(run.Off, data.Off-data.Off%redoubt.MaxWriteData)
 	}

@@ -46,6 +46,17 @@ func (w *diskWork) owe(e redoubt.Extent) {
 	}
 }
 
+// scanned returns the part of the disk, in whole blocks, that no scan is going to reach.
+func (w *diskWork) scanned() redoubt.Extent {
+	if w.scan == noScan {
+		return redoubt.Extent{Len: w.disk.Size}
+	}
+	return redoubt.Extent{Len: min(w.disk.Size, (w.next+journal.DirtyBlock-1)/journal.DirtyBlock*journal.DirtyBlock)}
+}
+
+// changed notes a write of the guest. Nothing is journaled ahead of a scan, which would send it again.
+func (w *diskWork) changed(e redoubt.Extent) { w.owe(e.Intersect(w.scanned())) }
+
 func (w *diskWork) paid(e redoubt.Extent) {
 	w.owed.RemoveRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
 }
@@ -100,7 +111,7 @@ func (c *capturer) prepare() error {
 	if err := c.listDisks(); err != nil {
 		return err
 	}
-	if !c.journalHasRoom() {
+	if c.journalRoom() == 0 {
 		return fmt.Errorf("the journal is full, and the VM tracks its changes until the secondary site catches up: %w", errWaiting)
 	}
 	for _, w := range c.work {
@@ -159,16 +170,27 @@ func (c *capturer) beginEpoch(epoch redoubt.Epoch, id identity) (err error) {
 	return nil
 }
 
-// journalHasRoom leaves a part of the journal to baselines and the machine's definition.
-func (c *capturer) journalHasRoom() bool {
+// journalRoom returns how many writes of the largest size a cut may append without waiting. A part
+// of the journal is left to baselines and the machine's definition.
+func (c *capturer) journalRoom() (writes int) {
 	st := c.journal.Stats()
-	return st.Acked == st.Head || st.NoSpace == nil && st.UsedBytes < st.MaxBytes-st.MaxBytes/4
+	if st.NoSpace == nil {
+		writes = int(max(0, st.MaxBytes-st.MaxBytes/4-st.UsedBytes) / redoubt.MaxWriteData)
+	}
+	if st.Acked == st.Head { // the journal is about to be trimmed
+		return max(writes, 1)
+	}
+	return writes
 }
 
 // mayScan reports whether the secondary site is close enough behind for a scan to continue.
 func (c *capturer) mayScan(w *diskWork) bool {
+	return c.connected() && c.shipped() >= max(w.after, c.scanned[0])
+}
+
+func (c *capturer) connected() bool {
 	sender := c.contact.sending()
-	return sender != nil && sender.Status().Connected && c.shipped() >= max(w.after, c.scanned[0])
+	return sender != nil && sender.Status().Connected
 }
 
 // noteChanges adds to the work what has changed in a cut. After an error it may be repeated with
@@ -187,9 +209,9 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 		if err := c.followSize(ctx, w, view.Size()); err != nil {
 			return err
 		}
-		known, err := view.Changed(w.owe)
+		known, err := view.Changed(w.changed)
 		if err == nil && (!known || c.since == "") {
-			err = c.doubt(w)
+			err = c.doubt(ctx, w)
 		}
 		if err != nil {
 			return err
@@ -200,8 +222,9 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 }
 
 // doubt starts the scan of a disk again, because its changes are not known.
-func (c *capturer) doubt(w *diskWork) error {
-	if err := errors.Join(c.save(""), c.verify.distrust(false, "")); err != nil {
+func (c *capturer) doubt(ctx context.Context, w *diskWork) error {
+	// Until they are drained, reads return the blocks of earlier cuts from memory.
+	if err := errors.Join(c.save(""), c.disks.Drain(ctx), c.verify.distrust(false, "")); err != nil {
 		return err
 	}
 	switch {

@@ -71,7 +71,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.bookmarks = &bookmarks{core: c, authority: a, contact: g.contact, exports: g.exports, copy: g.copy, capture: g.capture}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = newVerifier(g)
-	g.growth = &growth{core: c, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
+	g.growth = &growth{core: c, machine: g.machine, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
 	g.capture.contact, g.capture.copy, g.capture.leaves, g.capture.growth, g.capture.verify = g.contact, g.copy, g.leaves, g.growth, g.verify
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: bell.New()}

@@ -29,6 +29,7 @@ const sizesKey = "sizes"
 type growth struct {
 	*core
 	authority *authority
+	machine   *machineDisks
 	verify    *verifier
 	declared  sync.Map   // DiskID to declaration: the sizes that the stream has told
 	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one

@@ -61,12 +61,21 @@ func (g *Group) matchForReverse(disks []redoubt.Disk) error {
 	if err := g.roster.checkReverse(disks); err != nil {
 		return err
 	}
-	if g.captured() && !g.machine.applying.Load() {
-		if err := errors.Join(g.machine.beginApplying(), g.verify.distrustUnwatched()); err != nil {
-			return err
-		}
+	if !g.captured() || g.machine.fits(disks) {
+		return g.growth.catchUpSizes(disks)
 	}
-	return g.growth.catchUpSizes(disks)
+	g.replica().swap(nil)
+	if err := g.machine.endApplying(); err != nil { // a disk may have been added or enlarged since
+		return err
+	}
+	err := errors.Join(g.machine.beginApplying(), g.verify.distrustUnwatched())
+	if err == nil {
+		err = g.growth.catchUpSizes(disks)
+	}
+	if err != nil { // an operator cannot enlarge a disk that is locked
+		return errors.Join(err, g.machine.endApplying())
+	}
+	return nil
 }
 
 // catchUpSizes enlarges the disks that are smaller here than at the secondary. An image file
@@ -97,7 +106,7 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
 	var data []redoubt.Extent
 	var err error
-	if !gr.captured() || gr.authority.Role().Mode != ModeWriter { // otherwise the whole disk is compared
+	if !gr.captured() || gr.machine.applying.Load() { // otherwise the whole disk is compared
 		data, err = gr.dataIn(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
 	}
 	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {

@@ -34,7 +34,7 @@ func (r *Relaying) takers() (n int) {
 }
 
 // relayed reports whether relays have a part in the group, or had one.
-func (c *core) relayed() bool { return !c.captured() && (c.host.Relays != nil || c.custody.Used()) }
+func (c *core) relayed() bool { return c.host.Relays != nil || c.custody.Used() }
 
 // way returns what a sender needs for relays; nil if the group never had any.
 func (c *contact) way() *ship.WayOptions {

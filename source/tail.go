@@ -52,9 +52,10 @@ func (c *core) journalIncomplete(role Role) bool {
 	if role.Unrelated || role.Mode != ModeFenced {
 		return role.Unrelated
 	}
-	if c.captured() { // the machine wrote after its last cut, unless a planned failover had stopped it
+	if c.captured() { // the machine wrote after its last cut, unless a planned failover had stopped it there
 		stop, _, err := loadState[stopped](c, stopKey)
-		return err != nil || !stop.Held || stop.Epoch != role.Epoch
+		fork, _ := role.FencedBy.PartsFrom(role.Epoch)
+		return err != nil || !stop.Held || stop.Epoch != role.Epoch || fork < stop.Head
 	}
 	st, _, err := loadCopyState(c.journal, copyKey)
 	return err != nil || !st.Done && (st.Resync != nil || st.Zeros)

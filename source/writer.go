@@ -24,9 +24,6 @@ func (g *Group) writer() writer { return writer{g} }
 func (m writer) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	if err := m.machine.closeStorage(); err != nil { // a comparison may have opened it during the takeover
-		m.log.Error("cannot close the VM's disks", "err", err)
-	}
 	m.lease.start(ctx, &wg)
 	m.ship(ctx)
 	cancel()

@@ -48,6 +48,11 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 		if a.Most != 0 && a.Most < at.LSN {
 			at.LSN = a.Most
 		}
+		if past, _ := c.catalog.Timeline(g.ID); !a.Torn && past.Cuts.Only(at.Epoch) { // a cut may be arriving
+			if gap, between := past.Hidden(at); between {
+				at.LSN = gap.After
+			}
+		}
 	}
 	check := c.history.Check
 	if a.Torn {

@@ -33,6 +33,16 @@ func (c Content) Bytes() []byte {
 	return p
 }
 
+// Equal reports whether two disks have the same size and data.
+func (c Content) Equal(other Content) bool {
+	for i := uint64(0); i*blockSize < c.size; i++ {
+		if data := c.hasData(i); data != other.hasData(i) || data && *c.blocks[i] != *other.blocks[i] {
+			return false
+		}
+	}
+	return c.size == other.size
+}
+
 func (c Content) checkRange(p []byte, off uint64) error {
 	if off+uint64(len(p)) > c.size {
 		return fmt.Errorf("%d bytes at offset %d are beyond the disk's %d bytes", len(p), off, c.size)

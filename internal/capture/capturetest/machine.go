@@ -136,6 +136,13 @@ func (m *Machine) Running() bool {
 	return !m.off
 }
 
+// Locked reports whether a Storage is open.
+func (m *Machine) Locked() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.locked
+}
+
 // SetFaults applies to the cuts that begin from now on.
 func (m *Machine) SetFaults(f Faults) {
 	m.mu.Lock()
