@@ -2427,18 +2427,19 @@ func (x *ScrubResponse) GetRepair() *Repair {
 
 // Promotion is the last failover of a group.
 type Promotion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"` // the promoted point: epoch of the parent
-	PointTime     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=point_time,json=pointTime,proto3" json:"point_time,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"` // the new epoch
-	Promoted      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=promoted,proto3" json:"promoted,omitempty"`
-	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"` // the node that exports it
-	Committed     bool                   `protobuf:"varint,6,opt,name=committed,proto3" json:"committed,omitempty"`
-	KnownHeadLsn  uint64                 `protobuf:"varint,7,opt,name=known_head_lsn,json=knownHeadLsn,proto3" json:"known_head_lsn,omitempty"` // how far the source was known to be
-	KnownHeadTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=known_head_time,json=knownHeadTime,proto3" json:"known_head_time,omitempty"`
-	UnknownSince  *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=unknown_since,json=unknownSince,proto3" json:"unknown_since,omitempty"` // last contact: what came later is unknown
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Position        *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"` // the promoted point: epoch of the parent
+	PointTime       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=point_time,json=pointTime,proto3" json:"point_time,omitempty"`
+	Epoch           uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"` // the new epoch
+	Promoted        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=promoted,proto3" json:"promoted,omitempty"`
+	Node            string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"` // the node that exports it
+	Committed       bool                   `protobuf:"varint,6,opt,name=committed,proto3" json:"committed,omitempty"`
+	KnownHeadLsn    uint64                 `protobuf:"varint,7,opt,name=known_head_lsn,json=knownHeadLsn,proto3" json:"known_head_lsn,omitempty"` // how far the source was known to be
+	KnownHeadTime   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=known_head_time,json=knownHeadTime,proto3" json:"known_head_time,omitempty"`
+	UnknownSince    *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=unknown_since,json=unknownSince,proto3" json:"unknown_since,omitempty"`            // last contact: what came later is unknown
+	SnapshotCapture bool                   `protobuf:"varint,10,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"` // the host took snapshots of a VM, and unknown_since is the time of the newest stored one
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Promotion) Reset() {
@@ -2532,6 +2533,13 @@ func (x *Promotion) GetUnknownSince() *timestamppb.Timestamp {
 		return x.UnknownSince
 	}
 	return nil
+}
+
+func (x *Promotion) GetSnapshotCapture() bool {
+	if x != nil {
+		return x.SnapshotCapture
+	}
+	return false
 }
 
 // Reverse is the state of reverse replication.
@@ -7908,8 +7916,11 @@ type LossReceipt struct {
 	Branch        string                 `protobuf:"bytes,15,opt,name=branch,proto3" json:"branch,omitempty"`                                     // directory at the source that keeps the lost writes
 	KeptElsewhere uint64                 `protobuf:"varint,16,opt,name=kept_elsewhere,json=keptElsewhere,proto3" json:"kept_elsewhere,omitempty"` // writes above the fork that the source has trimmed: the secondary keeps them as a branch
 	GivenUp       uint64                 `protobuf:"varint,75,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`                   // records above the fork that the source gave up when its journal was full: disks says what they changed
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The host took snapshots of a VM. Unless complete is set, all that the VM wrote after the fork is
+	// lost, and the receipt counts only the part that was in a snapshot.
+	SnapshotCapture bool `protobuf:"varint,180,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LossReceipt) Reset() {
@@ -8059,6 +8070,13 @@ func (x *LossReceipt) GetGivenUp() uint64 {
 		return x.GivenUp
 	}
 	return 0
+}
+
+func (x *LossReceipt) GetSnapshotCapture() bool {
+	if x != nil {
+		return x.SnapshotCapture
+	}
+	return false
 }
 
 type LostWrite struct {
@@ -8556,7 +8574,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\rScrubResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12-\n" +
 	"\x05scrub\x18\x02 \x01(\v2\x17.redoubt.admin.v1.ScrubR\x05scrub\x120\n" +
-	"\x06repair\x18\x03 \x01(\v2\x18.redoubt.admin.v1.RepairR\x06repair\"\xa9\x03\n" +
+	"\x06repair\x18\x03 \x01(\v2\x18.redoubt.admin.v1.RepairR\x06repair\"\xd4\x03\n" +
 	"\tPromotion\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x129\n" +
 	"\n" +
@@ -8567,7 +8585,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tcommitted\x18\x06 \x01(\bR\tcommitted\x12$\n" +
 	"\x0eknown_head_lsn\x18\a \x01(\x04R\fknownHeadLsn\x12B\n" +
 	"\x0fknown_head_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\rknownHeadTime\x12?\n" +
-	"\runknown_since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\funknownSince\"\xce\x03\n" +
+	"\runknown_since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\funknownSince\x12)\n" +
+	"\x10snapshot_capture\x18\n" +
+	" \x01(\bR\x0fsnapshotCapture\"\xce\x03\n" +
 	"\aReverse\x12\x1c\n" +
 	"\tconnected\x18\x01 \x01(\bR\tconnected\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12\"\n" +
@@ -9030,7 +9050,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"max_writes\x18\x02 \x01(\rR\tmaxWrites\"Q\n" +
 	"\x16GetLossReceiptResponse\x127\n" +
-	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\xe6\x05\n" +
+	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\x92\x06\n" +
 	"\vLossReceipt\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12.\n" +
@@ -9050,7 +9070,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05disks\x18\x0e \x03(\v2\x1d.redoubt.admin.v1.DiskExtentsR\x05disks\x12\x16\n" +
 	"\x06branch\x18\x0f \x01(\tR\x06branch\x12%\n" +
 	"\x0ekept_elsewhere\x18\x10 \x01(\x04R\rkeptElsewhere\x12\x19\n" +
-	"\bgiven_up\x18K \x01(\x04R\agivenUp\"\xa7\x01\n" +
+	"\bgiven_up\x18K \x01(\x04R\agivenUp\x12*\n" +
+	"\x10snapshot_capture\x18\xb4\x01 \x01(\bR\x0fsnapshotCapture\"\xa7\x01\n" +
 	"\tLostWrite\x12\x10\n" +
 	"\x03lsn\x18\x01 \x01(\x04R\x03lsn\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +

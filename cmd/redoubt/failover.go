@@ -49,14 +49,16 @@ func groupCall[Req any, Resp proto.Message](a *app, use, short, long string,
 // printPromotion says what was promoted, and how much may be missing.
 func printPromotion(w io.Writer, p *adminv1.Promotion, x *adminv1.Export, tookMs uint64) {
 	known := ""
-	if p.GetKnownHeadLsn() != 0 {
+	if p.GetSnapshotCapture() {
+		known = "unknown: anything that the VM wrote after the promoted snapshot is lost"
+	} else if p.GetKnownHeadLsn() != 0 {
 		known = fmt.Sprintf("LSN %d, %s", p.GetKnownHeadLsn(), stamp(p.GetKnownHeadTime()))
 	}
 	fields(w,
 		"promoted", join(position(p.GetPosition()), stamp(p.GetPointTime())),
 		"epoch", number(p.GetEpoch()),
 		"host's last known write", known,
-		"last contact with the host", stamp(p.GetUnknownSince()),
+		unknownSince(p.GetSnapshotCapture()), stamp(p.GetUnknownSince()),
 		"took", millis(tookMs),
 	)
 	fmt.Fprintln(w)

@@ -28,6 +28,8 @@ secondary site. Afterwards it lists every lost write with its LSN, time, disk, o
 func lost(r *adminv1.LossReceipt) string {
 	all := r.GetRecords() + r.GetGivenUp()
 	switch {
+	case !r.GetComplete() && r.GetSnapshotCapture():
+		return "everything that the VM wrote after the last write kept"
 	case !r.GetComplete():
 		return fmt.Sprintf("at least %d writes", all)
 	case r.GetGivenUp() > 0:
@@ -36,9 +38,21 @@ func lost(r *adminv1.LossReceipt) string {
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }
 
+// unknownSince labels the time after which nothing is known of a host's writes.
+func unknownSince(snapshots bool) string {
+	if snapshots {
+		return "last stored snapshot"
+	}
+	return "last contact with the host"
+}
+
 func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 	complete := "yes: all lost writes were counted from the old host's journal"
-	if !r.GetComplete() {
+	switch {
+	case r.GetComplete():
+	case r.GetSnapshotCapture():
+		complete = "NO: the VM's writes since its last snapshot are lost too, and cannot be listed. Reverse replication saves the changed blocks as a branch"
+	default:
 		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost, or if the failover was from one secondary node to another"
 	}
 	fields(w,
@@ -46,7 +60,7 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		"complete", complete,
 		"last write kept", join(position(r.GetFork()), stamp(r.GetForkTime())),
 		"last write on the host", join(position(r.GetOldHead()), stamp(r.GetOldHeadTime())),
-		"last contact with the host", stamp(r.GetUnknownSince()),
+		unknownSince(r.GetSnapshotCapture()), stamp(r.GetUnknownSince()),
 		"lost", lost(r),
 		"from", stamp(r.GetFirstTime()),
 		"to", stamp(r.GetLastTime()),

@@ -60,7 +60,7 @@ func AtHost(g *source.Group, maxWrites uint32) (*adminv1.GetLossReceiptResponse,
 	out := &adminv1.LossReceipt{
 		Group: string(st.ID), Complete: !r.Bound, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
 		Records: r.Records, Bytes: r.Bytes, Branch: st.Role.Branch, Truncated: r.Truncated || len(r.Writes) > limit,
-		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp,
+		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp, SnapshotCapture: g.Captured(),
 	}
 	if r.Records > 0 {
 		out.FirstTime, out.LastTime, out.OldHeadTime = admin.FromNanos(r.First.UnixNano()), admin.FromNanos(r.Last.UnixNano()), admin.FromNanos(r.Last.UnixNano())
@@ -90,6 +90,8 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 		UnknownSince: admin.FromNanos(g.LastContact),
 		Records:      uint64(max(g.KnownHead, g.Promoted.LSN) - g.Promoted.LSN),
 	}
+	// The host of a captured VM never reports an unplanned failover's loss, so g.Receipt stays nil.
+	out.SnapshotCapture = s.Catalog.OnlyCuts(id, g.Written(g.Promoted).Epoch)
 	if r := g.Receipt; r != nil {
 		out.Complete, out.UnknownSince = true, nil
 		out.Records, out.Bytes = r.Writes, r.Bytes
@@ -140,9 +142,12 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 	old := redoubt.Position{Epoch: redoubt.Epoch(out.OldHead.Epoch)}
 	old.LSN, _ = c.Head(g.ID, old.Epoch)
 	until := old.LSN
-	if atHost != nil && !atHost.Complete { // a replica does not know how much of what it has trimmed was stored
-		atHost.KeptElsewhere = min(atHost.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
-		atHost.GivenUp -= atHost.KeptElsewhere
+	if atHost != nil && !atHost.Complete {
+		if atHost.GivenUp > 0 || !atHost.SnapshotCapture { // a replica does not know how much of what it has trimmed was stored
+			atHost.KeptElsewhere = min(atHost.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
+			atHost.GivenUp -= atHost.KeptElsewhere
+		}
+		out.SnapshotCapture = atHost.SnapshotCapture
 		out.Complete, out.Fork, out.FirstTime, out.LastTime = false, atHost.Fork, atHost.FirstTime, atHost.LastTime
 	}
 	if atHost != nil { // the source lists the rest, which may overlap with what is here
@@ -174,7 +179,7 @@ func (s Site) hostReceipt(ctx context.Context, g catalog.Group, limit int) (*adm
 		answer, err := s.AskHost(ctx, request)
 		return answer.GetReceipt(), err
 	}
-	if g.Epoch <= 2 { // there was no replica yet
+	if g.Epoch <= 2 && !s.Catalog.OnlyCuts(g.ID, 1) { // there was no replica yet, and the host would announce its own
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)

@@ -165,7 +165,7 @@ func (s *failovers) forceResume(ctx context.Context, id redoubt.GroupID) (*admin
 
 func (s *failovers) promotionOf(in *export.Instance) *adminv1.Promotion {
 	g, _ := s.target.Node.Catalog().Group(in.Group)
-	p := promotion(g)
+	p := promotion(s.target.Node.Catalog(), g)
 	p.PointTime = stamp(in.Time)
 	return p
 }

@@ -80,7 +80,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 	s.noteCapture(out, g)
 	s.noteDelays(out, &g)
 	if g.PromotedAt != 0 {
-		out.Promotion = promotion(g)
+		out.Promotion = promotion(s.target.Node.Catalog(), g)
 	}
 	if j, ok := s.target.Node.Catalog().Job(g.ID, 0); ok && (j.Running() || j.State == catalog.JobCancelling) {
 		out.Job = jobInfo(j)
@@ -167,11 +167,12 @@ func gaps(list []catalog.Gap) (out []*adminv1.Gap) {
 	return out
 }
 
-func promotion(g catalog.Group) *adminv1.Promotion {
+func promotion(c *catalog.Catalog, g catalog.Group) *adminv1.Promotion {
 	return &adminv1.Promotion{
 		Position: admin.FromPosition(g.Promoted), Epoch: uint64(g.Epoch), Promoted: admin.FromNanos(g.PromotedAt),
 		Node: g.Writer, Committed: g.State != catalog.StateFailoverCommitPending,
 		KnownHeadLsn: uint64(g.KnownHead), KnownHeadTime: admin.FromNanos(g.KnownHeadTime), UnknownSince: admin.FromNanos(g.LastContact),
+		SnapshotCapture: c.OnlyCuts(g.ID, g.Written(g.Promoted).Epoch),
 	}
 }
 
