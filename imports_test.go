@@ -102,7 +102,7 @@ var importTable = []importRule{
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
-	{"internal/simulator", []string{".", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states"}},
+	{"internal/simulator", []string{".", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states"}},
 	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},

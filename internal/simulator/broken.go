@@ -32,6 +32,10 @@ var breakages = map[string][]edit{
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
 	"unstored-deleted": {{"target/export/unstored.go", `if u.Writes == 0 && u.Problem == "" {`, "if true {"}},
+	// Positions between two cuts are offered as recovery points.
+	"between-cuts": {{"timeline/cuts.go", "if gap.Hides(p) {", "if false {"}},
+	// A VM that has lost its bitmaps is taken to be unchanged.
+	"lost-bitmap": {{"source/capturework.go", "(!known || ", "(!known && false || "}},
 	// Pruning ignores the retention lock.
 	"lock": {{"timeline/keep.go", "out = append(out, Claim{k.Position, LockReason})", "_ = k"}},
 	// disk grow discards what the image holds in the new space.

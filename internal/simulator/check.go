@@ -21,6 +21,9 @@ func (s *site) check() {
 		_ = s.checkPoints(node) // while there are mishaps, a point need not be readable
 		s.collectReceipt(node)
 		s.checkLock(node)
+		if s.vm != nil {
+			s.checkBetweenCuts(node)
+		}
 	}
 }
 
@@ -46,7 +49,7 @@ func (s *site) checkProduction() {
 // checkServed reports whether the host serves production, and fails if that has the wrong content.
 func (s *site) checkServed(h *host) bool {
 	g := s.refresh(h)
-	if !writable(g) {
+	if !writable(g) || s.hasVM(h) && !s.startVM() {
 		return false
 	}
 	got, err := s.readServed(h, g.Disks)
@@ -171,6 +174,9 @@ func (s *site) checkPoint(node *host, at string, want []content) error {
 	if err != nil {
 		return fmt.Errorf("read point %s at %s: %w", at, node.name, err)
 	}
+	if len(want) == 0 {
+		fail("wrong point", "point %s at %s belongs to no cut", at, node.name)
+	}
 	if !got.matchesAny(want, s.model.doubt) {
 		fail("wrong point", "point %s at %s has %v\nbut production had %v", at, node.name, got, want[len(want)-1])
 	}
@@ -180,7 +186,7 @@ func (s *site) checkPoint(node *host, at string, want []content) error {
 // settle waits until the secondary has all that the source has written, and reports whether it has.
 func (s *site) settle(limit time.Duration) bool {
 	for end := time.Now().Add(limit); ; time.Sleep(250 * time.Millisecond) {
-		if caughtUp(s.refresh(s.source())) {
+		if caughtUp(s.refresh(s.source())) && s.capturedSince(end.Add(-limit)) {
 			return true
 		}
 		if time.Now().After(end) {

@@ -208,6 +208,22 @@ var themes = []theme{
 	}},
 }
 
+// captureTheme is a basic theme of the runs with snapshot capture. They leave out imageThemes.
+var captureTheme = theme{"snapshot capture", true, []move{
+	{14, "", "write DISK PLACE PLACE2; write logs PLACE; wait 2s"},
+	{4, "", "write DISK PLACE; vm lose-bitmaps; write DISK PLACE2; wait 2s|5s"},
+	{3, "", "vm change-offline DISK PLACE; wait 2s"},
+	{2, "", "stop|crash s1; write DISK PLACE; vm lose-bitmaps|normal; start s1"},
+	{2, atPrimary, "vm busy; write DISK PLACE; wait 3s"},
+	{4, atPrimary, "vm cuts-yield|cuts-end 1|2|5; write DISK PLACE PLACE2 3 9; wait 2s; write DISK PLACE; wait 1s"},
+	{8, "", "vm normal"},
+	{2, atPrimary, "burst 1"},
+	{1, "", "vm corrupt DISK PLACE"},
+	{2, "Protected", "write DISK PLACE; redoubt s1 bookmark g NAME --app"},
+}}
+
+var imageThemes = []string{"images changed", "cloned host"}
+
 // placeholders draw the values of the upper-case words in a move.
 var placeholders = map[string]func(*site) string{
 	"HOST":   func(s *site) string { return pick(s, s.named("all")).name },
@@ -227,11 +243,14 @@ func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
 
 // drawThemes returns the themes of a run.
 func (s *site) drawThemes() (chosen []theme) {
+	if s.vm != nil {
+		chosen = append(chosen, captureTheme)
+	}
 	optional := 1 + s.rand.IntN(5)
 	for _, i := range s.rand.Perm(len(themes)) {
 		if t := themes[i]; t.basic {
 			chosen = append(chosen, t)
-		} else if optional > 0 {
+		} else if optional > 0 && (s.vm == nil || !slices.Contains(imageThemes, t.name)) {
 			chosen, optional = append(chosen, t), optional-1
 		}
 	}

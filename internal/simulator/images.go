@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
@@ -30,15 +31,26 @@ func (s *site) newImage(name string, size int64, places int) {
 	for place := range places {
 		image.data[int64(place)*placeSize] = s.model.newStamp().block()
 	}
-	must(image.write(imagePath(name) + ".new"))
-	must(os.Rename(imagePath(name)+".new", imagePath(name)))
+	if s.vm != nil {
+		s.vm.Detach(name)
+		s.vm.Resize(name, uint64(size))
+		for off, data := range image.data {
+			s.vm.Write(name, data, uint64(off))
+		}
+	} else {
+		must(image.write(imagePath(name) + ".new"))
+		must(os.Rename(imagePath(name)+".new", imagePath(name)))
+	}
 	if !slices.Contains(s.disks, name) {
 		s.disks = append(s.disks, name)
 	}
 }
 
-// imageSize returns 0 if there is no such image.
-func imageSize(name string) int64 {
+// diskSize returns 0 if the source has no such image, or its VM no such disk.
+func (s *site) diskSize(name string) int64 {
+	if s.vm != nil {
+		return int64(s.vm.Content(name).Size())
+	}
 	info, err := os.Stat(imagePath(name))
 	if err != nil {
 		return 0
@@ -46,8 +58,19 @@ func imageSize(name string) int64 {
 	return info.Size()
 }
 
+func (s *site) resize(name string, size int64) {
+	if s.vm != nil {
+		s.vm.Resize(name, uint64(size))
+		return
+	}
+	must(os.Truncate(imagePath(name), size))
+}
+
 // readImages returns what the source's image files hold.
 func (s *site) readImages() content {
+	if s.vm != nil {
+		return readMachine(s.vm, s.disks)
+	}
 	c := content{}
 	for _, name := range s.disks {
 		if f := readFile(imagePath(name)); f != nil {
@@ -69,21 +92,36 @@ func (s *site) addDisk(name string) {
 	if g := s.refresh(s.source()); g == nil || hasDisk(g, name) {
 		return
 	}
-	if imageSize(name) == 0 {
+	if s.diskSize(name) == 0 {
 		s.newImage(name, mib, 3)
 	}
-	s.redoubt(s.source(), "disk", "add", group, name+"="+imagePath(name))
+	s.addToGroup(name)
+}
+
+func (s *site) addToGroup(name string) bool {
+	if s.vm != nil {
+		_, err := askWithin(commandTimeout, s, s.source(), (*admin.Client).ChangeGroup, &adminv1.ChangeGroupRequest{Group: group, Disks: s.capturedDisks(name)})
+		s.logf("add the VM's disk %s: error %v", name, err)
+		return err == nil
+	}
+	ok, _ := s.redoubt(s.source(), "disk", "add", group, name+"="+imagePath(name))
+	return ok
 }
 
 // growDisk enlarges an image and then the disk. If written is set, another program has put data
 // into the new space, as resize2fs does; the command must keep that or refuse.
 func (s *site) growDisk(name string, written bool) {
-	source, size := s.source(), imageSize(name)
+	source, size := s.source(), s.diskSize(name)
 	if size == 0 || size >= 4*mib {
 		return
 	}
 	s.makeRoom(source)
-	must(os.Truncate(imagePath(name), size+mib))
+	if s.resize(name, size+mib); s.vm != nil { // Redoubt follows by itself
+		if written {
+			s.guestWrite("write", name, int(size/placeSize), false)
+		}
+		return
+	}
 	want := zeros
 	if written {
 		want = s.model.newStamp()
@@ -100,7 +138,7 @@ func (s *site) growDisk(name string, written bool) {
 
 // changeImage writes to an image behind Redoubt's back.
 func (s *site) changeImage(name string, place int) {
-	if size := imageSize(name); size >= mib {
+	if size := s.diskSize(name); size >= mib {
 		s.makeRoom(s.source())
 		must(writeAt(imagePath(name), s.model.newStamp().block(), int64(place)*placeSize%size))
 		s.model.tampered()
@@ -109,7 +147,7 @@ func (s *site) changeImage(name string, place int) {
 
 // corruptImage changes a block of an image as a failing medium does, without a trace in its metadata.
 func (s *site) corruptImage(name string, place int) {
-	if size := imageSize(name); size >= mib {
+	if size := s.diskSize(name); size >= mib {
 		s.makeRoom(s.source())
 		must(writeSilently(imagePath(name), s.model.newStamp().block(), int64(place)*placeSize%size))
 		s.model.tampered()
@@ -133,7 +171,7 @@ func writeSilently(path string, b []byte, off int64) error {
 
 // replaceImage puts an empty file in the place of an image.
 func (s *site) replaceImage(name string) {
-	if size := imageSize(name); size > 0 {
+	if size := s.diskSize(name); size > 0 {
 		s.newImage(name, size, 0)
 		s.model.tampered()
 	}
@@ -148,7 +186,9 @@ func (s *site) reinstall(how string) {
 	for _, dir := range []string{"data", "state"} {
 		folder{"data": {mode: os.ModeDir | 0o700}}.restore(source.dir, dir)
 	}
-	source.undo = nil
+	if source.undo = nil; s.vm != nil {
+		s.vm.Stop()
+	}
 	disks := slices.Clone(s.groupDisks)
 	if how == "reversed" {
 		slices.Reverse(disks)

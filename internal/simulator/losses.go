@@ -22,8 +22,9 @@ type write struct {
 
 // write sends one request to every host that serves production. verb is write, trim or zero.
 func (s *site) write(verb, name string, place int) (acknowledged bool) {
+	acknowledged = s.vm != nil && s.guestWrite(verb, name, place, false)
 	for _, h := range s.writers() {
-		if !s.checkServed(h) {
+		if s.hasVM(h) || !s.checkServed(h) {
 			continue
 		}
 		i := slices.IndexFunc(h.group.Disks, func(d *adminv1.Disk) bool { return d.GetName() == name })
@@ -78,8 +79,11 @@ func (s *site) rewriteSector(name string, place int) {
 // burst writes zeros over zeros, so many MiB of them, to fill the journal.
 func (s *site) burst(megabytes int) {
 	between := make([]byte, placeSize-blockSize)
+	if s.vm != nil {
+		s.guestBurst(min(megabytes, 4))
+	}
 	for _, h := range s.writers() {
-		if !s.checkServed(h) {
+		if s.hasVM(h) || !s.checkServed(h) {
 			continue
 		}
 		d := h.group.Disks[0]

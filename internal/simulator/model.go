@@ -18,6 +18,7 @@ type model struct {
 
 	lastStamp stamp
 	histories []*history
+	cuts      *cutLog              // nil unless the source captures by snapshots
 	seen      []content            // all that production has ever held, or may have
 	bookmarks map[string][]content // by name; no name is used twice
 
@@ -117,7 +118,7 @@ func (h *history) last() note { return h.notes[len(h.notes)-1] }
 // at returns the contents that a point at p may have.
 func (m *model) at(p *adminv1.Position) (possible []content) {
 	for _, h := range m.histories {
-		if h.epoch != p.GetEpoch() {
+		if h.epoch != p.GetEpoch() || m.cuts != nil && h.host == sourceName {
 			continue
 		}
 		i := slices.IndexFunc(h.notes, func(n note) bool { return n.lsn >= p.GetLsn() })
@@ -132,10 +133,17 @@ func (m *model) at(p *adminv1.Position) (possible []content) {
 			possible = append(append(possible, h.notes[0].content), m.carriedOver(h, p.GetLsn())...)
 		}
 	}
-	if len(possible) == 0 { // the epoch was over before a client saw it
-		return m.seen
+	var cuts []content
+	if m.cuts != nil {
+		var captured bool
+		if cuts, captured = m.cuts.at(p); captured && !m.secondaryRestored {
+			return cuts
+		}
 	}
-	return possible
+	if len(possible) == 0 { // the epoch was over before a client saw it
+		possible = m.seen
+	}
+	return append(cuts, possible...)
 }
 
 // carriedOver returns what h's host held at lsn in its earlier epochs. After a cancelled failover,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // Command runs the redoubt command with these arguments. It connects to daemons with dial, and
@@ -69,7 +71,11 @@ func (s *site) client(h *host) *admin.Client {
 
 // ask makes one call to a host.
 func ask[Req, Resp any](s *site, h *host, call func(*admin.Client, context.Context, Req) (Resp, error), req Req) (Resp, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
+	return askWithin(queryTimeout, s, h, call, req)
+}
+
+func askWithin[Req, Resp any](limit time.Duration, s *site, h *host, call func(*admin.Client, context.Context, Req) (Resp, error), req Req) (Resp, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	c := s.client(h)
 	defer c.Close()
@@ -84,6 +90,7 @@ func (s *site) refresh(h *host) *adminv1.Group {
 	st, _ := ask(s, h, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{}) // no answer is no group
 	for _, g := range st.GetGroups() {
 		if g.GetId() == group {
+			g.Disks = slices.DeleteFunc(g.Disks, func(d *adminv1.Disk) bool { return d.GetName() == definitionDisk })
 			h.group = g
 		}
 	}
@@ -98,7 +105,7 @@ func (s *site) members(node *host) []*adminv1.ClusterNode {
 
 // writable reports whether a status says that its host serves the disks as production.
 func writable(g *adminv1.Group) bool {
-	return len(g.GetDisks()) > 0 && g.Disks[0].GetSocket() != "" && !g.Disks[0].GetReadOnly() && g.GetHead() != nil
+	return len(g.GetDisks()) > 0 && (g.Disks[0].GetSocket() != "" || g.GetRole() == states.RoleSource) && !g.Disks[0].GetReadOnly() && g.GetHead() != nil
 }
 
 // withDisk connects to a disk over NBD and calls use. It hangs up on a request that waits too long.
@@ -124,6 +131,10 @@ func (s *site) readServed(h *host, disks []*adminv1.Disk) (content, error) {
 	c := content{}
 	buf := make([]byte, mib)
 	for _, d := range disks {
+		if s.hasVM(h) {
+			c[d.GetName()] = stampsOf(s.vm.Content(d.GetName()))
+			continue
+		}
 		c[d.GetName()] = disk{}
 		err := s.withDisk(h, d, func(client *oracle.Client) error {
 			for off := uint64(0); off < client.Size(); off += mib {

@@ -299,11 +299,11 @@ func (s *site) restoreMissingDisks(node *host) (did bool) {
 		return false
 	}
 	if m := shrunkHint.FindStringSubmatch(s.describe()); m != nil {
-		must(os.Truncate(imagePath(m[1]), int64(number(m[2]))))
+		s.resize(m[1], int64(number(m[2])))
 		return true
 	}
 	for _, name := range s.disks { // also those that the secondary has never heard of
-		if imageSize(name) == 0 && !hasDisk(node.group, name) {
+		if s.diskSize(name) == 0 && !hasDisk(node.group, name) {
 			s.newImage(name, mib, 0)
 			s.model.tampered()
 			did = true
@@ -311,18 +311,17 @@ func (s *site) restoreMissingDisks(node *host) (did bool) {
 	}
 	for _, d := range node.group.GetDisks() {
 		name, size := d.GetName(), int64(d.GetSize())
-		switch have := imageSize(name); {
+		switch have := s.diskSize(name); {
 		case have == 0:
 			s.newImage(name, size, 0)
 			s.model.tampered()
 			did = true
 		case have < size:
-			must(os.Truncate(imagePath(name), size))
+			s.resize(name, size)
 			did = true
 		}
 		if !hasDisk(source.group, name) {
-			ok, _ := s.redoubt(source, "disk", "add", group, name+"="+imagePath(name))
-			did = did || ok
+			did = s.addToGroup(name) || did
 		}
 	}
 	return did

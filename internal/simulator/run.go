@@ -39,6 +39,13 @@ const withRelay = "with-relay"
 // fromOneNode is a first step too: the site starts with one node, and grows to three.
 const fromOneNode = "from-one-node"
 
+// withCapture is a first step too: the source captures a VM by snapshots. The runs whose seed is a
+// multiple of captureShare do so.
+const (
+	withCapture  = "with-capture"
+	captureShare = 4
+)
+
 // Files that commands of the steps read.
 var inputFiles = map[string]string{
 	"plan.yaml":   "version: 1\nname: shop\nnode: t1\nunattended: [test, planned, unplanned]\nstages: [{name: all, groups: [{name: g}]}]\n",
@@ -74,7 +81,7 @@ func RunJob(t *testing.T, command Command) {
 		if j.Steps != nil {
 			s.replay(j.Steps)
 		} else {
-			s.explore()
+			s.explore(j.Seed%captureShare == 0)
 		}
 		fmt.Println(passedLine)
 		os.Exit(0) // stopping the daemons would only take time
@@ -82,7 +89,10 @@ func RunJob(t *testing.T, command Command) {
 }
 
 // explore takes random steps.
-func (s *site) explore() {
+func (s *site) explore(captured bool) {
+	if captured {
+		s.useCapture()
+	}
 	chosen := s.drawThemes()
 	relay := s.rand.IntN(4) == 0
 	if relay {
@@ -106,6 +116,9 @@ func (s *site) explore() {
 }
 
 func (s *site) replay(steps []string) {
+	if slices.Contains(steps, withCapture) {
+		s.useCapture()
+	}
 	relay := slices.Contains(steps, withRelay)
 	if relay {
 		fmt.Println(stepPrefix + withRelay)
@@ -116,7 +129,7 @@ func (s *site) replay(steps []string) {
 	}
 	s.build(relay, small)
 	for _, step := range steps {
-		if step != withRelay && step != fromOneNode {
+		if step != withRelay && step != fromOneNode && step != withCapture {
 			s.take(step)
 		}
 	}

@@ -11,12 +11,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
 	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
@@ -42,6 +44,9 @@ type site struct {
 	rand    *rand.Rand
 	log     io.Writer
 	model   model
+
+	vm     *capturetest.Machine   // nil unless the run uses snapshot capture
+	tenant atomic.Pointer[tenant] // the newest; the daemon sets it
 
 	disks        []string          // the names of all images that were ever made
 	groupDisks   []*adminv1.Disk   // as production last had them
@@ -102,6 +107,12 @@ func (s *site) addHost(name string, role pki.Role, roleConfig string) *host {
 
 const founders = `"t1:7700", "t2:7700", "t3:7700"`
 
+// useCapture gives the source a VM. It comes before build.
+func (s *site) useCapture() {
+	fmt.Println(stepPrefix + withCapture)
+	s.vm, s.model.cuts = capturetest.New(), &cutLog{}
+}
+
 // build starts the daemons and protects one disk. If small is set, t2 and t3 join only after the
 // first writes, so that the run has a history from a site of one node.
 func (s *site) build(withRelay, small bool) {
@@ -148,6 +159,10 @@ func (s *site) grow() {
 
 // protect makes the group at the source, of images that exist.
 func (s *site) protect(disks ...string) {
+	if s.vm != nil {
+		s.protectVM(disks)
+		return
+	}
 	args := []string{"protect", "--group", group, "--set", "journal.segment=1MiB", "--set", "journal.max=16MiB", "--set", "verify.every=" + verifyPeriod.String()}
 	for _, d := range disks {
 		args = append(args, d+"="+imagePath(d))
@@ -203,6 +218,9 @@ func (s *site) start(h *host) {
 	h.process, h.exit = p, nil
 	ready := make(chan struct{})
 	machine := h.machine(p.port, ready)
+	if s.hasVM(h) {
+		machine.Tenant = s.newTenant(h.skew)
+	}
 	log := slog.New(slog.NewTextHandler(s.log, nil)).With("host", h.name)
 	go func() {
 		defer close(p.done)

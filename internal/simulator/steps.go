@@ -73,6 +73,11 @@ func (s *site) do(words []string) {
 	case "interrupt": // MESSAGES STEP...: the step happens during the next command
 		s.interruption = args
 
+	case "vm": // MISHAP ARGUMENTS...: see vmMishap
+		if s.vm != nil {
+			s.vmMishap(args[0], args[1:])
+		}
+
 	// What happens to files.
 	case "backup": // HOSTS
 		s.backup(s.named(args[0]))
@@ -230,6 +235,7 @@ func (s *site) setClock(h *host, skew time.Duration) {
 func (s *site) endMishaps() {
 	s.interruption = nil
 	s.net.Heal()
+	s.do([]string{"vm", "normal"})
 	s.removeClone()
 	s.each("all", s.makeRoom)
 	s.each("all", s.start)

@@ -1,0 +1,154 @@
+package simulator
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// In a run with snapshot capture, the source's disks belong to a VM in memory. It outlives the
+// daemon, and no backup or restore of the host changes it.
+
+const (
+	captureInterval = 2 * time.Second
+	// definitionDisk is an image of the host beside the VM's disks, as a VM's definition is. No client uses it.
+	definitionDisk = "definition"
+)
+
+func (s *site) newTenant(skew time.Duration) func(redoubt.GroupID, source.Premises) source.Tenant {
+	return func(_ redoubt.GroupID, p source.Premises) source.Tenant {
+		t := &tenant{Machine: s.vm, group: p, cuts: s.model.cuts, skew: skew}
+		s.tenant.Store(t)
+		return t
+	}
+}
+
+// hasVM reports whether the host's disks are those of the VM.
+func (s *site) hasVM(h *host) bool { return s.vm != nil && h == s.source() }
+
+func stampsOf(c capturetest.Content) disk {
+	d := disk{}
+	for e, more := c.NextData(0); more; e, more = c.NextData(e.End()) {
+		data := make([]byte, e.Len)
+		must(c.ReadAt(data, e.Off))
+		d.add(e.Off, data)
+	}
+	return d
+}
+
+func readMachine(m *capturetest.Machine, names []string) content {
+	c := content{}
+	for _, name := range names {
+		if d := m.Content(name); d.Size() > 0 {
+			c[name] = stampsOf(d)
+		}
+	}
+	return c
+}
+
+func (s *site) capturedDisks(names ...string) (disks []*adminv1.ConfiguredDisk) {
+	for _, name := range names {
+		disks = append(disks, &adminv1.ConfiguredDisk{Name: name, CapturedSize: uint64(s.diskSize(name))})
+	}
+	return disks
+}
+
+// protectVM makes the call that "redoubt vm protect --capture snapshot" ends with.
+func (s *site) protectVM(names []string) {
+	path := s.source().path("images", definitionDisk)
+	must((&file{mode: 0o600, size: mib, data: map[int64][]byte{0: stamp(1).block()}}).write(path))
+	disks := slices.Insert(s.capturedDisks(names...), 1, &adminv1.ConfiguredDisk{Name: definitionDisk, Path: path})
+	_, err := askWithin(commandTimeout, s, s.source(), (*admin.Client).CreateGroup, &adminv1.CreateGroupRequest{Group: group, Disks: disks, Settings: map[string]string{
+		"capture.mode": "snapshot", "capture.interval": captureInterval.String(), "journal.segment": "1MiB", "journal.max": "8MiB", "verify.every": verifyPeriod.String(),
+	}})
+	s.logf("protect the VM: error %v", err)
+}
+
+// startVM starts the VM of a source that says that it is the writer, and reports whether it runs.
+func (s *site) startVM() bool { return !s.tenant.Load().leaving.Load() && s.vm.Start() == nil }
+
+// guestWrite is write for the VM's guest, which needs no daemon. With offline, another program
+// writes while the VM is shut down.
+func (s *site) guestWrite(verb, name string, place int, offline bool) (acknowledged bool) {
+	s.checkServed(s.source())
+	h := s.model.current(sourceName)
+	if !s.vm.Running() || h.now[0][name] == nil {
+		return false
+	}
+	w := write{disk: name, off: uint64(place) * placeSize % uint64(s.diskSize(name)), host: s.source(), epoch: h.epoch}
+	if verb == "write" {
+		w.stamp = s.model.newStamp()
+	}
+	if offline {
+		s.vm.Stop()
+	}
+	s.vm.Write(name, w.stamp.block(), w.off)
+	s.logf("%s in the VM: %s place %d, stamp %d", verb, name, w.off/placeSize, w.stamp)
+	s.model.wrote(h, w, true)
+	return true
+}
+
+// filler is data that takes room in a journal, and that the model does not tell from zeros.
+var filler = bytes.Repeat([]byte("filler.."), blockSize/8)
+
+// guestBurst overwrites all that lies between the places of a disk, for a few cuts.
+func (s *site) guestBurst(cuts int) {
+	between := bytes.Repeat(filler, placeSize/blockSize-1)
+	for i := 0; i < cuts && s.guestWrite("write", "data", s.rand.IntN(32), false); i++ {
+		for off := int64(blockSize); off < s.diskSize("data"); off += placeSize {
+			s.vm.Write("data", between, uint64(off))
+		}
+		time.Sleep(captureInterval)
+	}
+}
+
+// vmMishap takes a step that begins with "vm".
+func (s *site) vmMishap(what string, args []string) {
+	switch what {
+	case "lose-bitmaps":
+		s.vm.LoseBitmaps()
+	case "busy":
+		s.vm.SetFaults(capturetest.Faults{Busy: true})
+	case "cuts-yield": // READS
+		s.vm.SetFaults(capturetest.Faults{YieldAfter: number(args[0])})
+	case "cuts-end": // READS
+		s.vm.SetFaults(capturetest.Faults{EndAfter: number(args[0])})
+	case "normal":
+		s.vm.SetFaults(capturetest.Faults{})
+	case "change-offline": // DISK PLACE
+		if size := s.diskSize(args[0]); size > 0 && !s.guestWrite("write", args[0], number(args[1]), true) && !s.vm.Locked() {
+			s.vm.Write(args[0], s.model.newStamp().block(), uint64(int64(number(args[1]))*placeSize%size))
+			s.model.tampered()
+		}
+	case "corrupt": // DISK PLACE
+		if size := s.diskSize(args[0]); size > 0 {
+			s.vm.Corrupt(args[0], s.model.newStamp().block(), uint64(int64(number(args[1]))*placeSize%size))
+			s.model.tampered()
+			s.model.silent = true
+		}
+	default:
+		panic("unknown step: vm " + what)
+	}
+}
+
+// capturedSince reports whether the source says that a cut from after t is stored, if it takes cuts.
+func (s *site) capturedSince(t time.Time) bool {
+	return s.vm == nil || s.tenant.Load().group.Status().Capture.NewestStored.After(t)
+}
+
+// checkBetweenCuts asks for positions that are not listed, which must be refused or be cuts too.
+func (s *site) checkBetweenCuts(node *host) {
+	head := node.group.GetCommitted()
+	for _, back := range []uint64{0, 1 + s.rand.Uint64N(4)} {
+		if back < head.GetLsn() {
+			p := written(node.group, &adminv1.Position{Epoch: head.GetEpoch(), Lsn: head.GetLsn() - back})
+			_ = s.checkPoint(node, position(p), s.model.at(p)) // a refusal is right
+		}
+	}
+}
