@@ -40,6 +40,9 @@ type Options struct {
 	Export string
 	// Timeout limits the handshake and each request. The default is one minute.
 	Timeout time.Duration
+	// ConfirmHoles makes NextData ask twice. The view of a backup job looks first at its scratch file
+	// and then at the live disk, so one answer can show a hole that the guest has made in between.
+	ConfirmHoles bool
 }
 
 // Client is a connection to one export. It implements capture.Disk, and is safe for concurrent use.

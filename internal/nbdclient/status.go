@@ -102,7 +102,7 @@ func (c *Client) NextData(from uint64) (redoubt.Extent, bool) {
 		if a.end == c.size {
 			return redoubt.Extent{}, false
 		}
-		data, end, err := c.blockStatus(a.end, stateZero, 0)
+		data, end, err := c.dataFrom(a.end)
 		if err != nil {
 			return rest, true
 		}
@@ -112,6 +112,20 @@ func (c *Client) NextData(from uint64) (redoubt.Extent, bool) {
 		}
 		a.end, a.data = end, data
 	}
+}
+
+// dataFrom returns the ranges that may hold data between off and end.
+func (c *Client) dataFrom(off uint64) (data []redoubt.Extent, end uint64, err error) {
+	data, end, err = c.blockStatus(off, stateZero, 0)
+	if err != nil || !c.opts.ConfirmHoles {
+		return data, end, err
+	}
+	again, secondEnd, err := c.blockStatus(off, stateZero, 0)
+	both := allocationCache{start: off, end: min(end, secondEnd)}
+	for _, e := range slices.Concat(data, again) {
+		both.add(e)
+	}
+	return both.data, both.end, err
 }
 
 // firstAfter returns the index of the first range that ends after off.

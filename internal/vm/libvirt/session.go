@@ -67,6 +67,8 @@ func (s *Session) Activity() (Activity, error) {
 	switch {
 	case hasCode(err, golibvirt.ErrOperationUnsupported): // an incoming migration has no statistics
 		return Changing, nil
+	case hasCode(err, golibvirt.ErrInternalError): // nor has a backup that is beginning; see DropStuckBackup
+		return BackingUp, nil
 	case err != nil || golibvirt.DomainJobType(kind) == golibvirt.DomainJobNone:
 		return NoJob, err
 	}

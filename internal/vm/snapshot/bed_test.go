@@ -24,7 +24,9 @@ const diskSize = 16 << 20
 
 func TestMain(m *testing.M) {
 	guard := flag.String(GuardFlag, "", "run as the guard")
-	if flag.Parse(); *guard == "" {
+	if flag.Parse(); flag.NArg() == 5 {
+		cutOnce(flag.Arg(0), flag.Arg(1), flag.Arg(2), flag.Arg(3), flag.Arg(4))
+	} else if *guard == "" {
 		m.Run()
 	} else if err := Guard(*guard, slog.Default()); err != nil {
 		panic(err)
@@ -57,7 +59,7 @@ func newBed(t *testing.T, h *virt.Host, disks ...virt.Disk) *bed {
 	for i := range disks {
 		b.names = append(b.names, fmt.Sprintf("vd%c", 'a'+i))
 	}
-	b.m = New(Options{Libvirt: libvirt.New(h.Socket), UUID: uuid.MustParse(h.Virsh("domuuid", b.vm)),
+	b.m = New(Options{Libvirt: libvirt.New(h.Path("/run/libvirt/libvirt-sock")), UUID: uuid.MustParse(h.Virsh("domuuid", b.vm)),
 		RunDir: filepath.Join(h.Dir, "run"), ScratchDir: filepath.Join(h.Dir, "scratch")})
 	b.must(os.Mkdir(b.m.o.RunDir, 0o700))
 	return b
@@ -84,6 +86,11 @@ func (b *bed) must(err error) {
 	if err != nil {
 		b.Fatal(err)
 	}
+}
+
+// edit replaces texts in the domain's definition.
+func (b *bed) edit(oldNew ...string) {
+	b.DefineXML(strings.NewReplacer(oldNew...).Replace(b.Virsh("dumpxml", b.vm)))
 }
 
 func (b *bed) start() { b.Virsh("start", b.vm, "--paused") }

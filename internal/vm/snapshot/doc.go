@@ -36,6 +36,9 @@
 //
 // Step 2 waits for as long as libvirt is down. QEMU fails a guest's write if it cannot write to the
 // scratch file, so meanwhile the guard frees the old part of that file and reserves the next part.
+// It also repairs the one state that libvirt cannot recover from: see libvirt.Conn.DropStuckBackup.
+//
+// systemd kills the guard together with the daemon, and then runs another one as ExecStopPost.
 //
 // If another program aborts the job, QEMU serves the live disk until libvirt has stopped the NBD
 // server. Check therefore confirms that the job has outlasted the reads.

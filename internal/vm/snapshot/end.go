@@ -60,11 +60,20 @@ func (r *record) endIn(s *libvirt.Session) error {
 			return err
 		}
 		left := r.scratchNodes(nodes)
-		if len(left) == 0 {
+		if len(left) == 0 && anyBackup {
 			return nil
 		}
+		if len(left) == 0 {
+			activity, err := s.Activity()
+			if activity == libvirt.BackingUp {
+				return errors.New("libvirt has a backup job without a backup; if this lasts, restart libvirt")
+			}
+			return err
+		}
 		if settled {
-			return r.removeOrphans(s, left, anyBackup)
+			if err := r.removeOrphans(s, left, anyBackup); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -109,6 +118,7 @@ func (r *record) removeOrphans(s *libvirt.Session, nodes []*node, otherBackup bo
 		for _, k := range r.Disks {
 			_ = s.QMP("job-cancel", object{"id": k.job()}, nil)
 		}
+		time.Sleep(endRetry)
 		for _, k := range r.Disks {
 			_ = s.QMP("job-dismiss", object{"id": k.job()}, nil)
 		}

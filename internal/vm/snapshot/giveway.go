@@ -2,14 +2,12 @@ package snapshot
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -18,34 +16,16 @@ func (m *Machine) giveWay(ctx context.Context, d *domain) error {
 	if m.backups.running(d.name) {
 		return busy("virtnbdbackup is running")
 	}
-	var jobs map[string]string
-	var described bool
-	err := m.o.Libvirt.Session(ctx, "list the jobs of VM", m.o.UUID, func(s *libvirt.Session) (err error) {
-		if d.activity == libvirt.BackingUp {
-			_, described, err = s.Backup()
-		} else {
-			jobs, err = queryJobs(s)
+	if d.activity == libvirt.BackingUp {
+		return busy("another program is backing it up")
+	}
+	return m.o.Libvirt.Session(ctx, "take a snapshot of VM", m.o.UUID, func(s *libvirt.Session) error {
+		jobs, err := queryJobs(s)
+		if len(jobs) > 0 {
+			return busy("another program has a block job on it")
 		}
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	if d.activity != libvirt.BackingUp || described {
-		m.orphaned = time.Time{}
-	} else if m.orphaned.IsZero() {
-		m.orphaned = time.Now()
-	} else if time.Since(m.orphaned) > overdueAfter {
-		return &redoubt.Error{Op: "take a snapshot of VM", Object: d.name, Err: errors.New("libvirt crashed while a backup job began, and cannot end that job"),
-			Hint: "stop libvirtd, delete the <job> element from /run/libvirt/qemu/" + d.name + ".xml, and start libvirtd again; the VM keeps running"}
-	}
-	switch {
-	case d.activity == libvirt.BackingUp:
-		return busy("another program is backing it up")
-	case len(jobs) > 0:
-		return busy("another program has a block job on it")
-	}
-	return nil
 }
 
 // backupWatch finds virtnbdbackup among the host's processes. Other programs wait in libvirt until a

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 // GuardFlag is the command-line flag with which this program is started as the guard. Its value is
@@ -156,8 +157,14 @@ func guardCut(path string, log *slog.Logger) error {
 	log = log.With("vm", r.UUID)
 	files := scratchFiles{}
 	defer files.close()
+	pause := func() {
+		if libvirt.At(r.Libvirt).DropStuckBackup(r.Name) {
+			log.Warn("libvirt crashed while a snapshot began; removed the unfinished job from its status file")
+		}
+		time.Sleep(guardPoll)
+	}
 
-	for began := time.Now(); !r.revoked() && unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil; time.Sleep(guardPoll) {
+	for began := time.Now(); !r.revoked() && unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil; pause() {
 		err := files.keepAhead(r, false)
 		if time.Since(began) > overdueAfter {
 			err = fmt.Errorf("it has been open for %s", overdueAfter)
@@ -175,7 +182,7 @@ func guardCut(path string, log *slog.Logger) error {
 		r.end(log)
 		close(ended)
 	}()
-	for ; !isClosed(ended); time.Sleep(guardPoll) {
+	for ; !isClosed(ended); pause() {
 		_ = files.keepAhead(r, true) // there is nothing to do but try again
 	}
 	for _, k := range r.Disks {

@@ -47,8 +47,6 @@ type Machine struct {
 	o       Options
 	storage *storage.Host
 	backups backupWatch
-	// orphaned is since when libvirt has reported a backup job that it cannot describe.
-	orphaned time.Time
 }
 
 var _ capture.Machine = (*Machine)(nil)
@@ -61,7 +59,13 @@ func New(o Options) *Machine {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
-	return &Machine{o: o, storage: storage.NewHost(o.Libvirt, o.RunDir)}
+	m := &Machine{o: o, storage: storage.NewHost(o.Libvirt, o.RunDir)}
+	if o.RunDir != "" && len(m.openCuts()) > 0 { // the last daemon's guard may have been killed with it
+		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+		defer cancel()
+		_ = ensureGuard(ctx, o.RunDir) // the next cut reports it
+	}
+	return m
 }
 
 func busy(why string) error { return fmt.Errorf("%w: %s", capture.ErrBusy, why) }

@@ -28,6 +28,7 @@ type record struct {
 	Version int            `json:"version"`
 	Libvirt []string       `json:"libvirt"`
 	UUID    uuid.UUID      `json:"uuid"`
+	Name    string         `json:"name"`
 	Disks   []recordedDisk `json:"disks"`
 
 	dir string // holds the cut's socket, and exists until the cut is revoked
@@ -114,7 +115,7 @@ func (m *Machine) awaitEnded(ctx context.Context) error {
 		}
 		if uptime.Sleep(ctx, guardPoll) != nil {
 			return &redoubt.Error{Op: "end the last snapshot of VM", Object: m.o.UUID.String(),
-				Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "check that libvirtd or virtqemud is running"}
+				Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "start or restart libvirtd or virtqemud; VMs keep running meanwhile"}
 		}
 	}
 	for _, path := range filesIn(m.o.ScratchDir, m.scratchName("*", "*")) {

@@ -42,7 +42,7 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		return nil, err
 	}
 	c := &runningCut{m: m, id: rand.Text()[:12], views: map[string]*runningView{}, yield: make(chan struct{})}
-	c.record = &record{Version: recordVersion, Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
+	c.record = &record{Version: recordVersion, Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
 	track := d.nodes.removeBitmaps(since)
 	for name, k := range d.disks {
 		top, target := d.nodes.top(k), k.Target.Dev
@@ -52,7 +52,7 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		}
 		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(c.id, target))}
 		c.record.Disks = append(c.record.Disks, disk)
-		c.views[name] = &runningView{record: c.record, disk: disk}
+		c.views[name] = &runningView{record: c.record, disk: disk, opaque: k.Source.Network != nil}
 		track = append(track, top.addBitmap(c.id))
 	}
 	var err error
@@ -108,7 +108,7 @@ func (c *runningCut) open(ctx context.Context, track []object, since string) err
 	}
 	crashpoint.Here("snapshot.exported")
 	for _, v := range c.views {
-		if v.client, err = nbdclient.Dial(ctx, nbdclient.Options{Socket: c.record.socket(), Export: v.export(), Timeout: overdueAfter}); err != nil {
+		if v.client, err = nbdclient.Dial(ctx, nbdclient.Options{Socket: c.record.socket(), Export: v.export(), Timeout: overdueAfter, ConfirmHoles: true}); err != nil {
 			return err
 		}
 	}

@@ -7,9 +7,11 @@ import (
 
 // runningView is one disk of a runningCut. It discards replies that arrive after the cut was revoked.
 type runningView struct {
-	record  *record
-	disk    recordedDisk
-	client  *nbdclient.Client
+	record *record
+	disk   recordedDisk
+	client *nbdclient.Client
+	// opaque is set for a network disk. QEMU holds up the guest while it asks Ceph for holes.
+	opaque  bool
 	known   bool   // the export has changedBitmap
 	oldSize uint64 // at the previous cut
 }
@@ -35,11 +37,12 @@ func (v *runningView) unlessRevoked(err error) error {
 }
 
 func (v *runningView) NextData(from uint64) (redoubt.Extent, bool) {
-	data, more := v.client.NextData(from)
-	if from < v.Size() && v.record.revoked() {
-		return redoubt.Extent{Off: from, Len: v.Size() - from}, true
+	if !v.opaque {
+		if data, more := v.client.NextData(from); !v.record.revoked() {
+			return data, more
+		}
 	}
-	return data, more
+	return redoubt.Extent{Off: from, Len: v.Size() - min(from, v.Size())}, from < v.Size()
 }
 
 // Changed includes the part by which the disk has grown.
