@@ -177,6 +177,12 @@ func guardCut(path string, log *slog.Logger) error {
 	if err := r.revoke(); err != nil {
 		return err
 	}
+	_ = files.keepAhead(r, true) // opens them, if the cut was short
+	for _, s := range files {
+		if err := s.discard(); err != nil {
+			log.Warn("cannot empty a scratch file", "err", err)
+		}
+	}
 	ended := make(chan struct{})
 	go func() {
 		r.end(log)

@@ -140,15 +140,13 @@ func (c *runningCut) export(s *libvirt.Session, since string) error {
 	if err != nil {
 		return err
 	}
-	var copies, exports, reopens []object
+	var copies, exports []object
 	for _, v := range c.views {
 		top := nodes.named(v.disk.Node)
-		format, file := nodes.scratch(v.disk.Scratch)
+		format, _ := nodes.scratch(v.disk.Scratch)
 		if top == nil || format == nil {
 			return errDisksChanged
 		}
-		reopens = append(reopens, object{"driver": "file", "node-name": file.Name, "filename": file.File,
-			"auto-read-only": true, "discard": "unmap", "cache": object{"no-flush": true}})
 		b, size := top.tracking(since)
 		if v.known, v.oldSize = b != nil, size; !v.known {
 			continue
@@ -160,10 +158,6 @@ func (c *runningCut) export(s *libvirt.Session, since string) error {
 	}
 	if err := transact(s, copies); err != nil {
 		return err
-	}
-	// Otherwise QEMU syncs the scratch files when it closes them, and holds up the guest meanwhile.
-	if err := s.QMP("blockdev-reopen", object{"options": reopens}, nil); err != nil {
-		c.m.o.Logger.Debug("cannot turn off flushes of the scratch files", "err", err)
 	}
 	for _, export := range exports {
 		if err := s.QMP("block-export-add", export, nil); err != nil {

@@ -147,3 +147,18 @@ func (s *scratch) keepAhead(recycle bool) error {
 	}
 	return nil
 }
+
+// discard drops the data from the page cache, which destroys the view. QEMU syncs the file when it
+// closes it, and the guest waits meanwhile. The reservation lapses for a moment, so nothing is done
+// on a file system that is nearly full.
+//
+// blockdev-reopen with cache.no-flush is no alternative: QEMU then replaces the file descriptor at
+// the next change of permissions, and writes that are in flight fail.
+func (s *scratch) discard() error {
+	st, err := s.Stat()
+	if err != nil || st.Size() <= s.data*cluster || s.checkRoom(reserveStep) != nil {
+		return err
+	}
+	s.freed = max(s.freed, st.Size()-headroom/4)
+	return errors.Join(s.Truncate(s.data*cluster), s.allocate(0, s.freed, s.reserved))
+}
