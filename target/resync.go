@@ -13,10 +13,11 @@ import (
 
 // lostIdentity reports whether h comes from the group's own host, which has lost the group's UUID,
 // and is only a query or is for the same disks. After a failover any disks will do, because the host
-// must learn that it is fenced.
+// must learn that it is fenced. The same goes for a VM that has moved, which may have gained a disk.
 func lostIdentity(g *catalog.Group, peer pki.Identity, h *ship.Hello) bool {
 	failedOver := g.Writer != catalog.SourceWriter(g.Source) && g.State != catalog.StateUnprotected
-	return !h.Reverse && peer == (pki.Identity{Role: pki.RoleSource, Name: g.Source}) && (h.Inquires() || failedOver || slices.EqualFunc(h.Disks, g.Disks, func(a, b redoubt.Disk) bool {
+	moved := h.Cuts && g.State == catalog.StateResyncing
+	return !h.Reverse && peer == (pki.Identity{Role: pki.RoleSource, Name: g.Source}) && (h.Inquires() || failedOver || moved || slices.EqualFunc(h.Disks, g.Disks, func(a, b redoubt.Disk) bool {
 		a.Sector = b.Sector // the catalog keeps them beside the group
 		return a == b
 	}))

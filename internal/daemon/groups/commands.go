@@ -163,7 +163,13 @@ func (r *Registry) create(ctx context.Context, how Adoption, s Spec) (record, er
 			return err
 		}
 		crashpoint.Here("groups.create.opened")
-		return r.put(rec)
+		if err := r.put(rec); err != nil {
+			return err
+		}
+		if t, ok := g.Tenant().(preparer); ok && waiting != nil {
+			t.Prepare(ctx)
+		}
+		return nil
 	})
 	if err != nil && fresh {
 		err = errors.Join(err, r.purge(rec))

@@ -11,6 +11,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 )
 
+// preparer is a tenant that has work to do before a group from another host starts to replicate.
+type preparer interface{ Prepare(context.Context) }
+
 // Captured implements hostcluster.Groups.
 func (r *Registry) Captured() (out []hostcluster.Captured) {
 	for name, spec := range *r.site.specs.Load() {

@@ -79,6 +79,19 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 	return nil
 }
 
+// Prepare writes a captured VM's definition before its group runs. The definition is then compared
+// with the secondary site like the other disks; written later, all of it would be sent.
+func (k *Reconciler) Prepare(ctx context.Context) {
+	k.turn.Lock()
+	defer k.turn.Unlock()
+	if !k.group.Captured() || k.group.MayWrite() != nil {
+		return
+	}
+	if d, err := k.findCaptured(ctx); err == nil {
+		_ = k.publish(ctx, d) // the first round tries again, and reports the error
+	}
+}
+
 // keepLastState gives def the last copy of state whose files have disappeared.
 func (k *Reconciler) keepLastState(def *vm.Definition, paths vm.StatePaths) {
 	last, err := k.read()
