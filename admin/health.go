@@ -45,6 +45,10 @@ type Beside struct {
 // known of the group and on nothing else.
 func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	h := &health{g: g}
+	if g.GetCapture().GetMoved() { // the VM's present host reports on its protection
+		h.reasons = append(h.reasons, b.Site...)
+		return h.sum()
+	}
 	h.writer(b.WriterDown)
 	if b.Replaced {
 		h.add(true, "replaced", "if the new file is not a copy of the old one, stop redoubtd on this host and fail over; otherwise run `redoubt verify "+g.GetId()+"`, which clears this alert if nothing differs",

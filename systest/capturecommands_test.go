@@ -75,7 +75,7 @@ func TestCaptureCommands(t *testing.T) {
 
 	policy := filepath.Join(b.dir, "policy.yaml")
 	b.must(os.WriteFile(policy, []byte("name: all\ncapture: {mode: snapshot, interval: 2s}\njournal: {segment: 4MiB}\n"), 0o600))
-	b.on(b.node, "policy", "apply", policy)
+	b.on(b.node, "policy", "put", policy)
 	b.prints(h, "captured by snapshots", protect("--dry-run")...)
 	b.refusesWith(h, "not found", "status", vmName)
 	t.Log(b.on(h, protect("--exclude", "vdb")...))

@@ -672,6 +672,7 @@ type GetConfigRequest struct {
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                                                             // empty: all
 	AskSite       bool                   `protobuf:"varint,2,opt,name=ask_site,json=askSite,proto3" json:"ask_site,omitempty"`                                                         // ask the secondary site first which groups wait
 	Labels        map[string]string      `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // of a group that is about to be created; see GetConfigResponse.policy
+	Vms           []string               `protobuf:"bytes,4,rep,name=vms,proto3" json:"vms,omitempty"`                                                                                 // UUIDs of libvirt domains; see GetConfigResponse.elsewhere
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -727,13 +728,21 @@ func (x *GetConfigRequest) GetLabels() map[string]string {
 	return nil
 }
 
+func (x *GetConfigRequest) GetVms() []string {
+	if x != nil {
+		return x.Vms
+	}
+	return nil
+}
+
 type GetConfigResponse struct {
 	state         protoimpl.MessageState      `protogen:"open.v1"`
 	Node          map[string]*ConfiguredValue `protobuf:"bytes,1,rep,name=node,proto3" json:"node,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the keys of the configuration outside of groups
 	Groups        []*ConfiguredGroup          `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	Warnings      []string                    `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Waiting       []*WaitingGroup             `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`                                                                         // empty if a group is named
-	Policy        map[string]*ConfiguredValue `protobuf:"bytes,5,rep,name=policy,proto3" json:"policy,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // what the site policies set for a group with the request's labels
+	Waiting       []*WaitingGroup             `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`                                                                               // empty if a group is named
+	Policy        map[string]*ConfiguredValue `protobuf:"bytes,5,rep,name=policy,proto3" json:"policy,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`       // what the site policies set for a group with the request's labels
+	Elsewhere     map[string]*GroupElsewhere  `protobuf:"bytes,6,rep,name=elsewhere,proto3" json:"elsewhere,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by UUID: those of the request's VMs that another host protects
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -803,6 +812,66 @@ func (x *GetConfigResponse) GetPolicy() map[string]*ConfiguredValue {
 	return nil
 }
 
+func (x *GetConfigResponse) GetElsewhere() map[string]*GroupElsewhere {
+	if x != nil {
+		return x.Elsewhere
+	}
+	return nil
+}
+
+// GroupElsewhere is a group of another host in this host's libvirt.cluster.
+type GroupElsewhere struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupElsewhere) Reset() {
+	*x = GroupElsewhere{}
+	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupElsewhere) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupElsewhere) ProtoMessage() {}
+
+func (x *GroupElsewhere) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupElsewhere.ProtoReflect.Descriptor instead.
+func (*GroupElsewhere) Descriptor() ([]byte, []int) {
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *GroupElsewhere) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *GroupElsewhere) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 // WaitingGroup is a group that the secondary site protects for this host and that the host
 // does not have, because it was installed again or replaces another one.
 type WaitingGroup struct {
@@ -818,7 +887,7 @@ type WaitingGroup struct {
 
 func (x *WaitingGroup) Reset() {
 	*x = WaitingGroup{}
-	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	mi := &file_admin_v1_groups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +899,7 @@ func (x *WaitingGroup) String() string {
 func (*WaitingGroup) ProtoMessage() {}
 
 func (x *WaitingGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	mi := &file_admin_v1_groups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +912,7 @@ func (x *WaitingGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingGroup.ProtoReflect.Descriptor instead.
 func (*WaitingGroup) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WaitingGroup) GetName() string {
@@ -893,7 +962,7 @@ type WaitingDisk struct {
 
 func (x *WaitingDisk) Reset() {
 	*x = WaitingDisk{}
-	mi := &file_admin_v1_groups_proto_msgTypes[12]
+	mi := &file_admin_v1_groups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +974,7 @@ func (x *WaitingDisk) String() string {
 func (*WaitingDisk) ProtoMessage() {}
 
 func (x *WaitingDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[12]
+	mi := &file_admin_v1_groups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +987,7 @@ func (x *WaitingDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingDisk.ProtoReflect.Descriptor instead.
 func (*WaitingDisk) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WaitingDisk) GetName() string {
@@ -1021,26 +1090,34 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x16\n" +
 	"\x06agreed\x18\x03 \x01(\bR\x06agreed\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xc6\x01\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xd8\x01\n" +
 	"\x10GetConfigRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
 	"\bask_site\x18\x02 \x01(\bR\aaskSite\x12F\n" +
-	"\x06labels\x18\x03 \x03(\v2..redoubt.admin.v1.GetConfigRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\x03 \x03(\v2..redoubt.admin.v1.GetConfigRequest.LabelsEntryR\x06labels\x12\x10\n" +
+	"\x03vms\x18\x04 \x03(\tR\x03vms\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x05\n" +
 	"\x11GetConfigResponse\x12A\n" +
 	"\x04node\x18\x01 \x03(\v2-.redoubt.admin.v1.GetConfigResponse.NodeEntryR\x04node\x129\n" +
 	"\x06groups\x18\x02 \x03(\v2!.redoubt.admin.v1.ConfiguredGroupR\x06groups\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x128\n" +
 	"\awaiting\x18\x04 \x03(\v2\x1e.redoubt.admin.v1.WaitingGroupR\awaiting\x12G\n" +
-	"\x06policy\x18\x05 \x03(\v2/.redoubt.admin.v1.GetConfigResponse.PolicyEntryR\x06policy\x1aZ\n" +
+	"\x06policy\x18\x05 \x03(\v2/.redoubt.admin.v1.GetConfigResponse.PolicyEntryR\x06policy\x12P\n" +
+	"\telsewhere\x18\x06 \x03(\v22.redoubt.admin.v1.GetConfigResponse.ElsewhereEntryR\telsewhere\x1aZ\n" +
 	"\tNodeEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
 	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\x1a\\\n" +
 	"\vPolicyEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
-	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\"\xfe\x02\n" +
+	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\x1a^\n" +
+	"\x0eElsewhereEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x126\n" +
+	"\x05value\x18\x02 \x01(\v2 .redoubt.admin.v1.GroupElsewhereR\x05value:\x028\x01\":\n" +
+	"\x0eGroupElsewhere\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xfe\x02\n" +
 	"\fWaitingGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vfailed_over\x18\x02 \x01(\bR\n" +
@@ -1071,7 +1148,7 @@ func file_admin_v1_groups_proto_rawDescGZIP() []byte {
 	return file_admin_v1_groups_proto_rawDescData
 }
 
-var file_admin_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_admin_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_admin_v1_groups_proto_goTypes = []any{
 	(*ConfiguredDisk)(nil),      // 0: redoubt.admin.v1.ConfiguredDisk
 	(*ConfiguredValue)(nil),     // 1: redoubt.admin.v1.ConfiguredValue
@@ -1084,54 +1161,58 @@ var file_admin_v1_groups_proto_goTypes = []any{
 	(*DeleteGroupResponse)(nil), // 8: redoubt.admin.v1.DeleteGroupResponse
 	(*GetConfigRequest)(nil),    // 9: redoubt.admin.v1.GetConfigRequest
 	(*GetConfigResponse)(nil),   // 10: redoubt.admin.v1.GetConfigResponse
-	(*WaitingGroup)(nil),        // 11: redoubt.admin.v1.WaitingGroup
-	(*WaitingDisk)(nil),         // 12: redoubt.admin.v1.WaitingDisk
-	nil,                         // 13: redoubt.admin.v1.ConfiguredGroup.LabelsEntry
-	nil,                         // 14: redoubt.admin.v1.ConfiguredGroup.SettingsEntry
-	nil,                         // 15: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
-	nil,                         // 16: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
-	nil,                         // 17: redoubt.admin.v1.CreateGroupRequest.LabelsEntry
-	nil,                         // 18: redoubt.admin.v1.CreateGroupRequest.SettingsEntry
-	nil,                         // 19: redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
-	nil,                         // 20: redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
-	nil,                         // 21: redoubt.admin.v1.GetConfigRequest.LabelsEntry
-	nil,                         // 22: redoubt.admin.v1.GetConfigResponse.NodeEntry
-	nil,                         // 23: redoubt.admin.v1.GetConfigResponse.PolicyEntry
-	nil,                         // 24: redoubt.admin.v1.WaitingGroup.LabelsEntry
-	nil,                         // 25: redoubt.admin.v1.WaitingGroup.SettingsEntry
+	(*GroupElsewhere)(nil),      // 11: redoubt.admin.v1.GroupElsewhere
+	(*WaitingGroup)(nil),        // 12: redoubt.admin.v1.WaitingGroup
+	(*WaitingDisk)(nil),         // 13: redoubt.admin.v1.WaitingDisk
+	nil,                         // 14: redoubt.admin.v1.ConfiguredGroup.LabelsEntry
+	nil,                         // 15: redoubt.admin.v1.ConfiguredGroup.SettingsEntry
+	nil,                         // 16: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
+	nil,                         // 17: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
+	nil,                         // 18: redoubt.admin.v1.CreateGroupRequest.LabelsEntry
+	nil,                         // 19: redoubt.admin.v1.CreateGroupRequest.SettingsEntry
+	nil,                         // 20: redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
+	nil,                         // 21: redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
+	nil,                         // 22: redoubt.admin.v1.GetConfigRequest.LabelsEntry
+	nil,                         // 23: redoubt.admin.v1.GetConfigResponse.NodeEntry
+	nil,                         // 24: redoubt.admin.v1.GetConfigResponse.PolicyEntry
+	nil,                         // 25: redoubt.admin.v1.GetConfigResponse.ElsewhereEntry
+	nil,                         // 26: redoubt.admin.v1.WaitingGroup.LabelsEntry
+	nil,                         // 27: redoubt.admin.v1.WaitingGroup.SettingsEntry
 }
 var file_admin_v1_groups_proto_depIdxs = []int32{
-	13, // 0: redoubt.admin.v1.ConfiguredGroup.labels:type_name -> redoubt.admin.v1.ConfiguredGroup.LabelsEntry
+	14, // 0: redoubt.admin.v1.ConfiguredGroup.labels:type_name -> redoubt.admin.v1.ConfiguredGroup.LabelsEntry
 	0,  // 1: redoubt.admin.v1.ConfiguredGroup.disks:type_name -> redoubt.admin.v1.ConfiguredDisk
-	14, // 2: redoubt.admin.v1.ConfiguredGroup.settings:type_name -> redoubt.admin.v1.ConfiguredGroup.SettingsEntry
-	15, // 3: redoubt.admin.v1.ConfiguredGroup.deviations:type_name -> redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
-	16, // 4: redoubt.admin.v1.ConfiguredGroup.unapplied:type_name -> redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
+	15, // 2: redoubt.admin.v1.ConfiguredGroup.settings:type_name -> redoubt.admin.v1.ConfiguredGroup.SettingsEntry
+	16, // 3: redoubt.admin.v1.ConfiguredGroup.deviations:type_name -> redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
+	17, // 4: redoubt.admin.v1.ConfiguredGroup.unapplied:type_name -> redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
 	0,  // 5: redoubt.admin.v1.CreateGroupRequest.disks:type_name -> redoubt.admin.v1.ConfiguredDisk
-	17, // 6: redoubt.admin.v1.CreateGroupRequest.labels:type_name -> redoubt.admin.v1.CreateGroupRequest.LabelsEntry
-	18, // 7: redoubt.admin.v1.CreateGroupRequest.settings:type_name -> redoubt.admin.v1.CreateGroupRequest.SettingsEntry
+	18, // 6: redoubt.admin.v1.CreateGroupRequest.labels:type_name -> redoubt.admin.v1.CreateGroupRequest.LabelsEntry
+	19, // 7: redoubt.admin.v1.CreateGroupRequest.settings:type_name -> redoubt.admin.v1.CreateGroupRequest.SettingsEntry
 	2,  // 8: redoubt.admin.v1.CreateGroupResponse.group:type_name -> redoubt.admin.v1.ConfiguredGroup
 	0,  // 9: redoubt.admin.v1.ChangeGroupRequest.disks:type_name -> redoubt.admin.v1.ConfiguredDisk
-	19, // 10: redoubt.admin.v1.ChangeGroupRequest.labels:type_name -> redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
-	20, // 11: redoubt.admin.v1.ChangeGroupRequest.settings:type_name -> redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
+	20, // 10: redoubt.admin.v1.ChangeGroupRequest.labels:type_name -> redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
+	21, // 11: redoubt.admin.v1.ChangeGroupRequest.settings:type_name -> redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
 	2,  // 12: redoubt.admin.v1.ChangeGroupResponse.group:type_name -> redoubt.admin.v1.ConfiguredGroup
-	21, // 13: redoubt.admin.v1.GetConfigRequest.labels:type_name -> redoubt.admin.v1.GetConfigRequest.LabelsEntry
-	22, // 14: redoubt.admin.v1.GetConfigResponse.node:type_name -> redoubt.admin.v1.GetConfigResponse.NodeEntry
+	22, // 13: redoubt.admin.v1.GetConfigRequest.labels:type_name -> redoubt.admin.v1.GetConfigRequest.LabelsEntry
+	23, // 14: redoubt.admin.v1.GetConfigResponse.node:type_name -> redoubt.admin.v1.GetConfigResponse.NodeEntry
 	2,  // 15: redoubt.admin.v1.GetConfigResponse.groups:type_name -> redoubt.admin.v1.ConfiguredGroup
-	11, // 16: redoubt.admin.v1.GetConfigResponse.waiting:type_name -> redoubt.admin.v1.WaitingGroup
-	23, // 17: redoubt.admin.v1.GetConfigResponse.policy:type_name -> redoubt.admin.v1.GetConfigResponse.PolicyEntry
-	12, // 18: redoubt.admin.v1.WaitingGroup.disks:type_name -> redoubt.admin.v1.WaitingDisk
-	24, // 19: redoubt.admin.v1.WaitingGroup.labels:type_name -> redoubt.admin.v1.WaitingGroup.LabelsEntry
-	25, // 20: redoubt.admin.v1.WaitingGroup.settings:type_name -> redoubt.admin.v1.WaitingGroup.SettingsEntry
-	1,  // 21: redoubt.admin.v1.ConfiguredGroup.SettingsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 22: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 23: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 24: redoubt.admin.v1.GetConfigResponse.NodeEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 25: redoubt.admin.v1.GetConfigResponse.PolicyEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	12, // 16: redoubt.admin.v1.GetConfigResponse.waiting:type_name -> redoubt.admin.v1.WaitingGroup
+	24, // 17: redoubt.admin.v1.GetConfigResponse.policy:type_name -> redoubt.admin.v1.GetConfigResponse.PolicyEntry
+	25, // 18: redoubt.admin.v1.GetConfigResponse.elsewhere:type_name -> redoubt.admin.v1.GetConfigResponse.ElsewhereEntry
+	13, // 19: redoubt.admin.v1.WaitingGroup.disks:type_name -> redoubt.admin.v1.WaitingDisk
+	26, // 20: redoubt.admin.v1.WaitingGroup.labels:type_name -> redoubt.admin.v1.WaitingGroup.LabelsEntry
+	27, // 21: redoubt.admin.v1.WaitingGroup.settings:type_name -> redoubt.admin.v1.WaitingGroup.SettingsEntry
+	1,  // 22: redoubt.admin.v1.ConfiguredGroup.SettingsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 23: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 24: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 25: redoubt.admin.v1.GetConfigResponse.NodeEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 26: redoubt.admin.v1.GetConfigResponse.PolicyEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	11, // 27: redoubt.admin.v1.GetConfigResponse.ElsewhereEntry.value:type_name -> redoubt.admin.v1.GroupElsewhere
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_groups_proto_init() }
@@ -1145,7 +1226,7 @@ func file_admin_v1_groups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_groups_proto_rawDesc), len(file_admin_v1_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -157,6 +157,7 @@ type Capture struct {
 	LastSnapshot    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_snapshot,json=lastSnapshot,proto3" json:"last_snapshot,omitempty"`           // unset: none since the daemon started
 	UnreadBytes     uint64                 `protobuf:"varint,7,opt,name=unread_bytes,json=unreadBytes,proto3" json:"unread_bytes,omitempty"`             // have changed, and are not in the journal yet
 	UncomparedBytes uint64                 `protobuf:"varint,8,opt,name=uncompared_bytes,json=uncomparedBytes,proto3" json:"uncompared_bytes,omitempty"` // have yet to be compared with the secondary site, or copied
+	Moved           bool                   `protobuf:"varint,9,opt,name=moved,proto3" json:"moved,omitempty"`                                            // another host of the cluster captures the machine now
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -245,6 +246,13 @@ func (x *Capture) GetUncomparedBytes() uint64 {
 		return x.UncomparedBytes
 	}
 	return 0
+}
+
+func (x *Capture) GetMoved() bool {
+	if x != nil {
+		return x.Moved
+	}
+	return false
 }
 
 // MachineDisk is a disk that a machine can write to.
@@ -438,7 +446,7 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\x05agent\x18\a \x01(\bR\x05agent\x123\n" +
 	"\x05disks\x18\b \x03(\v2\x1d.redoubt.admin.v1.MachineDiskR\x05disks\x12\x1a\n" +
 	"\bobstacle\x18\x14 \x01(\tR\bobstacle\x12#\n" +
-	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\"\xd0\x02\n" +
+	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\"\xe6\x02\n" +
 	"\aCapture\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
 	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +
@@ -447,7 +455,8 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\tpostponed\x18\x05 \x01(\bR\tpostponed\x12?\n" +
 	"\rlast_snapshot\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\flastSnapshot\x12!\n" +
 	"\funread_bytes\x18\a \x01(\x04R\vunreadBytes\x12)\n" +
-	"\x10uncompared_bytes\x18\b \x01(\x04R\x0funcomparedBytes\"Q\n" +
+	"\x10uncompared_bytes\x18\b \x01(\x04R\x0funcomparedBytes\x12\x14\n" +
+	"\x05moved\x18\t \x01(\bR\x05moved\"Q\n" +
 	"\vMachineDisk\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x16\n" +

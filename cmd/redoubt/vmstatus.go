@@ -68,7 +68,11 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 		err = a.atHypervisor(ctx, func(h *move.Host) error {
 			machines, err := h.Machines(ctx)
 			for _, m := range machines {
-				out = append(out, vmStatus{Machine: m, Host: st.Node.Name, Protection: states.Unprotected})
+				v := vmStatus{Machine: m, Host: st.Node.Name, Protection: states.Unprotected}
+				if m.ProtectedBy != "" {
+					v.Protection = "by " + m.ProtectedBy
+				}
+				out = append(out, v)
 			}
 			return err
 		})
@@ -85,7 +89,7 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 		if i < 0 && g.Machine != nil {
 			i, out = len(out), append(out, vmOfGroup(g))
 		}
-		if i >= 0 {
+		if i >= 0 && out[i].ProtectedBy == "" {
 			v := &out[i]
 			v.Protection, v.Lag, v.Problem, v.Hint = g.State, g.LagSeconds, cmp.Or(v.Problem, g.Machine.GetProblem()), g.Machine.GetHint()
 			if c := g.Capture; c != nil {
@@ -153,7 +157,7 @@ func (a *app) showVM(ctx context.Context, name string) error {
 }
 
 func (v vmStatus) lag() string {
-	if v.Group == "" {
+	if v.Group == "" || v.ProtectedBy != "" {
 		return ""
 	}
 	return lag(v.Lag)

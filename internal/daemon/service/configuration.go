@@ -111,6 +111,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		if err := s.node.Groups.Trouble(); err != nil {
 			out.Warnings = []string{err.Error()}
 		}
+		out.Elsewhere = s.elsewhere(r.GetVms())
 		out.Policy = configuredValues(s.node.Groups.PolicyFor(r.GetLabels()))
 		if r.GetAskSite() {
 			if err := s.askSite(ctx); err != nil {
@@ -125,6 +126,20 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 		return nil, &redoubt.Error{Op: "find group", Object: r.GetGroup(), Err: redoubt.ErrNotFound, Hint: "a group is configured on the host that has its disks; run `redoubt config show` on that host to list its groups"}
 	}
 	return out, nil
+}
+
+// elsewhere returns the groups that other hosts of the cluster have for these VMs.
+func (s *configuration) elsewhere(vms []string) map[string]*adminv1.GroupElsewhere {
+	if s.node.Member == nil {
+		return nil
+	}
+	out := map[string]*adminv1.GroupElsewhere{}
+	for _, uuid := range vms {
+		if host, group := s.node.Member.Owner(uuid); host != "" {
+			out[uuid] = &adminv1.GroupElsewhere{Host: host, Group: string(group)}
+		}
+	}
+	return out
 }
 
 // askSite fetches this host's groups from the site. The nodes refuse a host that has just joined

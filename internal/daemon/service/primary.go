@@ -141,6 +141,9 @@ func readOnlyReason(st source.Status) string {
 	if st.Stopped != nil {
 		return stoppedReason(st.Stopped)
 	}
+	if st.Role.Moved {
+		return "another host of the cluster protects the VM now; this host keeps the group only while it has branches (see redoubt branch list)"
+	}
 	if st.LeaseOver {
 		return "this host has had no contact with the secondary site for longer than its lease setting allows; writes resume at the next contact"
 	}

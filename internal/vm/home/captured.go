@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -92,7 +93,33 @@ func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error
 		return nil, &redoubt.Error{Op: "take a snapshot of VM", Object: d.Name, Err: redoubt.NewRemoteError("the VM has migrated to a host that has not taken over its protection", capture.ErrBusy),
 			Hint: "join that host to the site and list both hosts in libvirt.cluster on each of them, or migrate the VM back"}
 	}
+	if err := k.checkSharedDevices(ctx, d); err != nil {
+		return nil, err
+	}
 	return k.machine()
+}
+
+// checkSharedDevices refuses to read the block devices of a VM that is off in a cluster. Their locks
+// and write counters are local, so a start on another host would go unnoticed. A planned failover
+// blocks that start.
+func (k *Reconciler) checkSharedDevices(ctx context.Context, d *libvirt.Domain) error {
+	if job, _ := k.departure.underWay(k.host.Now()); job != 0 || d.State != libvirt.Off || len(k.host.Config.Libvirt.Cluster) < 2 {
+		return nil
+	}
+	for _, disk := range d.Config.Devices.Disks {
+		if _, ours := k.nameOf(disk); !ours {
+			continue
+		}
+		path, err := k.libvirt.PathOf(ctx, disk.Source)
+		if err != nil {
+			return err
+		}
+		if st, err := os.Stat(path); err == nil && st.Mode()&os.ModeDevice != 0 {
+			return &redoubt.Error{Op: "take a snapshot of VM", Object: d.Name, Hint: "snapshots continue when the VM is started",
+				Err: redoubt.NewRemoteError("the VM is off, and disk "+disk.Target.Dev+" is a block device that another host of the cluster could write to unnoticed", capture.ErrBusy)}
+		}
+	}
+	return nil
 }
 
 // Cut implements capture.Machine.

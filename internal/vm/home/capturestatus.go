@@ -31,7 +31,7 @@ func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {
 	if c == nil {
 		return nil
 	}
-	out := &adminv1.Capture{IntervalSeconds: c.Every.Seconds()}
+	out := &adminv1.Capture{IntervalSeconds: c.Every.Seconds(), Moved: st.Role.Moved}
 	if st.Role.Mode != source.ModeWriter {
 		return out
 	}

@@ -89,7 +89,7 @@ func (k *Reconciler) followDisks(ctx context.Context, d *libvirt.Domain) {
 }
 
 func (k *Reconciler) addDisk(ctx context.Context, target string) error {
-	size, err := k.libvirt.Capacity(ctx, k.records.now().Name, target)
+	size, err := k.host.machine(k.records.now().UUID).Size(ctx, target)
 	if err != nil {
 		return err
 	}

@@ -11,11 +11,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
+
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
 
 // capturing returns the group that captures a domain by snapshots, or nil.
@@ -26,6 +29,15 @@ func capturing(c *adminv1.GetConfigResponse, d *libvirt.Domain) *adminv1.Configu
 		}
 	}
 	return nil
+}
+
+// configFor asks for the groups of this host, and for those that other hosts have for these domains.
+func (h *Host) configFor(ctx context.Context, domains ...*libvirt.Domain) (*adminv1.GetConfigResponse, error) {
+	r := &adminv1.GetConfigRequest{}
+	for _, d := range domains {
+		r.Vms = append(r.Vms, d.Config.UUID)
+	}
+	return ask(ctx, h.daemon.GetConfig, r)
 }
 
 // waitingFor returns the group that captured a domain on the host that this one replaces, or nil.
@@ -52,9 +64,12 @@ func (m *mover) refuse(way direction, is error, hint, format string, v ...any) e
 
 // runCaptured protects or releases a VM with snapshot capture. It returns false for any other VM.
 func (m *mover) runCaptured(ctx context.Context, d *libvirt.Domain, way direction) (done bool, _ error) {
-	c, err := ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Labels: m.options.Labels})
+	c, err := ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Labels: m.options.Labels, Vms: []string{d.Config.UUID}})
 	if err != nil {
 		return false, err
+	}
+	if other := c.Elsewhere[d.Config.UUID]; other != nil {
+		return true, m.refuse(way, redoubt.ErrState, "run the command on "+other.Host+"; if the VM has just moved here, try again when its group has followed", "host %s protects the VM, in group %s", other.Host, other.Group)
 	}
 	own := capturing(c, d)
 	if way == release && own == nil {
@@ -173,6 +188,11 @@ func (m *mover) capturedExclusions(d *libvirt.Domain, before string) ([]string, 
 
 // capturedDisks returns the disks that the VM has now, except for the excluded ones.
 func (m *mover) capturedDisks(ctx context.Context, d *libvirt.Domain, exclude []string) (disks []*adminv1.ConfiguredDisk, _ error) {
+	id, err := uuid.Parse(d.Config.UUID)
+	if err != nil {
+		return nil, err
+	}
+	machine := snapshot.New(snapshot.Options{Libvirt: m.virt, UUID: id})
 	for _, k := range d.Live.Devices.Disks {
 		target := k.Target.Dev
 		if !writable(k) || slices.Contains(exclude, target) {
@@ -181,7 +201,7 @@ func (m *mover) capturedDisks(ctx context.Context, d *libvirt.Domain, exclude []
 		if err := libvirt.CheckProtectable(k); err != nil {
 			return nil, m.refuse(protect, redoubt.ErrState, "protect the VM without this disk by adding --exclude "+target, "%v", err)
 		}
-		size, err := m.virt.Capacity(ctx, m.name, target)
+		size, err := machine.Size(ctx, target)
 		if err != nil {
 			return nil, err
 		}

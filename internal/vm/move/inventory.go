@@ -45,7 +45,7 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	var groups *adminv1.GetConfigResponse
 	if err == nil {
 		err = r.withHost(h.report, func(h *Host) (err error) {
-			groups, err = h.daemon.GetConfig(ctx, &adminv1.GetConfigRequest{})
+			groups, err = h.configFor(ctx, all...)
 			return err
 		})
 	}

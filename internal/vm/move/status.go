@@ -24,6 +24,8 @@ type Machine struct {
 	Originals []string `json:"originals"`
 	Problem   string   `json:"problem"`
 	Unguarded bool     `json:"unguarded,omitempty"` // it is protected, but libvirt does not keep other domains off its disks
+
+	ProtectedBy string `json:"protected_by,omitempty"` // another host of the cluster, if that has the group
 }
 
 // Disk is one that a machine can write to.
@@ -37,11 +39,14 @@ type Disk struct {
 
 // Machines returns the host's machines, by name.
 func (h *Host) Machines(ctx context.Context) (out []Machine, _ error) {
-	c, err := ask(ctx, h.daemon.GetConfig, &adminv1.GetConfigRequest{})
+	all, err := h.virt.InspectAll(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all, err := h.virt.InspectAll(ctx)
+	c, err := h.configFor(ctx, all...)
+	if err != nil {
+		return nil, err
+	}
 	for _, d := range all {
 		out = append(out, h.describe(ctx, d, c))
 	}
@@ -79,7 +84,9 @@ func (h *Host) describe(ctx context.Context, d *libvirt.Domain, c *adminv1.GetCo
 		out.Disks = append(out.Disks, one)
 	}
 	out.Unguarded = out.Group != "" && (!r.guarded() || !hookInstalled())
-	if g := capturing(c, d); g != nil {
+	if other := c.Elsewhere[d.Config.UUID]; other != nil { // only that host knows which disks are protected
+		out.Group, out.Capture, out.ProtectedBy, out.Disks = other.Group, config.CaptureSnapshot, other.Host, []Disk{}
+	} else if g := capturing(c, d); g != nil {
 		out.Group, out.Capture = g.Name, config.CaptureSnapshot
 		for i := range out.Disks {
 			k := &out.Disks[i]
@@ -100,7 +107,7 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 	if err != nil || h.adopted {
 		return err
 	}
-	c, err := ask(ctx, h.daemon.GetConfig, &adminv1.GetConfigRequest{})
+	c, err := h.configFor(ctx, d)
 	if err != nil {
 		return err
 	}
