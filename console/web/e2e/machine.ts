@@ -19,19 +19,19 @@ test("a machine shows its boot check, its test and its failover", async ({ page,
   expect(await site.run("s1", "group", "list")).toContain("vm2");
   await presentable(page);
 
-const kept = page.getByRole("row", { name: /^vm3/ });
-await button(kept, "Protect").click();
-await page.getByLabel("Capture").selectOption("snapshot");
-await page.getByLabel("Interval").fill("7s");
-await button(page, "Preview").click();
-await expect(page.getByRole("dialog").locator("pre")).toContainText("captured by snapshots");
-await presentable(page);
-await confirm(page, "Protect");
-await expect(kept).toContainText("By snapshots");
-await kept.getByRole("link", { name: "vm3" }).click();
-await expect(page.getByText(/snapshot every 7/)).toBeVisible();
-await page.goto("/#/groups/vm3/failover?kind=unplanned");
-await expect(page.getByText("Everything that the machine has written since this snapshot")).toBeVisible();
+  const kept = page.getByRole("row", { name: /^vm3/ });
+  await button(kept, "Protect").click();
+  await page.getByLabel("Capture").selectOption("snapshot");
+  await page.getByLabel("Interval").fill("7s");
+  await button(page, "Preview").click();
+  await expect(page.getByRole("dialog").locator("pre")).toContainText("captured by snapshots");
+  await presentable(page);
+  await confirm(page, "Protect");
+  await expect(kept).toContainText("By snapshots");
+  await kept.getByRole("link", { name: "vm3" }).click();
+  await expect(page.getByText(/snapshot every 7/)).toBeVisible();
+  await page.goto("/#/groups/vm3/failover?kind=unplanned");
+  await expect(page.getByText("Everything that the machine has written since this snapshot")).toBeVisible();
 
   await site.run("t1", "check", "run", "vm1", "--boot");
   await page.goto("/#/groups/vm1/failover");

@@ -73,6 +73,7 @@ func (k *Reconciler) followDisks(ctx context.Context, d *libvirt.Domain) {
 	}
 	result := make(chan error, 1)
 	c.changing = result
+	ctx = context.WithoutCancel(ctx) // the round may be that of an admin call, which returns first
 	go func() {
 		var err error
 		for _, target := range remove {

@@ -132,7 +132,7 @@ function Protection({ machine }: { machine: InventoryMachine }) {
       )}
       {problem && <p>{sentence(problem)}</p>}
       <Hint text={hint} />
-{shown !== protection && <small>Snapshot capture may protect it as it is.</small>}
+      {shown !== protection && <small>Snapshot capture may protect it as it is.</small>}
       {warnings.map((warning) => (
         <small key={warning}>{warning}</small>
       ))}
@@ -150,15 +150,15 @@ function protectable({ protection, disks, snapshotPossible }: InventoryMachine):
 const captures = { "": "As the policies say", continuous: "Continuous", snapshot: "Snapshots" };
 
 const effects: Record<string, string> = {
-"": "Capture is continuous unless a policy sets capture.mode. The preview shows what happens to the disks.",
-continuous: "The disks are copied into images that Redoubt serves, and every write is a recovery point.",
-snapshot: "The machine keeps its own disks, and gets one recovery point per interval.",
+  "": "Capture is continuous unless a policy sets capture.mode. The preview shows what happens to the disks.",
+  continuous: "The disks are copied into images that Redoubt serves, and every write is a recovery point.",
+  snapshot: "The machine keeps its own disks, and gets one recovery point per interval.",
 };
 
 function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInventory; machine: InventoryMachine }) {
   const { name, group } = machine;
-const [chosen, setChosen] = useState("");
-const capture = snapshotCapture ? machine.capture || chosen : "continuous";
+  const [chosen, setChosen] = useState("");
+  const capture = snapshotCapture ? machine.capture || chosen : "continuous";
   const disks = machine.disks.filter((disk) => !disk.protected);
   const leftOut = (fields: FormData) =>
     disks.map(({ target }) => target).filter((target) => !fields.getAll("disk").includes(target));
@@ -171,8 +171,8 @@ const capture = snapshotCapture ? machine.capture || chosen : "continuous";
       group: text(fields, "group"),
       labels: parseLabels(text(fields, "labels")),
       exclude: exclude.length ? exclude : ["none"],
-capture,
-interval: text(fields, "interval"),
+      capture,
+      interval: text(fields, "interval"),
       dryRun,
     });
   }
@@ -191,13 +191,26 @@ interval: text(fields, "interval"),
       )}
       run={(fields) => protect(fields, false)}
     >
-{snapshotCapture && !group && <Select label="Capture" name="capture" options={captures} value={chosen} onChange={setChosen} />}
-<p>{effects[capture]} A running machine keeps running.</p>
-{capture === "snapshot" && <Field label="Interval" name="interval" help="Such as 30s or 5m. Leave it empty for the policy's interval, or else 10s." />}
+      {snapshotCapture && !group && (
+        <Select label="Capture" name="capture" options={captures} value={chosen} onChange={setChosen} />
+      )}
+      <p>{effects[capture]} A running machine keeps running.</p>
+      {capture === "snapshot" && (
+        <Field
+          label="Interval"
+          name="interval"
+          help="Such as 30s or 5m. Leave it empty for the policy's interval, or else 10s."
+        />
+      )}
       <fieldset class="field">
         <legend>Disks to protect</legend>
         {disks.map((disk) => (
-          <Option key={disk.target + capture} name="disk" value={disk.target} on={!disk.excluded && (!disk.problem || capture === "snapshot")}>
+          <Option
+            key={disk.target + capture}
+            name="disk"
+            value={disk.target}
+            on={!disk.excluded && (!disk.problem || capture === "snapshot")}
+          >
             {disk.target}
             <small>{disk.problem || disk.source}</small>
           </Option>

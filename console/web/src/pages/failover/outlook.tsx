@@ -74,18 +74,28 @@ export function Losses({ group, point }: { group: Group; point?: ResolvePointRes
   const { head, committed, link, machine } = group;
   const unreplicated = (head?.lsn ?? 0n) - (committed?.lsn ?? 0n);
   const uncounted = !head || group.gap || [GroupState.resyncRequired, GroupState.unprotected].includes(group.state);
-const missing = machine?.critical && (
+  const missing = machine?.critical && (
+    <li>
+      Data that may be missing from the recovery points. {machine.host} last reported: {machine.problem}.
+    </li>
+  );
+  if (group.capture) {
+    const taken = point?.time ?? group.capture.newestStored;
+    return (
+      <ul>
         <li>
-          Data that may be missing from the recovery points. {machine.host} last reported: {machine.problem}.
+          Everything that the machine has written since this snapshot
+          {taken && (
+            <>
+              , <Time at={taken} /> (<Ago at={taken} />)
+            </>
+          )}
+          .
         </li>
-);
-if (group.capture) {
-const taken = point?.time ?? group.capture.newestStored;
-return (<ul>
-<li>Everything that the machine has written since this snapshot{taken && <>, <Time at={taken} /> (<Ago at={taken} />)</>}.</li>
-{missing}
-</ul>);
-}
+        {missing}
+      </ul>
+    );
+  }
   return (
     <ul>
       {point?.onBranch && (

@@ -24,7 +24,12 @@ function Lost({ receipt }: { receipt: LossReceipt }) {
   const { records, writes, disks } = receipt;
   return (
     <>
-      {receipt.complete ? (
+      {receipt.snapshotCapture && !receipt.complete ? (
+        <Notice tone="warn">
+          <strong>Everything that the machine wrote after the recovery point is lost.</strong> Reverse replication saves
+          those blocks as a branch.
+        </Notice>
+      ) : receipt.complete ? (
         <Notice tone={records ? "warn" : "good"}>
           <strong>
             {records ? `Exactly ${plural(records, "write")} lost, ${bytes(receipt.bytes)}.` : "No write was lost."}
