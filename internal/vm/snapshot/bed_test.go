@@ -88,11 +88,6 @@ func (b *bed) must(err error) {
 	}
 }
 
-// edit replaces texts in the domain's definition.
-func (b *bed) edit(oldNew ...string) {
-	b.DefineXML(strings.NewReplacer(oldNew...).Replace(b.Virsh("dumpxml", b.vm)))
-}
-
 func (b *bed) start() { b.Virsh("start", b.vm, "--paused") }
 
 func block(off uint64) redoubt.Extent { return redoubt.Extent{Off: off, Len: 4096} }

@@ -3,12 +3,10 @@ package snapshot
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -111,9 +109,7 @@ func TestWritesOutgrowScratchSpace(t *testing.T) {
 		dir := filepath.Join(h.Dir, "images", "link")
 		b.must(errors.Join(os.Symlink(h.Path(b.m.o.ScratchDir), dir), os.Symlink(b.m.o.ScratchDir, h.Path(dir))))
 		b.m.o.ScratchDir = dir
-		socket := filepath.Join(h.Dir, "images", "qmp")
-		b.edit("</domain>", `<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'><arg value='-qmp'/><arg value='unix:`+socket+`,server=on,wait=off'/></commandline></domain>`)
-		b.start()
+		qmp := b.startWithMonitor()
 
 		if _, err := b.m.Cut(t.Context(), "", b.names); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal("a cut without room returned", err)
@@ -123,13 +119,12 @@ func TestWritesOutgrowScratchSpace(t *testing.T) {
 		c := b.cut("")
 		h.KillLibvirtd()
 
-		qmp := b.monitor(h.Path(socket))
 		image, err := os.Open(h.Path(disk.Path))
 		b.must(err)
 		defer image.Close()
 		p := make([]byte, step)
 		for off := uint64(0); off < size; off += step {
-			qmp("human-monitor-command", object{"command-line": writeCommand(0, redoubt.Extent{Off: off, Len: step}, 2)})
+			b.must(qmp("human-monitor-command", object{"command-line": writeCommand(0, redoubt.Extent{Off: off, Len: step}, 2)}))
 			if _, err := image.ReadAt(p, int64(off)); err != nil || bytes.Count(p, []byte{2}) != step {
 				t.Fatalf("the write at %d MiB has failed (%v)", off>>20, err)
 			}
@@ -141,22 +136,4 @@ func TestWritesOutgrowScratchSpace(t *testing.T) {
 		b.awaitClean()
 		b.finish(b.wantChanges(b.cut(b.finish(c)), true, redoubt.Extent{Len: size}))
 	})
-}
-
-// monitor connects to a QMP socket that the test has added to the domain.
-func (b *bed) monitor(socket string) func(command string, arguments object) {
-	conn, err := net.Dial("unix", socket)
-	b.must(err)
-	b.Cleanup(func() { conn.Close() })
-	replies := json.NewDecoder(conn)
-	run := func(command string, arguments object) {
-		b.must(json.NewEncoder(conn).Encode(object{"execute": command, "arguments": arguments}))
-		for reply := (object{}); reply["return"] == nil; {
-			if b.must(replies.Decode(&reply)); reply["error"] != nil {
-				b.Fatal(reply)
-			}
-		}
-	}
-	run("qmp_capabilities", object{})
-	return run
 }

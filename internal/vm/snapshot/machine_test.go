@@ -190,3 +190,29 @@ func TestCutsGiveWay(t *testing.T) {
 		}
 	})
 }
+
+func TestCutsOfAnEncryptedVolume(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		const secret = "7b1f5a52-6a0e-4c53-9d55-0d3a1f1c2e01"
+		pool := filepath.Join(h.Dir, "pool")
+		h.Run("sh", "-ec", `mkdir "$0"; echo "<secret><uuid>$1</uuid></secret>" | virsh secret-define /dev/stdin
+			virsh secret-set-value "$1" "$(printf word | base64)"
+			for try in $(seq 20); do # it fails if its benchmark of the hash function is too short
+				qemu-img create --object secret,id=s,data=word -f luks -o key-secret=s,iter-time=10 "$0/a" 16M && break
+			done
+			virsh pool-create-as pool dir --target "$0"`, pool, secret)
+		b := newBed(t, h)
+		b.DefineXML(strings.Replace(h.Virsh("dumpxml", b.vm), "</devices>", `<disk type='volume'><driver name='qemu' type='raw'/>
+			<source pool='pool' volume='a'/><target dev='vda' bus='virtio'/>
+			<encryption format='luks'><secret type='passphrase' uuid='`+secret+`'/></encryption></disk></devices>`, 1))
+		b.names = []string{"vda"}
+		b.start()
+		id := b.finish(b.cut(""))
+		b.write(block(0), 1)
+		b.finish(b.wantChanges(b.cut(id), true, block(0)))
+		h.Virsh("destroy", b.vm)
+		c := b.cut("")
+		b.wantData(c, block(0), 1)
+		b.finish(c)
+	})
+}
