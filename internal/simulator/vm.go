@@ -132,6 +132,10 @@ func (s *site) vmMishap(what string, args []string) {
 			s.model.tampered()
 			s.model.silent = true
 		}
+	case "overwritten-at-most": // BLOCKS: a check for fixed lists of steps
+		if n := s.vm.Stats().Written / blockSize; n > uint64(number(args[0])) {
+			fail("wrong production", "reverse replication has written %d blocks to the VM's disks", n)
+		}
 	default:
 		panic("unknown step: vm " + what)
 	}
