@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,6 +86,7 @@ func TestCaptureLifeCycleWithBackports(t *testing.T) {
 // captureLifeCycle takes a VM through each kind of failover and back into its own storage.
 func captureLifeCycle(t *testing.T, o virt.Options, vda, vdb string) {
 	b := newCaptureBed(t, 1, o)
+	b.on(b.node, "safeguards", "set", "--delay", "0s") // or the branch would outlast the test
 	home := b.at
 	b.boot(vda, vdb)
 	definition := home.Virsh("dumpxml", vmName, "--inactive")
@@ -194,12 +196,37 @@ func (b *captureBed) writeBallast(off int) {
 	b.at.Shell(vmName, fmt.Sprintf("yes | dd of=/dev/vda bs=4096 count=1 seek=%d iflag=fullblock conv=fsync", off/4096))
 }
 
+// awaitDisk checks points until the newest one has a disk, or no longer has it.
+func (b *captureBed) awaitDisk(name string, want bool) {
+	b.Helper()
+	c := b.dialNode()
+	defer c.Close()
+	b.at.Until("the change of disk "+name, func() error {
+		b.checkMorePoints(1)
+		r, err := c.ResolvePoint(b.ctx, &adminv1.ResolvePointRequest{Group: vmName, Point: pointPosition(b.newest).String()})
+		if b.must(err); slices.ContainsFunc(r.Disks, func(d *adminv1.PointDisk) bool { return d.Name == name }) != want {
+			return fmt.Errorf("the newest point has %v", r.Disks)
+		}
+		return nil
+	})
+}
+
+// refusedDuringACut holds the errors of the virsh commands that do not wait for an open cut, and
+// that the administrator has to repeat.
+var refusedDuringACut = map[string]string{"blockcommit": "already in active block job", "blockresize": "'block_resize'"}
+
 func administerDisks(b *captureBed) {
 	b.boot("qcow2", "raw")
 	b.protect()
 	virsh := func(command string, args ...string) {
 		b.Helper()
-		b.at.Virsh(append([]string{command, vmName}, args...)...)
+		b.at.Until(command, func() error {
+			_, err := b.at.Try(append([]string{command, vmName}, args...)...)
+			if refusal, ok := refusedDuringACut[command]; err != nil && (!ok || !strings.Contains(err.Error(), refusal)) {
+				b.Fatal(err)
+			}
+			return err
+		})
 		b.runsOn(b.at)
 		b.stillProtected(command)
 	}
@@ -211,7 +238,14 @@ func administerDisks(b *captureBed) {
 	virsh("blockresize", "vda", fmt.Sprint(capturedSize+1<<20, "B"))
 	b.writeBallast(capturedSize)
 	b.stillProtected("a write behind the old end")
-	virsh("attach-disk", b.at.NewDisk("vdc", "raw", 1<<20).Path, "vdc", "--persistent")
+	plugged := bytes.Repeat([]byte("vdc\n"), 1<<19)
+	virsh("attach-disk", b.newImage("vdc", "raw", plugged).Path, "vdc", "--persistent")
+	b.awaitDisk("vdc", true)
+	if !bytes.Equal(b.readPoint(b.newest, "vdc"), plugged) {
+		b.Fatal("the point has wrong data on the hot-plugged disk")
+	}
+	virsh("detach-disk", "vdc", "--persistent")
+	b.awaitDisk("vdc", false)
 
 	b.shutDown()
 	b.at.Virsh("start", vmName)

@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"maps"
@@ -28,7 +29,9 @@ const (
 func TestCaptureBenchmark(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
 	for _, name := range []string{vmName, twinName} {
-		b.at.Define(virt.Domain{Name: name, Guest: true, Disks: []virt.Disk{b.newImage(name, "raw", make([]byte, benchDiskSize))}})
+		image := b.newImage(name, "raw", make([]byte, benchDiskSize))
+		b.images = append(b.images, image)
+		b.at.Define(virt.Domain{Name: name, Guest: true, Disks: []virt.Disk{image}})
 		b.at.Virsh("start", name)
 	}
 	b.at.AwaitGuest(vmName)
@@ -97,6 +100,11 @@ func (b *captureBed) measureLoad(title, flags string) {
 		rpo = append(rpo, finish().Seconds())
 		plain, protected, ratio = append(plain, without), append(protected, with), append(ratio, with/without)
 		shipped = append(shipped, float64(b.sent.Load())/written)
+	}
+	points := b.points()
+	image, err := os.ReadFile(b.images[0].Path)
+	if b.must(err); !bytes.Equal(b.readPoint(points[len(points)-1], "vda"), image) {
+		b.Fatalf("%s: the newest point differs from the disk", title)
 	}
 	report := func(name string, vs []float64) {
 		b.Logf("%s: %-26s %.2f (%.2f to %.2f)", title, name, stats.Median(vs), slices.Min(vs), slices.Max(vs))

@@ -158,7 +158,7 @@ func fillScratch(b *captureBed) {
 		}
 	}
 	fill()
-	b.at.Shell(vmName, "dd if=/dev/vda of=/dev/vda bs=1M skip=8 seek=8 count=2 conv=fsync") // ballast, which stays the same
+	b.at.Shell(vmName, "dd if=/dev/vda of=/dev/vda bs=1M skip=8 seek=8 count=1 conv=fsync") // ballast, which stays the same
 	b.runsOn(b.at)
 	b.at.Until("the end of the cut", func() error {
 		if files := b.at.Run("find", scratchDir, "-ignore_readdir_race", "-type", "f"); files != filler+"\n" {
