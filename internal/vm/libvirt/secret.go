@@ -8,18 +8,15 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// Secret returns a disk's Ceph key or passphrase. libvirt refuses this for a private secret.
+// Secret returns a disk's Ceph key. libvirt refuses this for a private secret.
 func (c *Conn) Secret(ctx context.Context, ref libvirtxml.DomainDiskSecret) (value []byte, err error) {
 	err = c.call(ctx, "read libvirt's secret", ref.UUID+ref.Usage, func(l *golibvirt.Libvirt) error {
 		var secret golibvirt.Secret
 		id, err := uuid.Parse(ref.UUID)
-		switch {
-		case err == nil:
+		if err == nil {
 			secret, err = l.SecretLookupByUUID(golibvirt.UUID(id))
-		case ref.Type == "ceph":
+		} else {
 			secret, err = l.SecretLookupByUsage(int32(golibvirt.SecretUsageTypeCeph), ref.Usage)
-		default:
-			secret, err = l.SecretLookupByUsage(int32(golibvirt.SecretUsageTypeVolume), ref.Usage)
 		}
 		if err == nil {
 			value, err = l.SecretGetValue(secret, 0)

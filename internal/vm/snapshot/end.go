@@ -46,7 +46,11 @@ func (r *record) endIn(s *libvirt.Session) error {
 	}
 	for began := time.Now(); ; time.Sleep(guardPoll) {
 		settled := time.Since(began) > settleTime
-		socket, anyBackup, err := s.Backup()
+		socket, anyBackup := "", false
+		activity, err := s.Activity()
+		if activity == libvirt.BackingUp || settled && err == nil { // libvirt logs an error if there is none
+			socket, anyBackup, err = s.Backup()
+		}
 		switch {
 		case err != nil:
 			return err
@@ -59,19 +63,14 @@ func (r *record) endIn(s *libvirt.Session) error {
 		if err != nil {
 			return err
 		}
-		left := r.scratchNodes(nodes)
-		if len(left) == 0 && anyBackup {
+		switch left := r.scratchNodes(nodes); {
+		case len(left) == 0 && (anyBackup || activity != libvirt.BackingUp):
 			return nil
-		}
-		if len(left) == 0 {
-			activity, err := s.Activity()
-			if activity == libvirt.BackingUp {
-				return errors.New("libvirt has a backup job without a backup; if this lasts, restart libvirt")
-			}
-			return err
-		}
-		if settled {
-			if err := r.removeOrphans(s, left, anyBackup); err != nil {
+		case !settled:
+		case len(left) == 0:
+			return errors.New("libvirt has a backup job without a backup; if this lasts, restart libvirt")
+		default:
+			if err := r.removeOrphans(s, left, anyBackup || activity == libvirt.Changing); err != nil {
 				return err
 			}
 		}
@@ -106,13 +105,9 @@ func (r *record) scratchNodes(g graph) (nodes []*node) {
 }
 
 // removeOrphans removes from QEMU what libvirt has lost track of in a crash. If libvirt has another
-// backup by now, QEMU's jobs and NBD server belong to that.
-func (r *record) removeOrphans(s *libvirt.Session, nodes []*node, otherBackup bool) error {
-	activity, err := s.Activity()
-	if err != nil {
-		return err
-	}
-	if !otherBackup && activity != libvirt.Changing {
+// job by now, QEMU's jobs and NBD server may belong to that.
+func (r *record) removeOrphans(s *libvirt.Session, nodes []*node, otherJob bool) (err error) {
+	if !otherJob {
 		// Each of these may be gone already. If one remains, its node cannot be deleted.
 		_ = s.QMP("nbd-server-stop", nil, nil)
 		for _, k := range r.Disks {

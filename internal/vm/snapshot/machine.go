@@ -149,7 +149,7 @@ func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) b
 	}
 	for _, k := range d.disks {
 		top := d.nodes.top(k)
-		if top == nil || writtenByOthers(k) {
+		if top == nil || !trackable(k) {
 			return false
 		}
 		if b, size := top.tracking(since); b == nil || b.Count > 0 || size != top.Image.Size {
@@ -175,9 +175,6 @@ func (m *Machine) Size(ctx context.Context, name string) (uint64, error) {
 	}
 	return disk.Size(), disk.Close()
 }
-
-// writtenByOthers reports whether a disk may get writes that this QEMU does not see.
-func writtenByOthers(k libvirtxml.DomainDisk) bool { return k.Shareable != nil || k.Device == "lun" }
 
 // Forget removes Redoubt's bitmaps, backup job and scratch files from the machine.
 func (m *Machine) Forget(ctx context.Context) error {

@@ -191,28 +191,31 @@ func TestCutsGiveWay(t *testing.T) {
 	})
 }
 
-func TestCutsOfAnEncryptedVolume(t *testing.T) {
+// A QEMU that would crash must be refused. The disk is a volume, which no other test has.
+func TestCutsWithAnIOThread(t *testing.T) {
 	onBothVersions(t, func(t *testing.T, h *virt.Host) {
-		const secret = "7b1f5a52-6a0e-4c53-9d55-0d3a1f1c2e01"
-		pool := filepath.Join(h.Dir, "pool")
-		h.Run("sh", "-ec", `mkdir "$0"; echo "<secret><uuid>$1</uuid></secret>" | virsh secret-define /dev/stdin
-			virsh secret-set-value "$1" "$(printf word | base64)"
-			for try in $(seq 20); do # it fails if its benchmark of the hash function is too short
-				qemu-img create --object secret,id=s,data=word -f luks -o key-secret=s,iter-time=10 "$0/a" 16M && break
-			done
-			virsh pool-create-as pool dir --target "$0"`, pool, secret)
+		h.Virsh("pool-create-as", "pool", "dir", "--build", "--target", filepath.Join(h.Dir, "pool"))
+		h.Virsh("vol-create-as", "pool", "a", "16M")
 		b := newBed(t, h)
-		b.DefineXML(strings.Replace(h.Virsh("dumpxml", b.vm), "</devices>", `<disk type='volume'><driver name='qemu' type='raw'/>
-			<source pool='pool' volume='a'/><target dev='vda' bus='virtio'/>
-			<encryption format='luks'><secret type='passphrase' uuid='`+secret+`'/></encryption></disk></devices>`, 1))
+		b.DefineXML(strings.Replace(h.Virsh("dumpxml", b.vm), "<devices>", `<iothreads>1</iothreads><devices><disk type='volume'>
+			<driver name='qemu' type='raw' iothread='1'/><source pool='pool' volume='a'/><target dev='vda' bus='virtio'/></disk>`, 1))
 		b.names = []string{"vda"}
-		b.start()
-		id := b.finish(b.cut(""))
-		b.write(block(0), 1)
-		b.finish(b.wantChanges(b.cut(id), true, block(0)))
-		h.Virsh("destroy", b.vm)
-		c := b.cut("")
-		b.wantData(c, block(0), 1)
-		b.finish(c)
+		b.finish(b.cut(""))
+		predicted := b.m.CheckSupported(t.Context())
+		h.Virsh("start", b.vm)
+		h.Until("the firmware to use the disk", func() error {
+			if stats := h.Virsh("domblkstat", b.vm, "vda"); strings.Contains(stats, "rd_req 0") {
+				return errors.New(stats)
+			}
+			return nil
+		})
+		c, err := b.m.Cut(t.Context(), "", b.names)
+		if err == nil {
+			b.finish(c)
+		}
+		b.awaitClean()
+		if (err == nil) != (predicted == nil) || err != nil && strings.HasSuffix(t.Name(), "backports") {
+			t.Fatalf("CheckSupported returned %v, and Cut %v", predicted, err)
+		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/capture"
 )
 
 const (
@@ -107,13 +108,17 @@ func (m *Machine) openCuts() (records []*record) {
 // awaitEnded waits until the guard has ended the machine's cuts. It also removes scratch files
 // that a crash of the host has left.
 func (m *Machine) awaitEnded(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	wait, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for len(m.openCuts()) > 0 {
-		if err := ensureGuard(ctx, m.o.RunDir); err != nil {
+		if err := ensureGuard(wait, m.o.RunDir); err != nil {
 			return err
 		}
-		if uptime.Sleep(ctx, guardPoll) != nil {
+		if uptime.Sleep(wait, guardPoll) != nil {
+			// The guard cannot look at QEMU while a job that waited for the cut holds the monitor.
+			if _, err := m.inspect(ctx, nil); errors.Is(asBusy(err), capture.ErrBusy) {
+				return asBusy(err)
+			}
 			return &redoubt.Error{Op: "end the last snapshot of VM", Object: m.o.UUID.String(),
 				Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "start or restart libvirtd or virtqemud; VMs keep running meanwhile"}
 		}

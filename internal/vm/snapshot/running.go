@@ -41,14 +41,17 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 	if err := m.giveWay(ctx, d); err != nil {
 		return nil, err
 	}
+	if err := m.CheckSupported(ctx); err != nil {
+		return nil, err
+	}
 	c := &runningCut{m: m, id: rand.Text()[:12], views: map[string]*runningView{}, yield: make(chan struct{})}
 	c.record = &record{Version: recordVersion, Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
 	track := d.nodes.removeBitmaps(since)
 	for name, k := range d.disks {
 		top, target := d.nodes.top(k), k.Target.Dev
-		if top == nil || writtenByOthers(k) {
-			return nil, &redoubt.Error{Op: "take a snapshot of disk", Object: target, Err: errors.New("QEMU does not see all writes to this disk"),
-				Hint: "exclude disks that are shareable, passed through as a LUN, or served by vhost-user"}
+		if top == nil || !trackable(k) {
+			return nil, &redoubt.Error{Op: "take a snapshot of disk", Object: target, Err: errors.New("snapshot capture does not support this kind of disk"),
+				Hint: "exclude disks that are shareable, encrypted by QEMU, passed through as a LUN, or served by vhost-user"}
 		}
 		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(c.id, target))}
 		c.record.Disks = append(c.record.Disks, disk)
@@ -208,13 +211,13 @@ func (c *runningCut) Disk(name string) capture.View {
 func (c *runningCut) Check() error {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	for {
+	for !c.revokedIntact() {
 		var frozen bool
 		err := c.m.o.Libvirt.Session(ctx, "check the snapshot of VM", c.m.o.UUID, func(s *libvirt.Session) (err error) {
 			frozen, err = c.record.frozen(s)
 			return err
 		})
-		if st, err := c.lock.Stat(); frozen || err == nil && st.Mode().Perm() == intactMode {
+		if frozen || c.revokedIntact() {
 			return nil
 		}
 		if err == nil || noQEMU(err) {
@@ -224,13 +227,22 @@ func (c *runningCut) Check() error {
 			return err
 		}
 	}
+	return nil
+}
+
+func (c *runningCut) revokedIntact() bool {
+	st, err := c.lock.Stat()
+	return err == nil && st.Mode().Perm() == intactMode
 }
 
 func (c *runningCut) Close() error {
 	crashpoint.Here("snapshot.closing")
 	c.release()
 	crashpoint.Here("snapshot.released")
-	return c.m.awaitEnded(context.Background())
+	if err := c.m.awaitEnded(context.Background()); !errors.Is(err, capture.ErrBusy) {
+		return err
+	}
+	return nil // another job has begun, so this one has ended
 }
 
 // release leaves the cut to the guard.

@@ -15,12 +15,11 @@ type object = map[string]any
 
 // layer is one image of a disk's definition.
 type layer struct {
-	source     *libvirtxml.DomainDiskSource
-	format     string
-	path       string    // of a file or device
-	rbd        *rbdImage // otherwise
-	passphrase []byte    // for LUKS
-	backing    *layer
+	source  *libvirtxml.DomainDiskSource
+	format  string
+	path    string    // of a file or device
+	rbd     *rbdImage // otherwise
+	backing *layer
 	// followsHeader says that the definition leaves it to the image to name its backing file.
 	followsHeader bool
 }
@@ -42,11 +41,8 @@ func (h *Host) resolveLayer(ctx context.Context, s *libvirtxml.DomainDiskSource,
 	} else if l.path, err = h.libvirt.PathOf(ctx, s); err == nil && l.path == "" {
 		err = errors.New("only files, block devices and RBD images can be opened while the VM is off")
 	}
-	if e := s.Encryption; err == nil && e != nil {
-		if e.Format != "luks" || e.Engine == "librbd" || len(e.Secrets) != 1 {
-			return nil, errors.New("only QEMU's LUKS encryption can be opened while the VM is off")
-		}
-		l.passphrase, err = h.libvirt.Secret(ctx, e.Secrets[0])
+	if s.Encryption != nil {
+		err = errors.New("disks that QEMU encrypts are not supported")
 	}
 	if err == nil && below != nil && below.Format != nil && below.Source != nil {
 		l.backing, err = h.resolveLayer(ctx, below.Source, below.Format.Type, nil, below.BackingStore)
@@ -70,11 +66,6 @@ func (l *layer) options(secret func([]byte) string) object {
 		}
 	}
 	o := object{"driver": l.format, "file": file}
-	if l.passphrase != nil && l.format == "raw" {
-		o["driver"], o["key-secret"] = "luks", secret(l.passphrase)
-	} else if l.passphrase != nil {
-		o["encrypt"] = object{"format": "luks", "key-secret": secret(l.passphrase)}
-	}
 	if l.backing != nil {
 		o["backing"] = l.backing.options(secret)
 	} else if !l.followsHeader && l.format != "raw" {

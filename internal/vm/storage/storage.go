@@ -51,7 +51,7 @@ func (h *Host) Stamp(ctx context.Context, k libvirtxml.DomainDisk) (string, erro
 		default:
 			stamp, err = stampPath(ctx, l.path)
 		}
-		err = errors.Join(err, json.NewEncoder(sum).Encode([]any{stamp, l.format, l.source, l.passphrase != nil}))
+		err = errors.Join(err, json.NewEncoder(sum).Encode([]any{stamp, l.format, l.source}))
 	}
 	if err != nil {
 		return "", diskError("inspect disk", k, err)
