@@ -75,6 +75,7 @@ func TestCaptureFollowsTheVM(t *testing.T) {
 // a branch, which stays available when the VM moves on.
 func TestCaptureFailsOverWhileTheVMMoves(t *testing.T) {
 	b := newCaptureBed(t, 2, virt.Options{})
+	b.on(b.node, "safeguards", "set", "--delay", "0s")
 	b.boot("qcow2", "raw")
 	b.protect()
 	home, other := b.at, b.otherHost()
@@ -99,7 +100,6 @@ func TestCaptureFailsOverWhileTheVMMoves(t *testing.T) {
 		b.stillProtected("a migration")
 		b.capturedBy(b.at)
 	}
-	t.Log(b.try(home, "status"))
 	b.checkAndDropBranch(len(abandoned), lost)
 	home.Until("the deletion of the group", func() error {
 		if out := b.on(home, "group", "list"); strings.Contains(out, vmName) {

@@ -44,7 +44,7 @@ type Cut interface {
 	// another program waits for the machine.
 	Yield() <-chan struct{}
 	// Check returns an error if what has been read may not be one state of the disks. That happens
-	// only if the machine was off, and its disks were written meanwhile.
+	// if the disks of a machine that was off were written meanwhile, or another program aborted the cut.
 	Check() error
 	Close() error
 }
