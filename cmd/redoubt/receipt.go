@@ -48,9 +48,11 @@ func unknownSince(snapshots bool) string {
 
 func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 	complete := "yes: all lost writes were counted from the old host's journal"
+	last := join(position(r.GetOldHead()), stamp(r.GetOldHeadTime()))
 	switch {
 	case r.GetComplete():
 	case r.GetSnapshotCapture():
+		last = "unknown"
 		complete = "NO: the VM's writes since its last snapshot are lost too, and cannot be listed. Reverse replication saves the changed blocks as a branch"
 	default:
 		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost, or if the failover was from one secondary node to another"
@@ -59,7 +61,7 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		"group", r.GetGroup(),
 		"complete", complete,
 		"last write kept", join(position(r.GetFork()), stamp(r.GetForkTime())),
-		"last write on the host", join(position(r.GetOldHead()), stamp(r.GetOldHeadTime())),
+		"last write on the host", last,
 		unknownSince(r.GetSnapshotCapture()), stamp(r.GetUnknownSince()),
 		"lost", lost(r),
 		"from", stamp(r.GetFirstTime()),
