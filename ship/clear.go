@@ -9,7 +9,7 @@ import "github.com/redoubt-dr/redoubt"
 //
 // It is a copy record for the whole disk, which is shipped as a trim because it is too
 // long to be read. If the journal gives it up, the disk becomes dirty as with any other copy
-// record. A disk of at most 1 MiB is simply read.
+// record. A disk of at most 1 MiB is simply read, except in a stream of cuts.
 func ClearRecord(d redoubt.Disk) redoubt.Write {
 	return redoubt.Write{Disk: d.ID, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Len: d.Size}}
 }

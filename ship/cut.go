@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -9,20 +10,17 @@ import (
 // In a stream with Hello.Cuts, a delta ends at each baseline and bookmark, and its Baseline is then
 // its last LSN. The receiver offers only those positions as recovery points.
 
-func endsCut(w *redoubt.Write) bool {
-	return w.Kind == redoubt.KindBaseline || w.Kind == redoubt.KindBookmark
-}
-
-// endCut adds the last record of a cut. A bookmark gets a baseline entry too, from which Delta.From
-// restores the header.
-func (b *Builder) endCut(w *redoubt.Write) error {
-	if w.Kind == redoubt.KindBaseline {
-		return b.Baseline(w.LSN, w.Time, w.LSN)
+// addOfCut is add for such a stream. It never reads a disk, because the cut has been closed.
+func (s *Sender) addOfCut(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
+	switch w.Kind {
+	case redoubt.KindBaseline:
+		return w.LSN, b.Baseline(w.LSN, w.Time, w.LSN)
+	case redoubt.KindBookmark: // Delta.From restores the header from the baseline entry
+		return w.LSN, cmp.Or(b.Add(w), b.putBaseline(w.LSN))
+	case redoubt.KindCopy: // a ClearRecord, however small the disk is
+		return w.LSN, addClear(b, w)
 	}
-	if err := b.Add(w); err != nil {
-		return err
-	}
-	return b.putBaseline(w.LSN)
+	return s.add(b, w, false)
 }
 
 func errNoCuts(id redoubt.GroupID) error {

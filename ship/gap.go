@@ -131,8 +131,8 @@ func (p *producer) overtaken(err error) bool {
 // later is left out, and a baseline counts only if nothing is left to be copied.
 func (p *producer) add(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 	s := p.x.s
-	if p.x.hello.Cuts && endsCut(w) {
-		return w.LSN, b.endCut(w)
+	if p.x.hello.Cuts {
+		return s.addOfCut(b, w)
 	}
 	if p.x.copiedLater(w) {
 		return w.LSN, b.Advance(w.LSN, w.Time)

@@ -113,11 +113,6 @@ func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 		if err := r.save(""); err != nil {
 			return err
 		}
-		if w.disk.Size <= redoubt.MaxWriteData { // the sender would read it for a ClearRecord, when no cut is open
-			w.owe(redoubt.Extent{Len: w.disk.Size})
-			w.next = w.disk.Size
-			break
-		}
 		if err := r.disks.AppendControl([]redoubt.Write{ship.ClearRecord(w.disk)}); err != nil {
 			return err
 		}
