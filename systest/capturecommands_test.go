@@ -15,9 +15,9 @@ import (
 )
 
 // defineSmall defines a VM that stays in its firmware. Its first disk is full of sevens.
-func (b *captureBed) defineSmall() {
+func (b *captureBed) defineSmall(uefi bool) {
 	b.images = []virt.Disk{b.newImage("vda", "qcow2", bytes.Repeat([]byte{7}, 1<<20)), b.at.NewDisk("vdb", "raw", 1<<20)}
-	b.at.Define(virt.Domain{Name: vmName, Disks: b.images, Devices: "<controller type='scsi' model='virtio-scsi'/>"})
+	b.at.Define(virt.Domain{Name: vmName, UEFI: uefi, Disks: b.images, Devices: "<controller type='scsi' model='virtio-scsi'/>"})
 }
 
 // prints waits until a command prints a text.
@@ -65,7 +65,7 @@ func (b *captureBed) settlesWith(disks ...string) {
 func TestCaptureCommands(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
 	h := b.at
-	b.defineSmall()
+	b.defineSmall(false)
 	protect := func(flags ...string) []string { return append([]string{"vm", "protect", vmName}, flags...) }
 	b.refusesWith(h, "only to snapshot capture", protect("--interval", "5s")...)
 	b.refusesWith(h, "continuous", protect("--capture", "snap")...)
@@ -107,7 +107,8 @@ func TestCaptureCommands(t *testing.T) {
 	}
 	b.on(h, protect("--exclude", "vdb")...)
 	b.settlesWith("vda")
-	t.Log(b.on(h, "status"), b.on(h, "disk", "list"), b.on(h, "group", "show", vmName), b.on(b.node, "policy", "status"), b.on(b.node, "vm", "check", vmName))
+	b.prints(h, "vda", "disk", "list")
+	b.prints(b.node, "can start at", "vm", "check", vmName)
 
 	b.on(h, "vm", "release", vmName, "--dry-run")
 	b.settlesWith("vda")
@@ -122,9 +123,15 @@ func TestCaptureCommands(t *testing.T) {
 func TestCaptureFailsBackToANewHost(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
 	h := b.at
-	b.defineSmall()
+	b.defineSmall(true)
 	h.Virsh("start", vmName, "--paused")
-	h.Virsh("undefine", vmName)
+	h.Virsh("undefine", vmName, "--keep-nvram")
+	// The mark lies in free space of the variable store.
+	variables, mark := filepath.Join(h.Dir, vmName+".vars"), []byte("from the old host")
+	content, err := os.ReadFile(variables)
+	b.must(err)
+	copy(content[50<<10:], mark)
+	b.must(os.WriteFile(variables, content, 0o600))
 	b.on(h, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s", "--set", "journal.segment=4MiB")
 	b.on(b.node, "vm", "map", "ready=running")
 	plan := filepath.Join(b.dir, "plan.yaml")
@@ -133,7 +140,7 @@ func TestCaptureFailsBackToANewHost(t *testing.T) {
 	b.on(b.node, "bookmark", vmName, "mark")
 	b.prints(b.node, "mark", "points", vmName)
 	b.on(b.node, "plan", "test", "all", "--time", "bookmark:mark")
-	b.on(b.node, "plan", "cleanup", "1")
+	b.on(b.node, "plan", "cleanup", "all/1")
 	b.prints(b.node, "the newest snapshot", "failover", "unplanned", vmName, "--dry-run")
 	b.on(b.node, "failover", "unplanned", vmName, "--no-machine")
 	b.startsNowhere()
@@ -142,7 +149,7 @@ func TestCaptureFailsBackToANewHost(t *testing.T) {
 	b.startsNowhere()
 	b.on(b.node, "failover", "commit", vmName)
 
-	h.Virsh("undefine", vmName)
+	h.Virsh("undefine", vmName, "--nvram")
 	b.rewrite(h.daemon.Config(), h.daemon.Dir+"/data", h.daemon.Dir+"/new")
 	b.must(os.Remove(h.Path("/etc/libvirt/hooks/qemu.d/redoubt")))
 	b.startDaemon(h)
@@ -153,6 +160,12 @@ func TestCaptureFailsBackToANewHost(t *testing.T) {
 	b.on(b.node, "reverse", vmName, "--wait")
 	b.startsNowhere()
 	b.on(b.node, "failback", vmName)
+	h.Until("the firmware variables", func() error {
+		if content, _ := os.ReadFile(variables); !bytes.Contains(content, mark) {
+			return errors.New("they are not those of the old host")
+		}
+		return nil
+	})
 	b.prints(h, "state running", "vm", "status", vmName)
 	b.settlesWith("vda", "vdb")
 	h.Virsh("destroy", vmName)

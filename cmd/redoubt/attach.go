@@ -197,6 +197,8 @@ func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv
 		return fail(redoubt.ErrNotFound, "run redoubt disk list to see the disks that this daemon serves")
 	case len(ids) > 1:
 		return fail(fmt.Errorf("the disk is open at several recovery points: %w", redoubt.ErrInvalid), "choose an export with --export "+strings.Join(ids, "|"))
+	case d.Socket == "" && d.Uri == "":
+		return fail(fmt.Errorf("the disk belongs to a VM with snapshot capture, and is not served: %w", redoubt.ErrState), "to read a copy of it, run at the secondary site: redoubt failover test "+group+" --no-machine")
 	}
 	return x, d, nil
 }

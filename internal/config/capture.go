@@ -53,6 +53,9 @@ func (k *checker) capture(key string, c Capture) {
 // captureFits checks the capture mode against the group's disks and other settings.
 func (k *checker) captureFits(key string, g Group) {
 	snapshot := g.Capture.Mode == CaptureSnapshot
+	if !snapshot && g.Capture.Mode != CaptureContinuous {
+		return // capture reports it
+	}
 	if snapshot != slices.ContainsFunc(g.Disks, Disk.Captured) {
 		k.Add(key+".capture.mode", "the group's disks are not set up for "+g.Capture.Mode+" capture", "to change the mode of a VM, run redoubt vm release, then redoubt vm protect with --capture")
 		return
@@ -62,6 +65,9 @@ func (k *checker) captureFits(key string, g Group) {
 	}
 	if snapshot && g.Lease != 0 {
 		k.Add(key+".lease", "does not apply to snapshot capture, which cannot hold back the VM's writes", "remove the key, or use continuous capture")
+	}
+	if snapshot && g.Link.FirstCopy == "seed" {
+		k.Add(key+".link.first_copy", "a VM with snapshot capture cannot be seeded", "let the first copy run over the network, or use continuous capture")
 	}
 	if snapshot && g.NBD.Listen != "" {
 		k.Add(key+".nbd.listen", "does not apply to snapshot capture, which serves no disks", "remove the key, or use continuous capture")

@@ -253,7 +253,7 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 	var out []*adminv1.Export
 	for _, g := range s.source.Groups() {
 		st := g.Status()
-		if want != "" && st.ID != want || g.Captured() {
+		if want != "" && st.ID != want {
 			continue
 		}
 		disks := s.disks(st)

@@ -193,6 +193,9 @@ func (m *mover) capturedDisks(ctx context.Context, d *libvirt.Domain, exclude []
 		return nil, err
 	}
 	machine := snapshot.New(snapshot.Options{Libvirt: m.virt, UUID: id})
+	if err := machine.CheckSupported(ctx); err != nil {
+		return nil, err
+	}
 	for _, k := range d.Live.Devices.Disks {
 		target := k.Target.Dev
 		if !writable(k) || slices.Contains(exclude, target) {
