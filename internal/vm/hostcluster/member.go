@@ -101,11 +101,17 @@ func (m *Member) Trouble() []error {
 // concurrent use.
 func (m *Member) Owner(vm string) (host string, group redoubt.GroupID) {
 	for _, e := range m.listed().Entries {
-		if e.VM.String() == vm && e.Owner != m.Name && !e.Unprotected && slices.Contains(m.Hosts, e.Owner) {
+		if e.VM.String() == vm && e.Owner != m.Name && m.inCluster(e) {
 			return e.Owner, e.Group
 		}
 	}
 	return "", ""
+}
+
+// inCluster reports whether a host of this host's cluster protects the VM of e.
+func (m *Member) inCluster(e Entry) bool {
+	own := e.Owner == m.Name && len(m.Hosts) > 0
+	return !e.Unprotected && (own || slices.Contains(m.Hosts, e.Owner))
 }
 
 func (m *Member) listed() *listing { return cmp.Or(m.known.Load(), &listing{}) }
@@ -141,7 +147,7 @@ func (m *Member) round(ctx context.Context) (errs []error) {
 			}
 		case here && c.GroupUUID == e.GroupUUID:
 			note("report the VM of group", e.Group, m.report(ctx, c, e))
-		case !here && e.Arriving && !e.Unprotected && len(m.Hosts) > 0:
+		case !here && e.Arriving && m.inCluster(e):
 			note("take over group", e.Group, m.Groups.Continue(ctx, e))
 		}
 	}
@@ -167,7 +173,7 @@ func (m *Member) updateGate(ctx context.Context) error {
 	reasons := map[string]string{}
 	for _, e := range m.listed().Entries {
 		switch id := e.VM.String(); {
-		case e.Unprotected, reasons[id] != "", !slices.Contains(m.Hosts, e.Owner):
+		case !m.inCluster(e), reasons[id] != "":
 		case (e.FailedOver || e.FailingOver) && e.Owner != m.Name:
 			reasons[id] = fmt.Sprintf("the VM has failed over to the secondary site, or is failing over. Bring it back to host %s with redoubt failback %s", e.Owner, e.Group)
 		default:

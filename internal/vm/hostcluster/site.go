@@ -170,7 +170,8 @@ func (r record) grants(owner, host string, c claim) bool {
 	case c.Presence != Running, r.Clones[host] == c.Run:
 		return false
 	}
-	return atOwner == Off || atOwner == Absent || c.Overdue && r.Claims[host] == c.Run
+	unanswered := c.Overdue && r.Claims[host] == c.Run
+	return atOwner == Off || atOwner == Absent || unanswered
 }
 
 func (s *Site) leave(ctx context.Context, host string, id redoubt.GroupID) (any, error) {
