@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/systest/virt"
@@ -42,6 +43,8 @@ func TestCapturePoints(t *testing.T) {
 func (b *captureBed) checkMorePoints(n int) {
 	b.Helper()
 	for want := b.checked + n; b.checked < want; {
+		// Asking the emulated guest costs more than a cut, so several points are checked at a time.
+		time.Sleep(time.Duration(min(want-b.checked-1, 10)) * time.Second)
 		b.runsOn(b.at)
 		b.awaitPoint()
 	}

@@ -39,19 +39,20 @@ func TestCaptureBenchmark(t *testing.T) {
 	b.at.AwaitGuest(twinName)
 	t.Logf("%s, emulated guests with a raw disk of %d MiB, one node, interval %s; median (least to most) of %d rounds",
 		strings.TrimSpace(b.at.Run("libvirtd", "--version")), benchDiskSize>>20, benchInterval, *captureRounds)
-	b.measureIdle()
+	b.measureCPU("idle during the first verification", 2*benchInterval)
+	b.on(b.at, "verify", vmName)
+	time.Sleep(32 * time.Second) // the guard exits 30 s after the last cut
+	b.measureCPU("idle", 4*benchInterval)
 	b.measureLoad("moderate load", "-block 16384 -pause 2ms")
 	b.measureLoad("saturation", "-block 65536 -writers 4")
 }
 
-func (b *captureBed) measureIdle() {
-	const settle, period = 32 * time.Second, 4 * benchInterval // the guard exits 30 s after the last cut
-	time.Sleep(settle)
+func (b *captureBed) measureCPU(title string, period time.Duration) {
 	before := b.cpuSeconds()
 	time.Sleep(period)
 	after := b.cpuSeconds()
 	for _, name := range slices.Sorted(maps.Keys(after)) {
-		b.Logf("idle: %-26s %.2f %% of a core", name, 100*(after[name]-before[name])/period.Seconds())
+		b.Logf("%s: %-26s %.2f %% of a core", title, name, 100*(after[name]-before[name])/period.Seconds())
 	}
 }
 
@@ -68,6 +69,8 @@ func (b *captureBed) cpuSeconds() map[string]float64 {
 		argv, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 		if _, guest, ok := strings.Cut(string(argv), "guest="); ok {
 			name = "QEMU of " + strings.Split(guest, ",")[0]
+		} else if bytes.Contains(argv, []byte("--snapshot-guard")) {
+			name = "redoubtd's guard"
 		}
 		for _, field := range fields[13:17] {
 			var ticks float64
