@@ -95,6 +95,7 @@ func (b *captureBed) points() []*adminv1.Point {
 func (b *captureBed) awaitPoint() {
 	b.Helper()
 	for end := time.Now().Add(capturePatience); ; time.Sleep(300 * time.Millisecond) {
+		overdue := time.Now().After(end) // the time spent checking these points does not count
 		for _, p := range b.points() {
 			if at, last := pointPosition(p), pointPosition(b.newest); at.Epoch > last.Epoch || at.Epoch == last.Epoch && at.LSN > last.LSN {
 				b.checkPoint(p)
@@ -103,7 +104,7 @@ func (b *captureBed) awaitPoint() {
 		if hasEntry(b.entries, b.acked) && b.oldBallast == nil {
 			return
 		}
-		if time.Now().After(end) {
+		if overdue {
 			status, _ := b.try(b.at, "status", vmName)
 			b.Fatalf("no point has entry %d and the current ballast; the newest, %s, has %d entries\n%s", b.acked.N, pointPosition(b.newest), len(b.entries), status)
 		}
