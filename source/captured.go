@@ -118,6 +118,9 @@ func (m *machineDisks) beginApplying() error {
 	if !m.captured() {
 		return nil
 	}
+	if m.host.starting {
+		return errStarting
+	}
 	if m.disks != nil { // nil while a replica is being opened, whose whole journal is to be applied
 		if err := m.disks.Drain(context.Background()); err != nil {
 			return err
@@ -180,8 +183,12 @@ func errDetached(name string) error {
 
 func errShrunk(d redoubt.Disk, size uint64) error {
 	return &redoubt.Error{Op: "use disk", Object: d.Name, Err: obstacle("the VM's disk has %d bytes, but was protected with %d bytes", size, d.Size),
-		Hint: "enlarge the disk again, or remove it from the group with redoubt disk remove"}
+		Hint: "enlarge the disk again, or run redoubt vm protect with --exclude " + d.Name + " and then with --exclude none, which adds it at its new size"}
 }
+
+// errStarting puts off the opening of a captured replica until Host.Run. It needs the hypervisor,
+// which the system starts only when this daemon is ready.
+var errStarting = fmt.Errorf("the VM's disks are opened once redoubtd has started: %w", redoubt.ErrUnavailable)
 
 var errNoCut = fmt.Errorf("no snapshot of the VM is open: %w", redoubt.ErrUnavailable)
 

@@ -3,7 +3,7 @@ package source
 // The capturer takes the cuts of a machine that keeps its own disks, and journals their changes.
 //
 // Invariant: after a cut, the journal describes that cut's view of every disk, except where
-// diskWork says that something is owed or has yet to be scanned. A baseline, which makes a recovery
+// diskWork says that something is pending or has yet to be scanned. A baseline, which makes a recovery
 // point, is appended only when nothing is left for any disk that the point has.
 //
 // That work is kept in memory. The only durable state is the ID of the last cut that left none,
@@ -52,8 +52,8 @@ type CaptureStatus struct {
 	LastCut      time.Time // zero: none since the daemon started
 	LastPoint    time.Time // of the last cut that became a recovery point in the journal
 	NewestStored time.Time // of the last one that the secondary site has stored
-	Owed         uint64    // bytes that have changed and are not in the journal yet
-	Doubt        uint64    // bytes that have yet to be compared or copied
+	Pending      uint64    // bytes that have changed and are not in the journal yet
+	Unscanned    uint64    // bytes that have yet to be compared or copied
 	Err          error     // why the last cut failed or was not taken; it may wrap capture.ErrBusy
 }
 
@@ -91,8 +91,8 @@ type cutPoint struct {
 // cutSteps are what a caller adds to a cut. Each may be nil.
 type cutSteps struct {
 	opened func() error // the view is frozen
-	// whole is called while the cut is open, once the journal has all of it and its baseline.
-	whole func(capture.Cut) error
+	// journaled is called while the cut is open, once the journal has all of it and its baseline.
+	journaled func(capture.Cut) error
 }
 
 // now is the journal's clock.
@@ -141,7 +141,8 @@ func (c *capturer) untilDue(every time.Duration) time.Duration {
 	connected := c.connected()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.began.IsZero() || c.st.Err != nil || connected && c.st.Owed+c.st.Doubt > 0 {
+	canContinue := connected && c.st.Pending+c.st.Unscanned > 0
+	if c.began.IsZero() || c.st.Err != nil || canContinue {
 		return 0
 	}
 	return every - time.Since(c.began)
@@ -168,8 +169,8 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 		c.noteOutcome(began, err)
 	}
 	isPoint := err == nil
-	if isPoint && steps.whole != nil {
-		err = steps.whole(cut)
+	if isPoint && steps.journaled != nil {
+		err = steps.journaled(cut)
 	}
 	if cut != nil {
 		c.cut.Store(nil)
@@ -216,7 +217,8 @@ func (c *capturer) cutOnce(ctx context.Context, steps cutSteps) (capture.Cut, er
 	}
 	now, names := c.host.Now(), c.names()
 	c.clock.Store(&now)
-	if steps.opened == nil && steps.whole == nil && c.since != "" && c.idle() && machine.Unchanged(ctx, c.since, names) {
+	needsView, caughtUp := steps.opened != nil || steps.journaled != nil, c.since != "" && c.idle()
+	if !needsView && caughtUp && machine.Unchanged(ctx, c.since, names) {
 		if c.lastPointWaits() { // more of the same would only lengthen the backlog
 			return nil, nil
 		}
@@ -318,13 +320,13 @@ func (c *capturer) save(cut string) error {
 }
 
 func (c *capturer) noteOutcome(began time.Time, err error) {
-	var owed, doubt uint64
+	var pending, unscanned uint64
 	for _, w := range c.work {
-		owed, doubt = owed+w.owedBytes(), doubt+w.unscanned()
+		pending, unscanned = pending+w.pendingBytes(), unscanned+w.unscanned()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.st.Owed, c.st.Doubt, c.st.Err = owed, doubt, err
+	c.st.Pending, c.st.Unscanned, c.st.Err = pending, unscanned, err
 	if err == nil || errors.Is(err, errUnfinished) {
 		c.began, c.st.LastCut, c.st.Err = began, c.now(), nil
 	}
@@ -353,7 +355,7 @@ func (c *capturer) lastPointWaits() bool {
 // behind reports whether the last cut has left work.
 func (c *capturer) behind() bool {
 	st := c.status()
-	return st.Owed+st.Doubt > 0
+	return st.Pending+st.Unscanned > 0
 }
 
 func (c *capturer) status() CaptureStatus {

@@ -75,6 +75,10 @@ func withCaptureBed(t *testing.T, site *cutSite, test func(*captureBed)) {
 func (b *captureBed) start() {
 	var host *Host
 	host, b.group = openOne(b.T, b.cfg)
+	b.run(host)
+}
+
+func (b *captureBed) run(host *Host) {
 	ctx, cancel := context.WithCancel(b.Context())
 	var running sync.WaitGroup
 	running.Go(func() { host.Run(ctx) })
@@ -263,6 +267,27 @@ func TestCaptureNeedsAnUpgradedSite(t *testing.T) {
 		err := b.group.Status().Sender.LastError
 		if _, shipped := b.site.totals(); shipped > 0 || !strings.Contains(redoubt.Hint(err), "upgrade all nodes") {
 			b.Errorf("%d bytes were sent, and the error is: %v", shipped, err)
+		}
+	})
+}
+
+// The system starts the hypervisor only once the daemon is ready.
+func TestCapturedReplicaOpensAfterTheStart(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		role := b.group.Role()
+		role.Mode = ModeReplica
+		b.must(b.group.authority.saveRole(role))
+		b.stop()
+		b.vm.Stop()
+		b.cfg.KeepTrying = true
+		host, err := Open(b.cfg)
+		b.must(err)
+		if b.vm.Locked() {
+			b.Error("the VM's disks were opened while the daemon was starting")
+		}
+		b.run(host)
+		if synctest.Wait(); !b.vm.Locked() {
+			b.Errorf("the VM's disks are not open: %v", host.Failures())
 		}
 	})
 }

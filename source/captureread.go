@@ -40,7 +40,7 @@ type reading struct {
 	steps  int             // taken so far
 }
 
-// readUntilYield journals what is owed and continues the scans, for as long as the cut may stay
+// readUntilYield journals what is pending and continues the scans, for as long as the cut may stay
 // open and the journal has room.
 func (c *capturer) readUntilYield(ctx context.Context, cut capture.Cut) error {
 	r := &reading{capturer: c, cut: cut}
@@ -72,10 +72,13 @@ func (r *reading) workOn(ctx context.Context, absent bool) error {
 		if w == nil || w.absent != absent {
 			continue
 		}
-		if err := r.journalOwed(ctx, w); err != nil {
+		if err := r.journalPending(ctx, w); err != nil {
 			return err
 		}
-		for copied := uint64(0); w.scan != noScan && w.absent == absent && r.mayScan(w) && (!absent || copied < newDiskShare); {
+		for copied := uint64(0); w.scan != noScan && r.mayScan(w); {
+			if foundNew, hadShare := w.absent != absent, absent && copied >= newDiskShare; foundNew || hadShare {
+				break
+			}
 			if err := r.proceed(ctx); err != nil {
 				return err
 			}
@@ -83,8 +86,8 @@ func (r *reading) workOn(ctx context.Context, absent bool) error {
 			if err := r.scanOn(ctx, w); err != nil {
 				return err
 			}
-			copied += w.owedBytes()
-			if err := r.journalOwed(ctx, w); err != nil {
+			copied += w.pendingBytes()
+			if err := r.journalPending(ctx, w); err != nil {
 				return err
 			}
 		}
@@ -106,7 +109,7 @@ func (r *reading) proceed(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// scanOn takes the next step of a disk's scan, and adds what it finds to what is owed.
+// scanOn takes the next step of a disk's scan, and adds what it finds to what is pending.
 func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 	switch w.scan {
 	case scanClear:
@@ -126,7 +129,7 @@ func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 				break
 			}
 			data.Len = min(data.Len, scanStep)
-			w.owe(data)
+			w.addPending(data)
 			w.next, found = min(data.End(), w.disk.Size), found+data.Len
 		}
 	case scanCompare:
@@ -163,9 +166,9 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 	}
 	err := r.differ.Each(ctx, w.disk, w.next, func(found []redoubt.Extent, upTo uint64) error {
 		for _, e := range found {
-			w.owe(e)
+			w.addPending(e)
 		}
-		if w.next = upTo; w.owedBytes() >= scanStep || isClosed(r.cut.Yield()) {
+		if w.next = upTo; w.pendingBytes() >= scanStep || isClosed(r.cut.Yield()) {
 			return errYield
 		}
 		return nil
@@ -176,9 +179,9 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 	return err
 }
 
-// journalOwed journals the owed blocks of a disk.
-func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
-	for !w.owed.IsEmpty() {
+// journalPending journals the pending blocks of a disk.
+func (r *reading) journalPending(ctx context.Context, w *diskWork) error {
+	for !w.pending.IsEmpty() {
 		if err := r.proceed(ctx); err != nil {
 			return err
 		}
@@ -189,7 +192,7 @@ func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
 				if err := r.journalZeros(w.disk, hole); err != nil {
 					return err
 				}
-				w.paid(hole)
+				w.removePending(hole)
 				continue
 			}
 			read = func(ctx context.Context, d redoubt.Disk, e redoubt.Extent) error {
@@ -208,7 +211,7 @@ func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
 		err := readers.Wait()
 		for i, e := range runs {
 			if errs[i] == nil {
-				w.paid(e)
+				w.removePending(e)
 			}
 		}
 		if err != nil {
@@ -218,7 +221,7 @@ func (r *reading) journalOwed(ctx context.Context, w *diskWork) error {
 	return nil
 }
 
-// holeAt returns the hole that begins with a long run of owed blocks, if there is one. A guest that
+// holeAt returns the hole that begins with a long run of pending blocks, if there is one. A guest that
 // trims its disk changes far more than could be read.
 func holeAt(view capture.View, run redoubt.Extent, w *diskWork) redoubt.Extent {
 	if run.Len < redoubt.MaxWriteData {

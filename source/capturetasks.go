@@ -20,10 +20,12 @@ const (
 	cutTries = 5
 	// cutCatchUp is how long a verification keeps a cut open for the secondary site to receive it.
 	cutCatchUp = 2 * time.Second
+	// verifyCutPause is how much of its pauses a scheduled pass saves up within a cut, so that it needs few.
+	verifyCutPause = time.Minute
 )
 
-// insist is pointInTurn with retries, for an operator who is waiting.
-func (c *capturer) insist(ctx context.Context, steps cutSteps) (err error) {
+// pointWithRetries is pointInTurn with retries, for an operator who is waiting.
+func (c *capturer) pointWithRetries(ctx context.Context, steps cutSteps) (err error) {
 	for try := 1; ; try++ {
 		err = c.pointInTurn(ctx, steps)
 		if transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, capture.ErrBusy); !transient || try == cutTries {
@@ -43,18 +45,18 @@ func (bm *bookmarks) markCut(ctx context.Context, b redoubt.Bookmark) (out Bookm
 		return out, err
 	}
 	defer release()
-	steps := cutSteps{whole: func(capture.Cut) error {
+	steps := cutSteps{journaled: func(capture.Cut) error {
 		hooks := out.Hooks
 		out, err = bm.place(ctx, b, nil)
 		out.Hooks = hooks
 		return err
 	}}
 	if !b.App {
-		err = bm.capture.insist(ctx, steps)
+		err = bm.capture.pointWithRetries(ctx, steps)
 		return out, err
 	}
 	// There is only one try with the guest frozen, so as little as possible is left for it.
-	if err := errors.Join(bm.capture.insist(ctx, cutSteps{}), bm.capture.rest(ctx)); err != nil {
+	if err := errors.Join(bm.capture.pointWithRetries(ctx, cutSteps{}), bm.capture.rest(ctx)); err != nil {
 		return out, err
 	}
 	frozen, hooks, err := bm.freezer.Freeze(ctx, b.Name)
@@ -78,7 +80,7 @@ func (sp *stopper) stopAtCut(ctx context.Context, o *ship.JobOrder) (*ship.JobRe
 		return nil, err
 	}
 	defer release()
-	err = sp.capture.insist(ctx, cutSteps{whole: func(cut capture.Cut) error {
+	err = sp.capture.pointWithRetries(ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		gone, err := sp.tenant().Leave(o.ID)
 		if err == nil && !gone {
 			err = obstacle("the VM was started again")
@@ -106,18 +108,20 @@ func (v *verifier) readsCuts() bool { return v.captured() && v.authority.Role().
 
 // compareInCut takes a cut, and compares parts of a pass for as long as the cut may stay open.
 func (v *verifier) compareInCut(a *attempt) (wait time.Duration, err error) {
-	err = v.capture.point(a.ctx, cutSteps{whole: func(cut capture.Cut) error {
+	err = v.capture.point(a.ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		for {
-			if wait, err = v.compareOnce(a); err != nil || wait > 0 || !v.underWay(a.pass) || isClosed(cut.Yield()) {
+			pause, err := v.compareOnce(a)
+			if err != nil || !v.underWay(a.pass) {
+				wait = 0
 				return err
+			}
+			if wait += pause; wait >= verifyCutPause || isClosed(cut.Yield()) {
+				return nil
 			}
 		}
 	}})
 	if errors.Is(err, capture.ErrBusy) {
 		err = unavailable(err)
-	}
-	if wait > 0 { // a scheduled pass takes no more cuts than the group does anyway
-		wait = max(wait, v.settings().CaptureEvery)
 	}
 	return wait, err
 }

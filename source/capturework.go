@@ -28,8 +28,8 @@ const (
 
 // diskWork is what the journal lacks of one disk.
 type diskWork struct {
-	disk redoubt.Disk
-	owed *roaring.Bitmap // of journal.DirtyBlock bytes each
+	disk    redoubt.Disk
+	pending *roaring.Bitmap // of journal.DirtyBlock bytes each
 
 	scan scanKind
 	next uint64 // where the scan continues
@@ -40,9 +40,9 @@ type diskWork struct {
 	absent bool
 }
 
-func (w *diskWork) owe(e redoubt.Extent) {
+func (w *diskWork) addPending(e redoubt.Extent) {
 	if e = e.Intersect(redoubt.Extent{Len: w.disk.Size}); !e.Empty() {
-		w.owed.AddRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
+		w.pending.AddRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
 	}
 }
 
@@ -55,15 +55,15 @@ func (w *diskWork) scanned() redoubt.Extent {
 }
 
 // changed notes a write of the guest. Nothing is journaled ahead of a scan, which would send it again.
-func (w *diskWork) changed(e redoubt.Extent) { w.owe(e.Intersect(w.scanned())) }
+func (w *diskWork) changed(e redoubt.Extent) { w.addPending(e.Intersect(w.scanned())) }
 
-func (w *diskWork) paid(e redoubt.Extent) {
-	w.owed.RemoveRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
+func (w *diskWork) removePending(e redoubt.Extent) {
+	w.pending.RemoveRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
 }
 
-// runs returns the first n runs of owed blocks. Each fits into one write.
+// runs returns the first n runs of pending blocks. Each fits into one write.
 func (w *diskWork) runs(n int) (runs []redoubt.Extent) {
-	for it := w.owed.Iterator(); it.HasNext(); {
+	for it := w.pending.Iterator(); it.HasNext(); {
 		block := redoubt.Extent{Off: uint64(it.Next()) * journal.DirtyBlock, Len: journal.DirtyBlock}.Intersect(redoubt.Extent{Len: w.disk.Size})
 		if last := len(runs) - 1; last >= 0 && runs[last].End() == block.Off && block.Off%redoubt.MaxWriteData != 0 {
 			runs[last].Len += block.Len
@@ -76,8 +76,8 @@ func (w *diskWork) runs(n int) (runs []redoubt.Extent) {
 	return runs
 }
 
-func (w *diskWork) done() bool        { return w.scan == noScan && w.owed.IsEmpty() }
-func (w *diskWork) owedBytes() uint64 { return w.owed.GetCardinality() * journal.DirtyBlock }
+func (w *diskWork) done() bool           { return w.scan == noScan && w.pending.IsEmpty() }
+func (w *diskWork) pendingBytes() uint64 { return w.pending.GetCardinality() * journal.DirtyBlock }
 
 func (w *diskWork) unscanned() uint64 {
 	if w.scan == noScan {
@@ -145,7 +145,7 @@ func (c *capturer) listDisks() (err error) {
 }
 
 func (c *capturer) newWork(d redoubt.Disk, scan scanKind) *diskWork {
-	return &diskWork{disk: d, owed: roaring.New(), scan: scan, after: c.journal.Head().LSN}
+	return &diskWork{disk: d, pending: roaring.New(), scan: scan, after: c.journal.Head().LSN}
 }
 
 // beginEpoch sets the work up after a start of the daemon, or in a new epoch.
@@ -211,7 +211,7 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 		}
 		known, err := view.Changed(w.changed)
 		if err == nil && (!known || c.since == "") {
-			err = c.doubt(ctx, w)
+			err = c.restartScan(ctx, w)
 		}
 		if err != nil {
 			return err
@@ -221,8 +221,8 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 	return nil
 }
 
-// doubt starts the scan of a disk again, because its changes are not known.
-func (c *capturer) doubt(ctx context.Context, w *diskWork) error {
+// restartScan starts the scan of a disk again, because its changes are not known.
+func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
 	// Until they are drained, reads return the blocks of earlier cuts from memory.
 	if err := errors.Join(c.save(""), c.disks.Drain(ctx), c.verify.distrust(false, "")); err != nil {
 		return err
@@ -237,7 +237,7 @@ func (c *capturer) doubt(ctx context.Context, w *diskWork) error {
 		w.scan, w.after = scanCompare, c.journal.Head().LSN
 	}
 	w.next = 0
-	w.owed.Clear()
+	w.pending.Clear()
 	return nil
 }
 

@@ -61,6 +61,7 @@ type Config struct {
 	Logger *slog.Logger
 	Now    func() time.Time
 
+	starting  bool        // Open has not returned, and Run will retry the groups that it leaves closed
 	room      *copyRoom   // of all groups; set by Open
 	naming    *sync.Mutex // held while the folder of groups gets its ID; set by Open
 	reserving *sync.Mutex // held while a journal takes room that it has found free; set by Open

@@ -139,7 +139,7 @@ func (c *copier) Progress() (done, total uint64, complete bool) {
 		if st.LastCut.IsZero() {
 			return 0, c.size(), false
 		}
-		return c.size() - min(c.size(), st.Owed+st.Doubt), c.size(), false
+		return c.size() - min(c.size(), st.Pending+st.Unscanned), c.size(), false
 	}
 	if c.state.Resync != nil || byCuts {
 		return c.compared(), c.size(), c.state.Done

@@ -46,6 +46,7 @@ func Open(cfg Config) (*Host, error) {
 	cfg.monitor = &blockdev.Monitor{}
 	cfg.naming, cfg.reserving = &sync.Mutex{}, &sync.Mutex{}
 	cfg.complaints = &complaint.Causes{}
+	cfg.starting = cfg.KeepTrying
 	h := &Host{cfg: cfg}
 	var open errgroup.Group
 	open.SetLimit(openAtOnce)
@@ -57,6 +58,7 @@ func Open(cfg Config) (*Host, error) {
 	if err := open.Wait(); err != nil && !cfg.KeepTrying {
 		return nil, errors.Join(err, h.Close())
 	}
+	h.cfg.starting = false
 	h.findLeftovers()
 	return h, nil
 }
@@ -197,7 +199,7 @@ func (s *slot) open(host *Config) error {
 	if s.err == nil {
 		s.since = host.Now()
 	}
-	if host.KeepTrying && (s.err == nil || s.err.Error() != err.Error()) {
+	if isNew := s.err == nil || s.err.Error() != err.Error(); host.KeepTrying && isNew && !errors.Is(err, errStarting) {
 		host.Logger.Error("cannot open the group, so its disks are not served; will retry", "group", string(s.name), "err", err, "hint", redoubt.Hint(err), "again_every", reopenAfter)
 	}
 	s.err = err
@@ -212,6 +214,9 @@ func (s *slot) opened() *Group {
 
 // run opens the group, however often that takes, and runs it until ctx is done.
 func (s *slot) run(ctx context.Context, host *Config) {
+	if f := s.failure(); f != nil && errors.Is(f.Err, errStarting) {
+		_ = s.open(host) // it logs a failure
+	}
 	for s.opened() == nil {
 		if uptime.Sleep(ctx, reopenAfter) != nil {
 			return

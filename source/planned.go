@@ -43,7 +43,7 @@ type planned struct {
 	job              uint64          // that is being shipped for, and since when
 	since            time.Time
 	leaving          uint64 // the job for which the tenant was asked to leave
-	cutAfter         uint64 // the job for which the stopped machine has been captured
+	lastCut          lastCut
 	warned           time.Time
 	again            *time.Timer // asks for news without a notice
 }
@@ -53,6 +53,7 @@ func (p *planned) run(ctx context.Context) {
 	p.again = time.AfterFunc(secondAgain, p.noteNews)
 	p.again.Stop()
 	defer p.again.Stop()
+	defer p.lastCut.stop()
 	for ctx.Err() == nil {
 		if _, ok := p.authority.stopped(); !ok && p.report == nil {
 			if !p.news.Wait(ctx, nil) {
@@ -115,6 +116,7 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	s, held := p.authority.stopped()
 	if o == nil || o.Step == "resume" {
 		p.tenant().Stay()
+		p.lastCut.stop()
 	}
 	unverified := ""
 	if o != nil && !held {
@@ -199,15 +201,11 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		if p.leaving == o.ID || p.closeBehind(lag) && !p.capture.behind() {
 			p.leaving = o.ID
 			gone, err := p.tenant().Leave(o.ID)
+			if gone && err == nil && p.captured() {
+				gone, err = p.lastCut.poll(ctx, p.capture, o.ID)
+			}
 			if err != nil {
 				return p.refuse(o.ID, err.Error(), redoubt.Hint(err))
-			}
-			if gone && p.captured() && p.cutAfter != o.ID { // this may compare the disks, which no stop should wait for
-				if gone = p.capture.point(ctx, cutSteps{}) == nil; gone {
-					p.cutAfter = o.ID
-				} else {
-					_ = uptime.Sleep(ctx, stopPoll)
-				}
 			}
 			if gone && p.closeBehind(lag) {
 				r.What = ship.JobReady
@@ -217,6 +215,9 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		_ = uptime.Sleep(ctx, lookAgain)
 	}
 	r.Head, r.Acked = p.journal.Head().LSN, p.shipped()
+	if p.captured() && r.What == ship.JobProgress {
+		p.capture.describeProgress(r)
+	}
 	p.report = r
 	return 0
 }

@@ -279,7 +279,7 @@ func (v *verifier) cannotCompare() error {
 		hint = "this host is not the group's writer (its disks are fenced); start reverse replication first"
 	case !r.Whole(v.journal.Head().LSN):
 		hint = "the copy from the secondary site is not complete"
-	case r.Mode == ModeWriter && (!copied || v.capture.status().Doubt > 0):
+	case r.Mode == ModeWriter && (!copied || v.capture.status().Unscanned > 0):
 		hint = "the copy to the secondary site is not complete"
 	default:
 		return nil

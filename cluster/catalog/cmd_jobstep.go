@@ -180,7 +180,7 @@ type Told uint8
 
 // What a source may tell. The numbers are part of the stored formats.
 const (
-	ToldProgress Told = 1 // it ships; Head and Acked are how far
+	ToldProgress Told = 1 // it ships; Head and Acked are how far, in bytes if a Hint says that a VM's disks are being read
 	ToldReady    Told = 2 // it is close behind: it may be stopped
 	ToldStopped  Told = 3 // it takes no writes; Head is its last one, for good
 	ToldRefused  Told = 4 // it does not stop, or wants to go on: the job shall end
@@ -249,9 +249,10 @@ func (c TellJob) apply(s *state) (any, error) {
 		s.endJob(js, n, EndJob{State: JobFailed, Error: c.Why, Hint: c.Hint, Now: c.Now})
 		return nil, nil
 	case c.What == ToldProgress && j.Step == StepShip:
-		n.Done, n.Total = uint64(c.Acked), uint64(c.Head)
+		n.Done, n.Total, n.Hint = uint64(c.Acked), uint64(c.Head), c.Hint
 	case c.What == ToldReady && j.Step == StepShip:
 		n = n.did(c.Now, fmt.Sprintf("the secondary has %d of %d writes", c.Acked, c.Head), StepQuiesce)
+		n.Hint = ""
 	case c.What == ToldStopped && j.Step == StepQuiesce:
 		n = n.did(c.Now, fmt.Sprintf("the source stopped at %d:%d", j.Epoch, c.Head), StepDrain)
 		n.Head, n.Held, n.Sum, n.Proof = c.Head, c.Held, c.Sum, c.Proof

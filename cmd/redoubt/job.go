@@ -107,6 +107,9 @@ func progress(j *adminv1.Job) string {
 	if j.Total == 0 {
 		return ""
 	}
+	if j.Hint != "" && j.Error == "" {
+		return fmt.Sprintf("%s of %s: %s", iec(j.Done), iec(j.Total), j.Hint)
+	}
 	return fmt.Sprintf("%d of %d writes (%s)", j.Done, j.Total, percent(j.Done, j.Total))
 }
 

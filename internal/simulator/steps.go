@@ -29,6 +29,10 @@ func (s *site) do(words []string) {
 		s.burst(number(args[0]))
 	case "redoubt": // HOST ARGUMENTS...
 		s.operate(args[0], args[1:])
+	case "expect": // TEXT...: a check of the last command's output, for fixed lists of steps
+		if text := strings.Join(args, " "); !strings.Contains(s.lastOutput, text) {
+			fail("wrong output", "%q is not in:\n%s", text, s.lastOutput)
+		}
 	case "add-disk": // DISK
 		s.addDisk(args[0])
 	case "grow-disk": // DISK empty|written

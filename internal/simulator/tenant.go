@@ -38,8 +38,10 @@ func (t *tenant) Changed() {
 }
 
 func (t *tenant) Leave(uint64) (bool, error) {
-	t.leaving.Store(true)
-	t.Stop()
+	if t.leaving.Store(true); t.Running() {
+		t.Stop()
+		t.LoseBitmaps()
+	}
 	return true, nil
 }
 

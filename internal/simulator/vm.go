@@ -119,6 +119,11 @@ func (s *site) vmMishap(what string, args []string) {
 		s.vm.SetFaults(capturetest.Faults{YieldAfter: number(args[0])})
 	case "cuts-end": // READS
 		s.vm.SetFaults(capturetest.Faults{EndAfter: number(args[0])})
+	case "slow": // DURATION
+		s.vm.SetFaults(capturetest.Faults{YieldAfter: 1, Delay: duration(args[0])})
+	case "detach": // DISK
+		s.vm.Detach(args[0])
+		s.model.tampered()
 	case "normal":
 		s.vm.SetFaults(capturetest.Faults{})
 	case "change-offline": // DISK PLACE

@@ -49,15 +49,28 @@ func left(limit time.Duration, began int64, now time.Time) time.Duration {
 	return limit - max(0, now.Sub(time.Unix(0, began)))
 }
 
-// waitSource waits until the source has ended the step, for as long as it may take.
+// waitSource waits until the source has ended the step, for as long as it may take. A host that
+// reads a captured VM's disks sets the job's Hint, and the limit then counts from its last progress.
 func (m *Manager) waitSource(ctx context.Context, j catalog.Job, limit time.Duration) (done, error) {
-	ctx, cancel := context.WithTimeout(ctx, left(limit, j.StepBegan(), m.o.Now()))
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for {
+	wait := left(limit, j.StepBegan(), m.o.Now())
+	if j.Hint != "" {
+		wait = limit
+	}
+	timeout := time.AfterFunc(wait, cancel)
+	defer timeout.Stop()
+	for read := uint64(0); ; {
 		changed := m.o.Node.Catalog().Changed()
 		now, ok := m.o.Node.Catalog().Job(j.Group, j.ID)
 		if !ok || !now.Running() || now.Step != j.Step {
 			return done{moved: true}, nil
+		}
+		if now.Hint != "" {
+			if now.Done > read {
+				timeout.Reset(limit)
+			}
+			read = now.Done
 		}
 		select {
 		case <-changed:
@@ -66,7 +79,7 @@ func (m *Manager) waitSource(ctx context.Context, j catalog.Job, limit time.Dura
 			if now.Total > now.Done {
 				hint = fmt.Sprintf("the network link does not keep up with the writes: the secondary site has stored %d of %d writes", now.Done, now.Total)
 			}
-			return done{}, &redoubt.Error{Op: "wait for the host of group", Object: string(j.Group), Err: fmt.Errorf("the failover step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: hint}
+			return done{}, &redoubt.Error{Op: "wait for the host of group", Object: string(j.Group), Err: fmt.Errorf("the failover step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: cmp.Or(now.Hint, hint)}
 		}
 	}
 }

@@ -31,9 +31,10 @@ type Machine struct {
 
 // Faults are the ways in which cuts go wrong.
 type Faults struct {
-	Busy       bool // another program has a job on the machine
-	YieldAfter int  // if not 0, a cut asks to be closed after so many reads
-	EndAfter   int  // if not 0, a cut ends by itself after so many reads
+	Busy       bool          // another program has a job on the machine
+	YieldAfter int           // if not 0, a cut asks to be closed after so many reads
+	Delay      time.Duration // each cut takes so long to open
+	EndAfter   int           // if not 0, a cut ends by itself after so many reads
 }
 
 // Stats counts what was done through capture.Machine.
@@ -169,6 +170,10 @@ func (m *Machine) snapshot(names []string) map[string]Content {
 
 // Cut implements capture.Machine.
 func (m *Machine) Cut(_ context.Context, since string, names []string) (capture.Cut, error) {
+	m.mu.Lock()
+	delay := m.faults.Delay
+	m.mu.Unlock()
+	time.Sleep(delay)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.faults.Busy || m.cut != nil || m.locked {

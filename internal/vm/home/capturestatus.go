@@ -35,7 +35,7 @@ func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {
 	if st.Role.Mode != source.ModeWriter {
 		return out
 	}
-	out.UnreadBytes, out.UncomparedBytes = c.Owed, c.Doubt
+	out.UnreadBytes, out.UncomparedBytes = c.Pending, c.Unscanned
 	if !c.NewestStored.IsZero() {
 		out.NewestStored = timestamppb.New(c.NewestStored)
 	}
