@@ -69,7 +69,7 @@ func (s Spec) Captured() bool { return s.Settings["capture.vm"] != "" }
 
 // CapturedHint says how a host gets a group with snapshot capture back.
 func (w Waiting) CapturedHint() string {
-	return "define the VM with its old UUID and disks of the old sizes (redoubt vm definition " + w.Name + " on a node prints its XML), then run " + w.Command()
+	return "define the VM with its old UUID and disks of the old sizes (see docs/guides/snapshot-capture.md), then run " + w.Command()
 }
 
 var plainWord = regexp.MustCompile(`^[\w/.:,=+@-]+$`)

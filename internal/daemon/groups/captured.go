@@ -17,9 +17,10 @@ import (
 
 // VMs is the hypervisor of the groups with snapshot capture.
 type VMs interface {
-	// Forget removes what a deleted group has left with its VM. If the VM has moved to another
-	// host, its disks are left alone.
-	Forget(ctx context.Context, group, uuid string, moved bool) error
+	// Unblock lets the VM of a group start.
+	Unblock(group, uuid string) error
+	// Forget removes what a deleted group has left with its VM.
+	Forget(ctx context.Context, uuid string) error
 }
 
 // UseVMs gives the Registry the host's hypervisor. Call it before any command.
@@ -39,16 +40,26 @@ func (r *Registry) AddCapturedDisk(group, name string, size uint64) error {
 	return err
 }
 
-// vmCleanup returns what is to be called once a group has been deleted.
+// vmCleanup returns what is to be called once a group has been deleted. The bitmaps of a VM that
+// has moved belong to its present host.
 func (r *Registry) vmCleanup(group string) func(context.Context) error {
 	uuid, _ := r.CapturedVM(group)
 	g, _ := r.served(group)
 	return func(ctx context.Context) error {
-		if uuid == "" || r.vms == nil {
+		moved := g != nil && g.Role().Moved
+		if uuid == "" || r.vms == nil || moved {
 			return nil
 		}
-		return r.vms.Forget(context.WithoutCancel(ctx), group, uuid, g != nil && g.Role().Moved)
+		return r.vms.Forget(context.WithoutCancel(ctx), uuid)
 	}
+}
+
+// unblockVM comes before a group leaves the list, so that no crash leaves a block without its group.
+func (r *Registry) unblockVM(s Spec) error {
+	if uuid := s.Settings[config.KeyCaptureVM]; uuid != "" && r.vms != nil {
+		return r.vms.Unblock(s.Name, uuid)
+	}
+	return nil
 }
 
 // Captured reports whether the group uses snapshot capture.

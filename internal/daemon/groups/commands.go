@@ -69,11 +69,13 @@ func (r *Registry) Delete(ctx context.Context, name, by string, force bool) (was
 			return rec, err
 		}
 		r.at.Logger.Info("group deleted", "group", name, "by", by)
-		if out.Unapplied != nil {
+		if err = r.unblockVM(rec.Spec); err == nil && out.Unapplied != nil {
 			return rec, r.forget(name)
 		}
-		rec.Purge = true
-		if err := r.put(rec); err != nil { // it is a group still
+		if rec.Purge = true; err == nil {
+			err = r.put(rec)
+		}
+		if err != nil { // it is a group still
 			return rec, errors.Join(err, r.host.Add(r.resolve(rec).source(), func(*source.Group) error { return nil }))
 		}
 		return rec, r.purge(rec)

@@ -220,7 +220,7 @@ func (r *Registry) purge(rec record) error {
 	if err := r.at.Purge(r.resolve(rec).source()); err != nil {
 		return err
 	}
-	if err := r.removeDefinition(rec.Name); err != nil {
+	if err := errors.Join(r.unblockVM(rec.Spec), r.removeDefinition(rec.Name)); err != nil {
 		return err
 	}
 	return r.forget(rec.Name)

@@ -128,6 +128,9 @@ func (p *preflight) checkMachineAtHome(ctx context.Context) {
 	if !dispatch.IsMachine(p.g.Disks) {
 		return
 	}
+	if _, captured := p.target.Node.Catalog().NewestCut(p.id); captured {
+		p.warn("downtime", "after the VM has shut down, its host reads all of its disks once, and the VM is down meanwhile", "the setting verify.rate limits the speed of that read")
+	}
 	var obstacle error
 	retryFor(ctx, reportWait, func() bool {
 		obstacle = home.ReportedObstacle(p.target.Node.Catalog(), p.g)

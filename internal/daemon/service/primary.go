@@ -40,7 +40,7 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 			group := s.group(st)
 			group.Machine = machineAtHome(g)
 			if group.Capture = home.CaptureOf(g, st, time.Now()); group.Capture != nil && group.LagSeconds != nil {
-				group.LagSeconds = captureLag(st.Capture.NewestStored)
+				group.LagSeconds = home.CaptureLag(g, st, time.Now())
 			}
 			if s.policies != nil {
 				group.RpoTargetSeconds = secondsIfSet(s.policies.RPOTarget(group.Id))
@@ -235,15 +235,6 @@ func lag(oldest time.Time) *float64 {
 		v = max(0, time.Since(oldest).Seconds())
 	}
 	return &v
-}
-
-// captureLag returns the age of the newest stored cut in seconds, or nil if none is known. The VM
-// may have written at any time since, whether or not the journal has anything to send.
-func captureLag(newest time.Time) *float64 {
-	if newest.IsZero() {
-		return nil
-	}
-	return lag(newest)
 }
 
 func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {

@@ -51,21 +51,21 @@ func (h *Host) machine(id uuid.UUID) *snapshot.Machine {
 	return snapshot.New(snapshot.Options{Libvirt: libvirt.New(l.Socket), UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group, Logger: h.Logger.With("vm", id.String())})
 }
 
-// Forget removes what a deleted group has left with its VM. If the VM has moved to another host,
-// its bitmaps belong to that host.
-func (h *Host) Forget(ctx context.Context, group, domain string, moved bool) error {
+// Unblock lets the VM of a group that is being deleted start. It does not call libvirt.
+func (h *Host) Unblock(group, domain string) error {
+	return h.Gate.Forget(gateOwner(redoubt.GroupID(group)), domain)
+}
+
+// Forget removes the bitmaps and scratch files of a VM, and the hook if no other VM needs it.
+func (h *Host) Forget(ctx context.Context, domain string) error {
 	id, err := uuid.Parse(domain)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(h.Gate.Forget(gateOwner(redoubt.GroupID(group)), domain), h.Gate.UpdateHook(ctx))
-	if moved {
-		return err
+	if err = h.machine(id).Forget(ctx); errors.Is(err, redoubt.ErrNotFound) {
+		err = nil
 	}
-	if left := h.machine(id).Forget(ctx); !errors.Is(left, redoubt.ErrNotFound) {
-		err = errors.Join(err, left)
-	}
-	return err
+	return errors.Join(err, h.Gate.UpdateHook(ctx))
 }
 
 func (k *Reconciler) machine() (*snapshot.Machine, error) {
@@ -89,7 +89,7 @@ func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error
 	if err != nil {
 		return nil, err
 	}
-	if d.Migrated {
+	if k.records.now().hasMigrated(d) {
 		return nil, &redoubt.Error{Op: "take a snapshot of VM", Object: d.Name, Err: redoubt.NewRemoteError("the VM has migrated to a host that has not taken over its protection", capture.ErrBusy),
 			Hint: "join that host to the site and list both hosts in libvirt.cluster on each of them, or migrate the VM back"}
 	}
@@ -150,7 +150,7 @@ func (k *Reconciler) Open(ctx context.Context, disks []string) (capture.Storage,
 	if err != nil {
 		return nil, err
 	}
-	if err := k.updateGate(); err != nil { // not all storage has locks
+	if err := errors.Join(k.updateGate(), k.host.Gate.UpdateHook(ctx)); err != nil { // not all storage has locks
 		return nil, err
 	}
 	return m.Open(ctx, disks)
@@ -172,6 +172,7 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 		if err != nil {
 			return
 		}
+		r.Migrated, r.Returned = r.hasMigrated(d), r.Returned && d.State == libvirt.Off
 		if r.Name == "" { // on the VM's previous host, a protected disk may have replaced an excluded one
 			r.Exclude, r.Exclusions = exclude, libvirt.Exclude(d, slices.DeleteFunc(slices.Clone(exclude), k.isMember))
 		}
@@ -182,9 +183,9 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 }
 
 // setCaptured is Set for snapshot capture, where the group's settings name the domain and the
-// exclusions. With retie, those apply to the disks that have their targets now.
-func (k *Reconciler) setCaptured(ctx context.Context, retie bool) error {
-	if retie {
+// exclusions. With renewExclusions, those apply to the disks that have their targets now.
+func (k *Reconciler) setCaptured(ctx context.Context, renewExclusions bool) error {
+	if renewExclusions {
 		if err := k.records.change(func(r *record) { r.Exclude = nil }); err != nil {
 			return err
 		}
@@ -203,6 +204,10 @@ func (k *Reconciler) tendCaptured(ctx context.Context, d *libvirt.Domain, job ui
 		k.departure.answer(job, false, trouble(d.Name, "try again when that host has taken over its protection", "the VM has migrated to another host"))
 		return err
 	}
+	if err != nil && job != 0 { // nothing would keep the VM from starting after the failover
+		k.departure.answer(job, false, err)
+		job = 0
+	}
 	err = errors.Join(err, k.tend(ctx, d, job), k.thawLeftover(ctx))
 	if job == 0 && k.group.MayWrite() == nil && !k.records.now().FailedOver {
 		k.followDisks(ctx, d)
@@ -210,10 +215,19 @@ func (k *Reconciler) tendCaptured(ctx context.Context, d *libvirt.Domain, job ui
 	return err
 }
 
+// hasMigrated reports whether d is the definition that a migration has left behind. libvirt forgets
+// that when it restarts, so the record keeps it until the domain runs here, or a failback has written its disks.
+func (r record) hasMigrated(d *libvirt.Domain) bool {
+	if d.Starting { // the start may yet fail on the other host's locks
+		return r.Migrated
+	}
+	return d.State == libvirt.Off && (r.Migrated || d.Migrated && !r.Returned)
+}
+
 // movedAway reports whether the VM is another host's, without a failover. d may be nil.
 func (k *Reconciler) movedAway(d *libvirt.Domain) bool {
 	role := k.group.Role()
-	migrated := d != nil && d.Migrated && !k.records.now().FailedOver
+	migrated := d != nil && k.records.now().hasMigrated(d) && !k.records.now().FailedOver
 	return role.Moved || k.group.Captured() && role.Mode == source.ModeWriter && migrated
 }
 

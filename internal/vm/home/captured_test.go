@@ -73,3 +73,22 @@ func TestOnlyOverdueCutsAreAProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestMigrationIsRememberedUntilTheVMIsBack(t *testing.T) {
+	left := libvirt.Domain{State: libvirt.Off, Migrated: true}
+	for name, c := range map[string]struct {
+		r    record
+		d    libvirt.Domain
+		want bool
+	}{
+		"just left":             {record{}, left, true},
+		"libvirt has restarted": {record{Migrated: true}, libvirt.Domain{State: libvirt.Off}, true},
+		"starting":              {record{Migrated: true}, libvirt.Domain{State: libvirt.Paused, Starting: true}, true},
+		"running":               {record{Migrated: true}, libvirt.Domain{State: libvirt.Running}, false},
+		"failed back":           {record{Returned: true}, left, false},
+	} {
+		if got := c.r.hasMigrated(&c.d); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

@@ -19,11 +19,27 @@ const cutGrace = 30 * time.Second
 
 // CaptureOf describes the cuts of a group. It returns nil for a group with continuous capture.
 func CaptureOf(g *source.Group, st source.Status, now time.Time) *adminv1.Capture {
-	var opened time.Time
-	if k, ok := g.Tenant().(*Reconciler); ok {
-		opened = k.capture.opened
+	return describeCapture(st, openedAt(g), now)
+}
+
+// CaptureLag returns the age of the newest stored cut in seconds, or nil if it is unknown. The VM may
+// have written at any time since. A cut from before the group was opened counts as of that time.
+func CaptureLag(g *source.Group, st source.Status, now time.Time) *float64 {
+	newest := st.Capture.NewestStored
+	if newest.IsZero() && (st.CopyComplete || st.Comparing) {
+		newest = openedAt(g)
 	}
-	return describeCapture(st, opened, now)
+	if newest.IsZero() {
+		return nil
+	}
+	return new(max(0, now.Sub(newest).Seconds()))
+}
+
+func openedAt(g *source.Group) time.Time {
+	if k, ok := g.Tenant().(*Reconciler); ok {
+		return k.capture.opened
+	}
+	return time.Time{}
 }
 
 func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {

@@ -20,7 +20,7 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 	// A journal that has failed must not keep the machine alive.
 	err := k.records.change(func(r *record) {
 		r.Autostart = r.Autostart || ours && d.Autostart
-		r.Idle = r.Idle && (r.Evicted || d.State == libvirt.Off)
+		r.Idle = r.Migrated || r.Idle && (r.Evicted || d.State == libvirt.Off)
 	})
 	if ours && d.Autostart {
 		err = errors.Join(err, k.libvirt.SetAutostart(ctx, d.Name, false))
@@ -78,6 +78,9 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 	}
 	err = k.records.change(func(r *record) {
 		r.FailedOver = false
+		if !cancelled && k.group.Captured() {
+			r.Migrated, r.Returned = false, true
+		}
 		r.Tenure, r.Epoch, r.Start, r.Idle, r.Evicted, r.Autostart = tenure(role), role.Epoch, start && ours, !start, false, false
 	})
 	if err == nil {

@@ -35,6 +35,8 @@ type record struct {
 
 	// With snapshot capture:
 	FailedOver bool     `json:"failed_over,omitempty"` // the other site has had production since Tenure
+	Migrated   bool     `json:"migrated,omitempty"`    // the domain has left for another host
+	Returned   bool     `json:"returned,omitempty"`    // a failback has written the disks since the domain last ran here
 	Exclude    []string `json:"exclude,omitempty"`     // the capture.exclude that Exclusions were made from
 
 	LastRun *lastRun `json:"last_run,omitempty"` // nil until the reconciler has seen the domain run

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
 )
@@ -61,7 +62,8 @@ func (g *Gate) UpdateHook(ctx context.Context) error {
 		return nil
 	}
 	if err := g.host.writeHook(ctx); err != nil {
-		return fmt.Errorf("cannot update the libvirt hook %s, which keeps a VM from starting after its failover: %w", hookPath, err)
+		return &redoubt.Error{Op: "update the libvirt hook", Object: hookPath, Err: err,
+			Hint: "the hook keeps a VM from starting after its failover; if /etc/libvirt/hooks did not exist when redoubtd started, create it and restart redoubtd"}
 	}
 	return nil
 }
