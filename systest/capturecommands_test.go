@@ -175,7 +175,7 @@ func TestCaptureFailsBackToANewHost(t *testing.T) {
 		}
 		return nil
 	})
-	b.prints(h, "state running", "vm", "status", vmName)
+	b.prints(h, "state: running", "vm", "status", vmName)
 	b.settlesWith("vda", "vdb")
 	h.Virsh("destroy", vmName)
 	b.must(h.daemon.Stop(virt.Patience))

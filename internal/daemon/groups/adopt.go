@@ -100,7 +100,7 @@ func (r *Registry) restore(rec record, w *groupspec.Waiting, how Adoption) (_ re
 		notes = append(notes, "the secondary site has recovery points of this group, and a resynchronisation would make these disks the newest recovery point; if they do not hold the group's data, fail over instead")
 	}
 	for _, d := range rec.Disks {
-		if i := slices.IndexFunc(w.Disks, func(k groupspec.Disk) bool { return k.Path == d.Path && k.Name != d.Name }); i >= 0 {
+		if i := slices.IndexFunc(w.Disks, func(k groupspec.Disk) bool { return k.Path == d.Path && k.Name != d.Name }); i >= 0 && !d.captured() {
 			notes = append(notes, fmt.Sprintf("the path %s now belongs to disk %s, but on the previous host it was disk %s", d.Path, d.Name, w.Disks[i].Name))
 		}
 	}
