@@ -39,6 +39,8 @@
 // It also repairs the one state that libvirt cannot recover from: see libvirt.Conn.DropStuckBackup.
 //
 // systemd kills the guard together with the daemon, and then runs another one as ExecStopPost.
+// That one gets ten seconds, because it delays the restart. If libvirt is down for longer, the cut
+// has only its reservation until the daemon starts again.
 //
 // If another program aborts the job, QEMU serves the live disk until libvirt has stopped the NBD
 // server. Check therefore confirms that the job has outlasted the reads.

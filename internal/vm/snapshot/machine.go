@@ -35,14 +35,12 @@ type Options struct {
 	// RunDir is the daemon's run directory. The sockets of cuts are in a directory below it.
 	RunDir string
 	// Group is the group that QEMU runs in, as for libvirt.Admit.
-	Group string
-	// Target returns libvirt's target for the name of a disk. If it is nil, they are the same.
-	Target func(name string) string
+	Group  string
 	Logger *slog.Logger
 }
 
 // Machine is a libvirt domain, running or off. A program that cuts a running domain must call
-// Guard when it is started with GuardFlag.
+// Guard when it is started with GuardFlag. Disks are named by their targets, such as vda.
 type Machine struct {
 	o       Options
 	storage *storage.Host
@@ -53,9 +51,6 @@ var _ capture.Machine = (*Machine)(nil)
 
 // New returns the machine. It does not connect to libvirt.
 func New(o Options) *Machine {
-	if o.Target == nil {
-		o.Target = func(name string) string { return name }
-	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
@@ -100,7 +95,7 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 		}
 		for _, name := range names {
 			for _, k := range all {
-				if k.Target != nil && k.Source != nil && k.Target.Dev == m.o.Target(name) {
+				if k.Target != nil && k.Source != nil && k.Target.Dev == name {
 					d.disks[name] = k
 				}
 			}
@@ -167,7 +162,7 @@ func (m *Machine) Size(ctx context.Context, name string) (uint64, error) {
 	}
 	k, ok := d.disks[name]
 	if !ok || d.activity != libvirt.Inactive {
-		return m.o.Libvirt.Capacity(ctx, d.name, m.o.Target(name))
+		return m.o.Libvirt.Capacity(ctx, d.name, name)
 	}
 	disk, err := m.storage.Open(ctx, k, false)
 	if err != nil {

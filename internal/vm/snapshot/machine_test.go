@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -17,6 +18,8 @@ func TestCutsOfLocalDisks(t *testing.T) {
 	onBothVersions(t, func(t *testing.T, h *virt.Host) {
 		disks := localDisks(t, h)
 		b := newBed(t, h, disks...)
+		b.m.o.ScratchDir = filepath.Join(h.Dir, "missing", "scratch")
+		defer syscall.Umask(syscall.Umask(0o077)) // as in redoubtd.service
 		b.testRunning()
 		b.testStopped(disks)
 

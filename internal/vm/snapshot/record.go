@@ -124,6 +124,7 @@ func (m *Machine) awaitEnded(ctx context.Context) error {
 		}
 	}
 	for _, path := range filesIn(m.o.ScratchDir, m.scratchName("*", "*")) {
+		m.o.Logger.Info("removing a leftover scratch file", "path", path)
 		os.Remove(path)
 	}
 	return nil

@@ -121,7 +121,7 @@ func (c *runningCut) open(ctx context.Context, track []object, since string) err
 // reserve creates the scratch files, and returns them by target.
 func (c *runningCut) reserve() (map[string]string, error) {
 	o, files := c.m.o, map[string]string{}
-	if err := os.MkdirAll(o.ScratchDir, 0o711); err != nil {
+	if err := makePassable(o.ScratchDir); err != nil {
 		return nil, err
 	}
 	for _, k := range c.record.Disks {

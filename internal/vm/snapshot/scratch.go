@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -54,6 +55,20 @@ func openScratch(path string, size uint64, flags int) (*scratch, error) {
 	return &scratch{f, l, l.data * cluster, min(l.data*cluster+headroom, l.end*cluster)}, nil
 }
 
+// makePassable creates dir and its missing parents so that QEMU can pass through them, whatever the umask.
+func makePassable(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if err := makePassable(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o711); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o711)
+}
+
 // createScratch creates the scratch file for a disk of this size, with its first reservation.
 func createScratch(path string, size uint64) error {
 	s, err := openScratch(path, size, os.O_CREATE|os.O_EXCL)
@@ -67,7 +82,7 @@ func createScratch(path string, size uint64) error {
 	if err := s.allocate(0, 0, s.reserved); err != nil {
 		return err
 	}
-	// See docs/interop/qcow2 in QEMU. Reference counts have 16 bits.
+	// See QEMU's qcow2 specification. Reference counts have 16 bits.
 	be, header := binary.BigEndian, make([]byte, 104)
 	copy(header, "QFI\xfb\x00\x00\x00\x03")
 	be.PutUint32(header[20:], clusterBits)
