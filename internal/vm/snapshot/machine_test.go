@@ -28,6 +28,21 @@ func TestCutsOfLocalDisks(t *testing.T) {
 		if _, err := h.Try("start", b.vm); err == nil {
 			t.Fatal("the VM has started on a disk that is open for writing")
 		}
+		raw, defined := disks[1].Path, h.Virsh("dumpxml", b.vm)
+		if h.Command(t.Context(), "qemu-io", "-f", "raw", "-c", "write 0 512", raw).Run() == nil {
+			t.Error("qemu-io has written to a disk that is open for writing")
+		}
+		h.Run("cp", raw, raw+".copy")
+		h.DefineXML(strings.Replace(defined, raw, raw+".copy", 1))
+		if open.Disk("vdb").Sync() == nil {
+			t.Error("Sync has missed that the definition names another image")
+		}
+		h.DefineXML(defined)
+		b.must(open.Disk("vdb").Sync())
+		h.Run("mv", raw+".copy", raw)
+		if open.Disk("vdb").Sync() == nil {
+			t.Error("Sync has missed that the image was replaced")
+		}
 		b.must(open.Close())
 
 		b.names = b.names[:1]

@@ -35,35 +35,11 @@ func (m *Machine) openDisks(ctx context.Context, d *domain, writable bool) (open
 	return disks, nil
 }
 
-func (disks openDisks) Disk(name string) capture.Disk {
-	if d := disks[name]; d != nil {
-		return d
-	}
-	return nil
-}
-
 func (disks openDisks) Close() (err error) {
 	for _, d := range disks {
 		err = errors.Join(err, d.Close())
 	}
 	return err
-}
-
-// Open implements capture.Machine.
-func (m *Machine) Open(ctx context.Context, names []string) (capture.Storage, error) {
-	d, err := m.inspectStopped(ctx, names)
-	if err != nil {
-		return nil, err
-	}
-	disks, err := m.openDisks(ctx, d, true)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := m.inspectStopped(ctx, nil); err != nil { // not all storage has locks
-		disks.Close()
-		return nil, err
-	}
-	return disks, nil
 }
 
 func (m *Machine) inspectStopped(ctx context.Context, names []string) (*domain, error) {

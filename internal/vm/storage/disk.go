@@ -24,7 +24,16 @@ type Disk struct {
 	*nbdclient.Client
 	// opaque is set for a reader of RBD. To find holes, librbd takes the image's lock like a writer.
 	opaque bool
+	image  *os.File // of a writer of a file or device
 	close  func() error
+}
+
+// Sync makes all completed writes durable. It fails if the image has been replaced.
+func (d *Disk) Sync() error {
+	if err := d.Client.Sync(); err != nil || d.image == nil {
+		return err
+	}
+	return checkInPlace(d.image)
 }
 
 // NextData is that of nbdclient.Client.
@@ -79,6 +88,12 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	}
 	t.args = append(t.args, "--cache=writeback", "json:"+string(text))
 
+	var image *os.File // Close accepts nil
+	if writable && top.path != "" {
+		if image, err = os.Open(top.path); err != nil {
+			return nil, err
+		}
+	}
 	life, terminate := context.WithCancel(context.Background())
 	exited := make(chan error, 1)
 	go func() {
@@ -86,14 +101,21 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 		terminate()
 	}()
 	client, err := connect(ctx, socket, life.Done())
+	if err == nil && image != nil {
+		if err = excludeWriters(image); err != nil {
+			client.Close()
+		}
+	}
 	if err != nil {
+		image.Close()
 		terminate()
 		return nil, cmp.Or(<-exited, err)
 	}
 	address := libvirt.Address(k.Source)
 	h.opened[address]++
-	return &Disk{client, !writable && top.usesRBD(), sync.OnceValue(func() error {
+	return &Disk{client, !writable && top.usesRBD(), image, sync.OnceValue(func() error {
 		h.opened[address]--
+		defer image.Close()
 		client.Close()
 		defer time.AfterFunc(toolTimeout, terminate).Stop()
 		return <-exited

@@ -17,6 +17,8 @@ import (
 const (
 	// writeLockByte is the byte of an image that QEMU locks while it may write (block/file-posix.c).
 	writeLockByte = 101
+	// noWritersByte is the byte that it locks to keep other writers out.
+	noWritersByte = 201
 	// maxChain is libvirt's limit for the length of a backing chain.
 	maxChain = 200
 )
@@ -33,6 +35,26 @@ func checkUnlocked(path string) error {
 		return ErrInUse
 	}
 	return nil
+}
+
+// excludeWriters keeps QEMU's programs from opening f for writing until f is closed. qemu-nbd does
+// not do that for a raw image.
+func excludeWriters(f *os.File) error {
+	lock := unix.Flock_t{Type: unix.F_RDLCK, Start: noWritersByte, Len: 1}
+	return os.NewSyscallError("lock", unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &lock))
+}
+
+// checkInPlace returns an error if the name of f no longer leads to f.
+func checkInPlace(f *os.File) error {
+	opened, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	named, err := os.Stat(f.Name())
+	if err == nil && !os.SameFile(opened, named) {
+		return fmt.Errorf("%s was replaced while it was open", f.Name())
+	}
+	return err
 }
 
 // stampPath returns the stamp of one file or device.
