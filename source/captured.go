@@ -8,8 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 )
 
@@ -31,6 +32,7 @@ func withImages(disks []DiskConfig) []DiskConfig {
 type machineDisks struct {
 	*core
 	authority *authority
+	verify    *verifier
 	// turn is full while a cut is taken or read, or the storage is being opened. It is taken
 	// before authority.step.
 	turn chan struct{}
@@ -40,7 +42,8 @@ type machineDisks struct {
 	// read from the machine, and must never be written back to it.
 	applying atomic.Bool
 
-	mu      waitlock.Mutex // guards storage
+	// users guards storage: a request acquires 1, and opening or closing acquires storageUsers.
+	users   *semaphore.Weighted
 	storage capture.Storage
 
 	backings sync.Map // name to *capturedDisk
@@ -77,103 +80,6 @@ func (m *machineDisks) take(ctx context.Context) (release func(), err error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-}
-
-// openStorage opens the storage of the stopped machine.
-func (m *machineDisks) openStorage() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	select {
-	case m.turn <- struct{}{}: // the caller may hold step, and so must not wait
-		defer func() { <-m.turn }()
-	default:
-		return fmt.Errorf("a snapshot of the VM is still being read: %w", redoubt.ErrUnavailable)
-	}
-	machine, err := m.hypervisor()
-	if err != nil {
-		return err
-	}
-	storage, err := machine.Open(context.Background(), m.names())
-	if err != nil {
-		return &redoubt.Error{Op: "open the VM's disks for group", Object: string(m.cfg.Name), Err: err, Hint: redoubt.Hint(err)}
-	}
-	m.storage = storage
-	return nil
-}
-
-func (m *machineDisks) closeStorage() error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.storage == nil {
-		return nil
-	}
-	storage := m.storage
-	m.storage = nil
-	return storage.Close()
-}
-
-// beginApplying has the journal's writes go to the machine's storage from now on. What is in the
-// journal so far is settled first. It does nothing unless the group is captured.
-func (m *machineDisks) beginApplying() error {
-	if !m.captured() {
-		return nil
-	}
-	if m.host.starting {
-		return errStarting
-	}
-	if m.disks != nil { // nil while a replica is being opened, whose whole journal is to be applied
-		if err := m.disks.Drain(context.Background()); err != nil {
-			return err
-		}
-	}
-	if err := m.openStorage(); err != nil {
-		return err
-	}
-	for _, d := range m.authority.identity().Disks {
-		if !m.owns(d.Name) {
-			continue
-		}
-		disk, err := m.stored(d.Name)
-		if err == nil && disk.Size() < d.Size {
-			err = errShrunk(d, disk.Size())
-		}
-		if err != nil {
-			return errors.Join(err, m.closeStorage())
-		}
-	}
-	m.applying.Store(true)
-	return nil
-}
-
-// endApplying makes the storage durable and gives it back to the machine. No reverse stream is open.
-func (m *machineDisks) endApplying() error {
-	if m.applying.Load() {
-		if err := m.disks.Drain(context.Background()); err != nil {
-			return err
-		}
-		m.applying.Store(false)
-	}
-	return m.closeStorage()
-}
-
-// fits reports whether the storage is open and has room for these disks.
-func (m *machineDisks) fits(disks []redoubt.Disk) bool {
-	return m.applying.Load() && !slices.ContainsFunc(disks, func(d redoubt.Disk) bool {
-		disk, err := m.stored(d.Name)
-		return m.owns(d.Name) && (err != nil || disk.Size() < d.Size)
-	})
-}
-
-func (m *machineDisks) stored(name string) (capture.Disk, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.storage == nil {
-		return nil, fmt.Errorf("the VM's disks are not open: %w", redoubt.ErrUnavailable)
-	}
-	if d := m.storage.Disk(name); d != nil {
-		return d, nil
-	}
-	return nil, errDetached(name)
 }
 
 func errDetached(name string) error {
@@ -223,51 +129,52 @@ type capturedDisk struct {
 	size    atomic.Uint64
 }
 
-func (d *capturedDisk) reader() (capture.Reader, error) {
+// read calls fn with the disk in the open cut, or in the storage during reverse replication.
+func (d *capturedDisk) read(fn func(capture.Reader) error) error {
 	if cut := d.machine.cut.Load(); cut != nil {
 		if view := (*cut).Disk(d.name); view != nil {
-			return view, nil
+			return unavailable(fn(view))
 		}
 	}
 	if !d.machine.applying.Load() { // the VM may be running, here or on another host
-		return nil, errNoCut
+		return errNoCut
 	}
-	return d.machine.stored(d.name)
+	return d.machine.use(d.name, func(disk capture.Disk) error { return fn(disk) })
 }
 
 func (d *capturedDisk) ReadAt(p []byte, off uint64) error {
-	r, err := d.reader()
-	if err == nil {
-		err = r.ReadAt(p, off)
-	}
-	if !d.machine.applying.Load() {
-		return unavailable(err)
-	}
-	return err
+	return d.read(func(r capture.Reader) error { return r.ReadAt(p, off) })
 }
 
 func (d *capturedDisk) NextData(from uint64) (redoubt.Extent, bool) {
 	rest := redoubt.Extent{Off: from, Len: d.Size() - min(from, d.Size())}
-	if r, err := d.reader(); err == nil && !rest.Empty() {
-		data, ok := r.NextData(from)
-		if !ok {
-			return data, false
-		}
-		rest = rest.Intersect(data)
+	if rest.Empty() {
+		return rest, false
 	}
-	return rest, !rest.Empty()
+	more := true
+	_ = d.read(func(r capture.Reader) error { // after an error, all the rest may be data
+		data, ok := r.NextData(from)
+		rest, more = rest.Intersect(data), ok
+		return nil
+	})
+	return rest, more && !rest.Empty()
 }
 
 // change runs fn on the machine's storage during reverse replication, and otherwise does nothing.
+// If that fails, the machine may have other storage by now, so it is opened again and verified.
 func (d *capturedDisk) change(fn func(capture.Disk) error) error {
-	if !d.machine.applying.Load() {
+	m := d.machine
+	if !m.applying.Load() {
 		return nil
 	}
-	disk, err := d.machine.stored(d.name)
-	if err != nil {
-		return err
+	err := m.use(d.name, fn)
+	if err == nil {
+		return nil
 	}
-	return fn(disk)
+	if again := errors.Join(m.reopenStorage(), m.verify.suspect(clip("disk "+d.name+" of the VM had to be opened again: "+err.Error()))); again != nil {
+		return errors.Join(err, again)
+	}
+	return m.use(d.name, fn)
 }
 
 func (d *capturedDisk) WriteAt(p []byte, off uint64) error {
@@ -284,14 +191,15 @@ func (d *capturedDisk) Close() error { return nil }
 
 // Measure returns the size that the disk has in the machine. Between two cuts any size is
 // accepted, and the next cut checks it.
-func (d *capturedDisk) Measure() (uint64, error) {
-	r, err := d.reader()
+func (d *capturedDisk) Measure() (size uint64, err error) {
+	err = d.read(func(r capture.Reader) error {
+		size = r.Size()
+		return nil
+	})
 	if errors.Is(err, errNoCut) {
 		return redoubt.MaxDiskSize, nil
-	} else if err != nil {
-		return 0, err
 	}
-	return r.Size(), nil
+	return size, err
 }
 
 func (d *capturedDisk) Resize(size uint64) error {

@@ -63,7 +63,6 @@ type capturer struct {
 	copy    *copier
 	leaves  *leaves
 	growth  *growth
-	verify  *verifier
 
 	clock atomic.Pointer[time.Time] // dates the records of a cut; nil between cuts
 

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -58,7 +60,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g := &Group{core: c, authority: newAuthority(c), nudge: bell.New()}
 	g.running, g.end = context.WithCancel(context.Background())
 	a := g.authority
-	g.machine = &machineDisks{core: c, authority: a, turn: make(chan struct{}, 1)}
+	g.machine = &machineDisks{core: c, authority: a, turn: make(chan struct{}, 1), users: semaphore.NewWeighted(storageUsers)}
 	g.capture = &capturer{machineDisks: g.machine}
 	g.receipts = &receipts{core: c, authority: a}
 	g.exports = &exports{core: c, authority: a}
@@ -72,7 +74,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = newVerifier(g)
 	g.growth = &growth{core: c, machine: g.machine, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
-	g.capture.contact, g.capture.copy, g.capture.leaves, g.capture.growth, g.capture.verify = g.contact, g.copy, g.leaves, g.growth, g.verify
+	g.capture.contact, g.capture.copy, g.capture.leaves, g.capture.growth, g.machine.verify = g.contact, g.copy, g.leaves, g.growth, g.verify
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, kick: bell.New()}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}

@@ -3,12 +3,16 @@ package source
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
+
+// busyWait is about how long a planned failover waits for a stopped machine that is busy.
+const busyWait = 30 * time.Second
 
 // lastCut captures a machine that a planned failover has shut down. The shutdown loses the bitmaps,
 // so this compares whole disks. It runs in the background, because the secondary site and the tenant
@@ -52,7 +56,9 @@ func (c *capturer) cutUntilPoint(ctx context.Context) error {
 		switch {
 		case errors.Is(err, errUnfinished):
 			failures = 0
-		case !errors.Is(err, errWaiting) && !errors.Is(err, capture.ErrBusy):
+		case errors.Is(err, capture.ErrBusy): // it stays so if the VM runs on another host
+			failures, pause = failures+1, busyWait/cutTries
+		case !errors.Is(err, errWaiting):
 			failures, pause = failures+1, cutRest
 		}
 		if err == nil || failures == cutTries || uptime.Sleep(ctx, pause) != nil {

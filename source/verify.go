@@ -295,6 +295,9 @@ func (v *verifier) request(kind passKind) error {
 	if err := v.inspect(); err != nil {
 		return err
 	}
+	if err := v.capture.reopenStorage(); err != nil {
+		return err
+	}
 	epoch := v.authority.Role().Epoch
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -36,6 +36,8 @@ var breakages = map[string][]edit{
 	"between-cuts": {{"timeline/cuts.go", "if gap.Hides(p) {", "if false {"}},
 	// A VM that has lost its bitmaps is taken to be unchanged.
 	"lost-bitmap": {{"source/capturework.go", "(!known || ", "(!known && false || "}},
+	// A failback trusts the VM's storage to be the one that reverse replication has opened.
+	"stale-storage": {{"source/replicaimage.go", ", g.machine.reopenStorage())", ")"}},
 	// Pruning ignores the retention lock.
 	"lock": {{"timeline/keep.go", "out = append(out, Claim{k.Position, LockReason})", "_ = k"}},
 	// disk grow discards what the image holds in the new space.

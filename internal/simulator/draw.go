@@ -217,6 +217,7 @@ var captureTheme = theme{"snapshot capture", true, []move{
 	{2, atPrimary, "vm busy; write DISK PLACE; wait 3s"},
 	{4, atPrimary, "vm cuts-yield|cuts-end 1|2|5; write DISK PLACE PLACE2 3 9; wait 2s; write DISK PLACE; wait 1s"},
 	{8, "", "vm normal"},
+	{4, "ReverseReplicating", "vm replace DISK; write DISK PLACE"},
 	{2, atPrimary, "burst 1"},
 	{1, "", "vm corrupt DISK PLACE"},
 	{2, "Protected", "write DISK PLACE; redoubt s1 bookmark g NAME --app"},

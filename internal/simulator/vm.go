@@ -121,15 +121,19 @@ func (s *site) vmMishap(what string, args []string) {
 		s.vm.SetFaults(capturetest.Faults{EndAfter: number(args[0])})
 	case "slow": // DURATION
 		s.vm.SetFaults(capturetest.Faults{YieldAfter: 1, Delay: duration(args[0])})
+	case "replace": // DISK
+		s.vm.Replace(args[0])
 	case "detach": // DISK
 		s.vm.Detach(args[0])
 		s.model.tampered()
 	case "normal":
 		s.vm.SetFaults(capturetest.Faults{})
 	case "change-offline": // DISK PLACE
-		if size := s.diskSize(args[0]); size > 0 && !s.guestWrite("write", args[0], number(args[1]), true) && !s.vm.Locked() {
+		if size := s.diskSize(args[0]); size > 0 && !s.guestWrite("write", args[0], number(args[1]), true) {
 			s.vm.Write(args[0], s.model.newStamp().block(), uint64(int64(number(args[1]))*placeSize%size))
-			s.model.tampered()
+			if !s.vm.Locked() { // otherwise the failback's proof must find it
+				s.model.tampered()
+			}
 		}
 	case "corrupt": // DISK PLACE
 		if size := s.diskSize(args[0]); size > 0 {

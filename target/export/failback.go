@@ -205,14 +205,21 @@ func (m *Manager) written(ctx context.Context, g catalog.Group) (done, error) {
 }
 
 // catchUp waits until the old primary has the baseline, is proven equal, and is less than a
-// second's worth of writes behind.
+// second's worth of writes behind. While clients can write, the timeout counts from the proof's last
+// progress, because that reads all of a captured VM's disks.
 func (p *production) catchUp(ctx context.Context, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for {
+	timer := time.AfterFunc(timeout, cancel)
+	defer timer.Stop()
+	for compared := uint64(0); ; {
 		s := p.reverseStatus()
 		if s != nil && s.mayFailBack {
 			return nil
+		}
+		if advanced := s != nil && s.Proof.Err == nil && s.Proof.Done != compared; advanced && p.disks.ReadOnly() == nil {
+			compared = s.Proof.Done
+			timer.Reset(timeout)
 		}
 		if err := p.parted(); err != nil {
 			return err

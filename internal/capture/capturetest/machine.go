@@ -50,9 +50,22 @@ func New() *Machine { return &Machine{disks: map[string]Content{}} }
 func (m *Machine) Resize(name string, size uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	d := m.disks[name].clone()
+	d, ok := m.disks[name]
+	if !ok {
+		d = d.clone()
+	}
 	d.size = size
 	m.disks[name] = d
+}
+
+// Replace gives the machine a copy of a disk. An open Storage keeps the original.
+func (m *Machine) Replace(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if d, ok := m.disks[name]; ok {
+		m.disks[name] = d.clone()
+		m.untrack(name)
+	}
 }
 
 // Detach removes a disk.
@@ -213,5 +226,5 @@ func (m *Machine) Open(context.Context, []string) (capture.Storage, error) {
 		return nil, capture.ErrBusy
 	}
 	m.locked = true
-	return &storage{m: m}, nil
+	return &storage{m: m, disks: maps.Clone(m.disks)}, nil
 }

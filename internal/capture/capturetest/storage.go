@@ -7,13 +7,14 @@ import (
 
 type storage struct {
 	m      *Machine
-	closed bool // guarded by m.mu
+	disks  map[string]Content // as they were opened
+	closed bool               // guarded by m.mu
 }
 
 func (s *storage) Disk(name string) capture.Disk {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
-	if d, ok := s.m.disks[name]; ok {
+	if d, ok := s.disks[name]; ok {
 		return storedDisk{storage: s, name: name, size: d.size}
 	}
 	return nil
@@ -40,7 +41,7 @@ func (d storedDisk) use(fn func(Content) error) error {
 	if d.closed {
 		return redoubt.ErrClosed
 	}
-	return fn(d.m.disks[d.name])
+	return fn(d.disks[d.name])
 }
 
 func (d storedDisk) Size() uint64 { return d.size }
@@ -56,7 +57,7 @@ func (d storedDisk) ReadAt(p []byte, off uint64) error {
 func (d storedDisk) NextData(from uint64) (redoubt.Extent, bool) {
 	d.m.mu.Lock()
 	defer d.m.mu.Unlock()
-	return d.m.disks[d.name].NextData(from)
+	return d.disks[d.name].NextData(from)
 }
 
 func (d storedDisk) WriteAt(p []byte, off uint64) error {
