@@ -84,7 +84,7 @@ func (m *machineDisks) take(ctx context.Context) (release func(), err error) {
 
 func errDetached(name string) error {
 	return &redoubt.Error{Op: "find disk", Object: name, Err: obstacle("the VM no longer has this disk"),
-		Hint: "attach the disk to the VM again, or remove it from the group with redoubt disk remove"}
+		Hint: "attach the disk to the VM again (virsh attach-disk --config if it is off); unless the group has failed over, you can instead remove it with redoubt disk remove"}
 }
 
 func errShrunk(d redoubt.Disk, size uint64) error {

@@ -147,6 +147,9 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 			atHost.KeptElsewhere = min(atHost.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
 			atHost.GivenUp -= atHost.KeptElsewhere
 		}
+		if atHost.SnapshotCapture && !hostWrites(g) { // a host to which the VM has moved names its own epoch
+			atHost.Fork = out.Fork
+		}
 		out.SnapshotCapture = atHost.SnapshotCapture
 		out.Complete, out.Fork, out.FirstTime, out.LastTime = false, atHost.Fork, atHost.FirstTime, atHost.LastTime
 	}
