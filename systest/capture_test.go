@@ -216,7 +216,11 @@ func (b *captureBed) awaitDisk(name string, want bool) {
 
 // refusedDuringACut holds the errors of the virsh commands that do not wait for an open cut, and
 // that the administrator has to repeat.
-var refusedDuringACut = map[string]string{"blockcommit": "already in active block job", "blockresize": "'block_resize'"}
+var refusedDuringACut = map[string]string{
+	"blockcommit": "already in active block job",
+	"blockresize": "'block_resize'",
+	"detach-disk": "already in active block job",
+}
 
 func administerDisks(b *captureBed) {
 	b.boot("qcow2", "raw")
