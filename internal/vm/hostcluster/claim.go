@@ -15,7 +15,8 @@ import (
 // group has failed over. run is as in libvirt.Domain, or 0 if the VM is not defined here.
 func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoubt.GroupID]Captured, claimed map[claim]time.Time) (err error) {
 	var d *libvirt.Domain
-	if !e.Unprotected && (run > 0 || run < 0 && e.Presence == Absent) {
+	mattersWhileOff := e.Presence == Absent || e.FailedOver
+	if !e.Unprotected && (run > 0 || run < 0 && mattersWhileOff) {
 		if d, err = m.find(ctx, e.VM); err != nil {
 			return err
 		}
@@ -25,11 +26,18 @@ func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoub
 		c.Presence = Absent
 		return m.Call(ctx, methodClaim, c, new(bool))
 	}
-	if d == nil || c.Presence == Off && (d.Migrated || e.FailedOver) {
+	if d == nil {
+		return nil
+	}
+	if leftBehind := d.Migrated || e.FailedOver && !d.Saved; leftBehind && c.Presence == Off {
 		return nil
 	}
 	if err := m.checkOriginal(e, d); err != nil {
 		return err
+	}
+	if e.FailedOver && c.Presence == Off {
+		m.Logger.Warn("deleting the VM's saved memory, which will not match its disks after the failback", "group", e.Group, "machine", d.Name)
+		return m.Hypervisor.DropSave(ctx, d.Name)
 	}
 	if e.FailedOver {
 		m.Logger.Warn("powering off the VM, because its group has failed over to the secondary site", "group", e.Group, "machine", d.Name)

@@ -42,6 +42,7 @@ type Groups interface {
 type Hypervisor interface {
 	Runs(context.Context) (map[uuid.UUID]int32, error)
 	Find(context.Context, uuid.UUID) (*libvirt.Domain, error)
+	DropSave(ctx context.Context, name string) error
 	Destroy(ctx context.Context, name string) error
 }
 

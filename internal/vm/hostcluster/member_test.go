@@ -70,6 +70,7 @@ func (h *host) Runs(context.Context) (map[uuid.UUID]int32, error) {
 
 func (h *host) Find(context.Context, uuid.UUID) (*libvirt.Domain, error) { return h.vm, nil }
 func (h *host) Destroy(context.Context, string) error                    { h.stop(); return nil }
+func (h *host) DropSave(context.Context, string) error                   { h.vm.Saved = false; return nil }
 func (h *host) Captured() []Captured                                     { return h.groups }
 
 func (h *host) Continue(_ context.Context, e Entry) error {
@@ -254,4 +255,22 @@ func TestGroupDoesNotFollow(t *testing.T) {
 		c.b.start("/web")
 		c.want("a", time.Minute, c.a, c.b)
 	})
+}
+
+func TestFailoverEndsTheVMOnOtherHosts(t *testing.T) {
+	for _, image := range []string{"/web", "/clone"} {
+		inCluster(t, image, func(c *bed) {
+			e, original := c.b.listed().Entries[0], image == "/web"
+			e.FailedOver = true
+			c.b.start(image)
+			if err := c.b.watch(c.Context(), e, c.b.vm.Run, nil, nil); (c.b.vm.State == libvirt.Off) != original {
+				c.Errorf("the VM is %s: %v", c.b.vm.State, err)
+			}
+			c.b.stop()
+			c.b.vm.Saved = true
+			if err := c.b.watch(c.Context(), e, c.b.vm.Run, nil, nil); c.b.vm.Saved == original {
+				c.Errorf("the VM has saved memory: %t: %v", c.b.vm.Saved, err)
+			}
+		})
+	}
 }
