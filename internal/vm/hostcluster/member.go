@@ -101,6 +101,10 @@ func (m *Member) Trouble() []error {
 // Owner returns the other host that protects a VM, and its group, or empty strings. It is safe for
 // concurrent use.
 func (m *Member) Owner(vm string) (host string, group redoubt.GroupID) {
+	own := func(e Entry) bool { return e.VM.String() == vm && e.Owner == m.Name && !e.Unprotected }
+	if slices.ContainsFunc(m.listed().Entries, own) { // the VM has two groups; commands act on this host's
+		return "", ""
+	}
 	for _, e := range m.listed().Entries {
 		if e.VM.String() == vm && e.Owner != m.Name && m.inCluster(e) {
 			return e.Owner, e.Group
