@@ -41,7 +41,7 @@ func NewCeph(t testing.TB, hosts ...*Host) *Ceph {
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	t.Cleanup(func() { in.Close(); cmd.Wait() })
+	t.Cleanup(func() { in.Close(); _ = cmd.Wait() })
 	key, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
 		log, _ := os.ReadFile(filepath.Join(c.dir, "log"))
