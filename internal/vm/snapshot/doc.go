@@ -28,8 +28,9 @@
 // program's job. The guard ends a cut when its record is unlocked, when it is overdue, or when its
 // reservation cannot be kept ahead of the guest:
 //
-//  1. It revokes the cut by removing the directory of its socket. A job that has not begun can no
-//     longer begin, and the daemon, which checks the directory after each read, discards the data.
+//  1. It revokes the cut by removing its marker. The daemon, which checks the marker after each read,
+//     discards the data. The guard lets a job that is beginning create its socket, and then removes
+//     the socket's directory, so that a daemon that was suspended cannot begin the job later.
 //  2. It aborts libvirt's job if that has the cut's socket, and removes whatever a crash of libvirt
 //     has left of the cut in QEMU.
 //  3. It removes the scratch files, and then the record.

@@ -157,11 +157,13 @@ func guardCut(path string, log *slog.Logger) error {
 	log = log.With("vm", r.UUID)
 	files := scratchFiles{}
 	defer files.close()
+	listened := r.listening()
 	pause := func() {
 		if libvirt.At(r.Libvirt).DropStuckBackup(r.Name) {
 			log.Warn("libvirt crashed while a snapshot began; removed the unfinished job from its status file")
 		}
 		time.Sleep(guardPoll)
+		listened = listened || r.listening()
 	}
 
 	for began := time.Now(); !r.revoked() && unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil; pause() {
@@ -175,6 +177,14 @@ func guardCut(path string, log *slog.Logger) error {
 		}
 	}
 	if err := r.revoke(); err != nil {
+		return err
+	}
+	// A job that is beginning must not fail for lack of its directory. libvirt 9.0 would undo it
+	// without locking QEMU's monitor, and can crash if another call uses the monitor meanwhile.
+	for began := time.Now(); !listened && time.Since(began) < settleTime; pause() {
+		_ = files.keepAhead(r, true) // there is nothing to do but try again
+	}
+	if err := os.RemoveAll(r.dir); err != nil {
 		return err
 	}
 	_ = files.keepAhead(r, true) // opens them, if the cut was short

@@ -137,3 +137,27 @@ func TestWritesOutgrowScratchSpace(t *testing.T) {
 		b.finish(b.wantChanges(b.cut(b.finish(c)), true, redoubt.Extent{Len: size}))
 	})
 }
+
+// libvirt survives cuts that are abandoned while their job begins.
+func TestCutsAbandonedAtTheirStart(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBed(t, h, h.NewDisk("a", "qcow2", diskSize), h.NewDisk("b", "raw", diskSize))
+		b.start()
+		b.finish(b.cut(""))
+		began := time.Now()
+		c := b.cut("")
+		took := time.Since(began)
+		b.finish(c)
+		const steps = 20
+		for i := range time.Duration(steps) {
+			ctx, cancel := context.WithTimeout(t.Context(), took*i/steps)
+			if c, err := b.m.Cut(ctx, "", b.names); err == nil {
+				b.must(c.Close())
+			}
+			cancel()
+			b.must(b.m.awaitEnded(t.Context()))
+		}
+		b.awaitClean()
+		b.finish(b.cut(""))
+	})
+}

@@ -32,7 +32,7 @@ type record struct {
 	Name    string         `json:"name"`
 	Disks   []recordedDisk `json:"disks"`
 
-	dir string // holds the cut's socket, and exists until the cut is revoked
+	dir string // holds the cut's socket and its marker
 }
 
 type recordedDisk struct {
@@ -49,23 +49,29 @@ func cutsDir(runDir string) string { return filepath.Join(runDir, "cuts") }
 
 func (r *record) path() string   { return r.dir + recordSuffix }
 func (r *record) socket() string { return filepath.Join(r.dir, "nbd.sock") }
-func (r *record) revoke() error  { return os.RemoveAll(r.dir) }
-func (r *record) revoked() bool  { return unix.Access(r.dir, unix.F_OK) != nil }
+
+// marker exists until the cut is revoked.
+func (r *record) marker() string { return filepath.Join(r.dir, "valid") }
+func (r *record) revoke() error  { return os.RemoveAll(r.marker()) }
+func (r *record) revoked() bool  { return unix.Access(r.marker(), unix.F_OK) != nil }
+
+// listening reports whether QEMU has created the cut's socket.
+func (r *record) listening() bool { return unix.Access(r.socket(), unix.F_OK) == nil }
 
 // publish writes the record. It is locked until the returned file is closed.
 func (r *record) publish() (*os.File, error) {
-	if err := os.MkdirAll(r.dir, 0o700); err != nil {
+	if err := os.MkdirAll(r.marker(), 0o700); err != nil {
 		return nil, err
 	}
 	f, err := os.CreateTemp(r.dir, "")
 	if err != nil {
-		return nil, errors.Join(err, r.revoke())
+		return nil, errors.Join(err, os.RemoveAll(r.dir))
 	}
 	if err = errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_EX), json.NewEncoder(f).Encode(r)); err == nil {
 		err = os.Rename(f.Name(), r.path())
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close(), r.revoke())
+		return nil, errors.Join(err, f.Close(), os.RemoveAll(r.dir))
 	}
 	return f, nil
 }
