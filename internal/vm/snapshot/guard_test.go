@@ -149,8 +149,8 @@ func TestCutsAbandonedAtTheirStart(t *testing.T) {
 		took := time.Since(began)
 		b.finish(c)
 		const steps = 20
-		for i := range time.Duration(steps) {
-			ctx, cancel := context.WithTimeout(t.Context(), took*i/steps)
+		for i := range steps {
+			ctx, cancel := context.WithTimeout(t.Context(), took*time.Duration(i)/steps)
 			if c, err := b.m.Cut(ctx, "", b.names); err == nil {
 				b.must(c.Close())
 			}
