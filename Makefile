@@ -128,7 +128,7 @@ corpus: deps ## fail 21 VM definitions over and back, with three pairs of libvir
 
 .PHONY: capturetest
 capturetest: deps ## test snapshot capture on qcow2, raw and RBD, in a cluster and with faults: POINTS=200 MIGRATIONS=10 ONLY=REGEXP (root)
-	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestCapture$(ONLY)' -skip Benchmark -args -capture.points=$(or $(POINTS),200) -capture.migrations=$(or $(MIGRATIONS),10)
+	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestCapture$(ONLY)' -skip Benchmark -args -capture.every -capture.points=$(or $(POINTS),200) -capture.migrations=$(or $(MIGRATIONS),10)
 
 .PHONY: siteyear
 siteyear: deps ## run a year's administrative tasks in random order, 2 minutes per round: ROUNDS=10 SEED=n

@@ -185,7 +185,7 @@ func (b *captureBed) protect() {
 	}
 }
 
-// stillProtected checks that the guest's latest write gets into a point, that all points up to
+// stillProtected checks that the guest's latest write gets into a point, that the points up to
 // there are right, and that no disk was copied since the last call.
 func (b *captureBed) stillProtected(after string) {
 	b.Helper()

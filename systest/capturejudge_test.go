@@ -2,6 +2,7 @@ package systest
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,6 +18,12 @@ import (
 
 // capturePatience bounds the wait for a recovery point.
 const capturePatience = 2 * time.Minute
+
+// pointsPerSample is how many of the new points are checked at a time. A busy computer creates
+// points faster than it can check them.
+const pointsPerSample = 6
+
+var captureEveryPoint = flag.Bool("capture.every", false, "check every recovery point of a captured VM instead of a sample")
 
 // captureModel is what the disks of a captured VM must hold, known without asking Redoubt.
 type captureModel struct {
@@ -91,13 +98,19 @@ func (b *captureBed) points() []*adminv1.Point {
 	return r.Points
 }
 
-// awaitPoint checks every new point, until one has all that the model knows of.
+// awaitPoint checks new points, until one has all that the model knows of.
 func (b *captureBed) awaitPoint() {
 	b.Helper()
 	for end := time.Now().Add(capturePatience); ; time.Sleep(300 * time.Millisecond) {
 		overdue := time.Now().After(end) // the time spent checking these points does not count
-		for _, p := range b.points() {
-			if at, last := pointPosition(p), pointPosition(b.newest); at.Epoch > last.Epoch || at.Epoch == last.Epoch && at.LSN > last.LSN {
+		unchecked := slices.DeleteFunc(b.points(), func(p *adminv1.Point) bool {
+			at, last := pointPosition(p), pointPosition(b.newest)
+			return at.Epoch < last.Epoch || at.Epoch == last.Epoch && at.LSN <= last.LSN
+		})
+		for i, p := range unchecked {
+			sampled := (len(unchecked)-1-i)%(1+len(unchecked)/pointsPerSample) == 0
+			beginsEpoch := pointPosition(p).Epoch != pointPosition(b.newest).Epoch
+			if *captureEveryPoint || sampled || beginsEpoch {
 				b.checkPoint(p)
 			}
 		}

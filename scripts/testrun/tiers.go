@@ -166,7 +166,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{
 			"internal/vm/move":     `TestVolumeGroup`,
-			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsWithAnIOThread TestCutsUnderLoad TestGuardEndsCuts TestWritesOutgrowScratchSpace`,
+			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
 			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
@@ -183,11 +183,12 @@ var tiers = []*group{
 	// Snapshot capture of a guest that keeps its own disks.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFailsOverWhileTheVMMoves TestCaptureFollowsTheVM TestCaptureLifeCycle TestCaptureSparesTheGuest`},
+		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFollowsTheVM TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
 		},
+		timeout: 20 * time.Minute,
 	},
 	// QEMU without libvirt, and guests that use their kernel's NBD client.
 	{
@@ -282,7 +283,8 @@ var tiers = []*group{
 	{
 		tier: long,
 		tests: map[string]string{
-			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureLifeCycleWithBackports TestCapturePoints
+			"internal/vm/snapshot": `TestGuardEndsCuts`,
+			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureFailsOverWhileTheVMMoves TestCaptureLifeCycle TestCaptureLifeCycleWithBackports TestCapturePoints
 				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration`,
 		},
 		timeout: 60 * time.Minute,
