@@ -238,7 +238,7 @@ install: ## install the built programs, systemd units, manual and examples under
 	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: first run make build, as an ordinary user" >&2; exit 1; }
 	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd
 	install -d $(DESTDIR)/etc/systemd/system $(DESTDIR)$(PREFIX)/share/doc/redoubt
-	for unit in $(UNITS); do sed 's|/usr/bin/|$(PREFIX)/bin/|' packaging/$$unit > $(DESTDIR)/etc/systemd/system/$$unit || exit; done
+	for unit in $(UNITS); do sed 's|/usr/bin/redoubt|$(PREFIX)/bin/redoubt|' packaging/$$unit > $(DESTDIR)/etc/systemd/system/$$unit || exit; done
 	install -D -m 0644 packaging/redoubt.sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
 	[ -n "$(DESTDIR)" ] || ! command -v systemd-sysusers >/dev/null || systemd-sysusers $(abspath $(PREFIX))/lib/sysusers.d/redoubt.conf
 	cp -R *.md docs packaging $(DESTDIR)$(PREFIX)/share/doc/redoubt/
