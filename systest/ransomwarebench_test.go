@@ -189,7 +189,8 @@ func (b *detectionBed) pgbench(seconds string) *exec.Cmd {
 // luks fills and rewrites a file system inside a LUKS volume, which QEMU's driver encrypts.
 func (b *detectionBed) luks() {
 	const secret = "secret,id=key,data=test"
-	tool(b.bed, "qemu-img", "create", "-f", "luks", "--object", secret, "-o", "key-secret=key,iter-time=10", b.image, "512M")
+	// qemu-img would time its key derivation, which fails at random on a fast processor.
+	tool(b.bed, "sh", "-c", `printf test | cryptsetup luksFormat -q --type luks1 --pbkdf-force-iterations 1000 --key-file - "$0"`, b.image)
 	b.start()
 	b.copied()
 	b.examined()

@@ -15,7 +15,7 @@ func TestScratchFileIsAnImage(t *testing.T) {
 	for _, size := range []uint64{cluster + 512, 2 << 30, 4<<40 + 512} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			if testing.Short() && size > headroom {
-				t.Skip("reserves over 1 GiB")
+				t.Skip("not applicable: -short leaves out cases that reserve over 1 GiB")
 			}
 			path := filepath.Join(t.TempDir(), "scratch")
 			if err := createScratch(path, size); err != nil {
