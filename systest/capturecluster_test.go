@@ -40,10 +40,8 @@ func TestCaptureFollowsTheVM(t *testing.T) {
 	crashed.Crash()
 	crashed.daemon.Kill()
 	spare.DefineXML(definition)
-	spare.daemon.Kill() // it does not know of the guest's agent, which libvirt can miss during a cut
 	spare.Virsh("start", vmName)
 	b.runsAt(spare)
-	b.startDaemon(spare)
 	b.stillProtected("the host's crash")
 	crashed.Boot()
 	b.startDaemon(crashed)

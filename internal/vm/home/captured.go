@@ -93,24 +93,10 @@ func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error
 		return nil, &redoubt.Error{Op: "take a snapshot of VM", Object: d.Name, Err: redoubt.NewRemoteError("the VM has migrated to a host that has not taken over its protection", capture.ErrBusy),
 			Hint: "join that host to the site and list both hosts in libvirt.cluster on each of them, or migrate the VM back"}
 	}
-	if k.records.now().awaitsAgent(d, k.host.Now()) {
-		return nil, redoubt.NewRemoteError("the guest is booting or shutting down", capture.ErrBusy)
-	}
 	if err := k.checkSharedDevices(ctx, d); err != nil {
 		return nil, err
 	}
 	return k.machine()
-}
-
-// agentBootTime is how long cuts wait for the agent of a guest that is known to have one.
-const agentBootTime = 2 * time.Minute
-
-// awaitsAgent reports whether the guest's agent is about to connect. If it does so during a backup
-// job, libvirt can miss that for good.
-func (r record) awaitsAgent(d *libvirt.Domain, now time.Time) bool {
-	expected := r.LastRun != nil && r.LastRun.Agent
-	missing := d.State == libvirt.Running && !d.HasAgent()
-	return expected && missing && now.Sub(cmp.Or(r.LastRun.AgentLost, now)) < agentBootTime
 }
 
 // checkSharedDevices refuses to read the block devices of a VM that is off in a cluster. Their locks

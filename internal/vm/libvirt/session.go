@@ -133,5 +133,14 @@ func (s *Session) Backup() (socket string, exists bool, _ error) {
 // AbortJob asks libvirt to end the domain's job, whichever that is. It does not wait.
 func (s *Session) AbortJob() error { return s.l.DomainAbortJob(s.d) }
 
+// CollectBackupJob makes libvirt notice that QEMU has ended the backup job of a disk, without the
+// help of libvirt's event thread.
+//
+// A synchronous call to end a block job processes that job's pending event, even if the call is
+// refused. A pivot is always refused for a backup job, so it cannot end that of another program.
+func (s *Session) CollectBackupJob(target string) {
+	_ = s.l.DomainBlockJobAbort(s.d, target, golibvirt.DomainBlockJobAbortPivot)
+}
+
 // IsLockTimeout reports whether a call gave up waiting for another job on its domain.
 func IsLockTimeout(err error) bool { return hasCode(err, golibvirt.ErrOperationTimeout) }

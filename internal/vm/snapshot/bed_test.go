@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// bed is a domain without a guest. QEMU's monitor writes through its devices instead.
+// bed is a domain that needs no guest, because QEMU's monitor writes through its devices.
 type bed struct {
 	*testing.T
 	*virt.Host
@@ -54,9 +54,14 @@ func onBothVersions(t *testing.T, test func(*testing.T, *virt.Host)) {
 }
 
 func newBed(t *testing.T, h *virt.Host, disks ...virt.Disk) *bed {
-	b := &bed{T: t, Host: h, vm: filepath.Base(h.Dir)}
-	h.Define(virt.Domain{Name: b.vm, Disks: disks})
-	for i := range disks {
+	return newBedWith(t, h, virt.Domain{Disks: disks})
+}
+
+func newBedWith(t *testing.T, h *virt.Host, d virt.Domain) *bed {
+	d.Name = filepath.Base(h.Dir)
+	b := &bed{T: t, Host: h, vm: d.Name}
+	h.Define(d)
+	for i := range d.Disks {
 		b.names = append(b.names, fmt.Sprintf("vd%c", 'a'+i))
 	}
 	b.m = New(Options{Libvirt: libvirt.New(h.Path("/run/libvirt/libvirt-sock")), UUID: uuid.MustParse(h.Virsh("domuuid", b.vm)),

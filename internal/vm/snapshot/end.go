@@ -14,7 +14,9 @@ import (
 const (
 	// settleTime is how long libvirt gets to finish beginning or ending a job by itself.
 	settleTime = 3 * time.Second
-	endRetry   = 200 * time.Millisecond
+	// collectAfter is how long libvirt's event thread gets to notice that QEMU has ended a job.
+	collectAfter = 500 * time.Millisecond
+	endRetry     = 200 * time.Millisecond
 )
 
 // end returns when neither libvirt nor QEMU has anything left of a revoked cut, or its record is gone.
@@ -57,6 +59,9 @@ func (r *record) endIn(s *libvirt.Session) error {
 		case socket == r.socket() && settled:
 			return errors.Join(errors.New("libvirt has not ended the backup job"), abort(s))
 		case socket == r.socket():
+			if time.Since(began) > collectAfter {
+				r.collectJob(s)
+			}
 			continue
 		}
 		nodes, err := queryGraph(s)
@@ -73,6 +78,21 @@ func (r *record) endIn(s *libvirt.Session) error {
 			if err := r.removeOrphans(s, left, anyBackup || activity == libvirt.Changing); err != nil {
 				return err
 			}
+		}
+	}
+}
+
+// collectJob has libvirt finish one disk's job that has ended in QEMU.
+//
+// libvirt handles the events of all VMs in one thread. If a guest opens or closes a channel, such as
+// its agent's, that thread waits for the backup to end, and so never gets to the events that end it.
+// After 30 seconds it would drop the channel's event, and the agent would stay disconnected.
+func (r *record) collectJob(s *libvirt.Session) {
+	jobs, _ := queryJobs(s) // the caller's next call reports an error
+	for _, k := range r.Disks {
+		if jobs[k.job()] == "concluded" {
+			s.CollectBackupJob(k.Target)
+			return
 		}
 	}
 }

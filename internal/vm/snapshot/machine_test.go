@@ -237,3 +237,25 @@ func TestCutsWithAnIOThread(t *testing.T) {
 		}
 	})
 }
+
+// The guest opens a channel during a cut, as its agent does when it boots. The cut must still end,
+// and libvirt must notice the connection.
+func TestCutsLoseNoChannelEvent(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBedWith(t, h, virt.Domain{Guest: true, Disks: []virt.Disk{h.NewDisk("a", "qcow2", diskSize), h.NewDisk("b", "raw", diskSize)},
+			Devices: `<channel type='null'><target type='virtio' name='late'/></channel>`})
+		h.Virsh("start", b.vm)
+		h.AwaitGuest(b.vm)
+		c := b.cut("")
+		h.Shell(b.vm, `exec 3</dev/$(grep -l late /sys/class/virtio-ports/*/name | cut -d/ -f5); sleep 3600 >/dev/null 2>&1 &`)
+		id := b.finish(c)
+		b.awaitClean()
+		h.Until("libvirt to notice the connection", func() error {
+			if xml := h.Virsh("dumpxml", b.vm); !strings.Contains(xml, "name='late' state='connected'") {
+				return errors.New(xml)
+			}
+			return nil
+		})
+		b.finish(b.wantChanges(b.cut(id), true))
+	})
+}
