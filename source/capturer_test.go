@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
 	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // Failover and failback of a captured group need real nodes, so the simulator tests them.
@@ -288,6 +289,23 @@ func TestCapturedReplicaOpensAfterTheStart(t *testing.T) {
 		b.run(host)
 		if synctest.Wait(); !b.vm.Locked() {
 			b.Errorf("the VM's disks are not open: %v", host.Failures())
+		}
+	})
+}
+
+func TestPauseWaitsForTheOpenCut(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.vm.SetFaults(capturetest.Faults{Delay: 4 * cutEvery})
+		b.write("vda", 0, 4096)
+		time.Sleep(2 * cutEvery)
+		// cutSite does not answer requests, but the pause takes effect without it.
+		if _, err := b.group.Operate(b.Context(), ship.AskPause, "test", "", false); !errors.Is(err, redoubt.ErrVersion) {
+			b.Fatal(err)
+		}
+		before := b.vm.Stats()
+		time.Sleep(3 * cutEvery)
+		if after := b.vm.Stats(); after != before {
+			b.Fatalf("a cut was still open after the pause: %+v became %+v", before, after)
 		}
 	})
 }

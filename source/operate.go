@@ -41,6 +41,14 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 			return Outcome{}, err
 		}
 	}
+	if op == ship.AskPause && g.captured() {
+		// Wait for an open cut, during which the hypervisor refuses to resize or detach disks.
+		release, err := g.machine.take(ctx)
+		if err != nil {
+			return Outcome{}, err
+		}
+		release()
+	}
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	w, err := g.askFor(ctx, ask)

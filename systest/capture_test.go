@@ -214,26 +214,22 @@ func (b *captureBed) awaitDisk(name string, want bool) {
 	})
 }
 
-// refusedDuringACut holds the errors of the virsh commands that do not wait for an open cut, and
-// that the administrator has to repeat.
-var refusedDuringACut = map[string]string{
-	"blockcommit": "already in active block job",
-	"blockresize": "'block_resize'",
-	"detach-disk": "already in active block job",
-}
+// refusedDuringACut lists the virsh commands that do not wait for an open cut, and so need a pause.
+var refusedDuringACut = []string{"blockcommit", "blockresize", "detach-disk"}
 
 func administerDisks(b *captureBed) {
 	b.boot("qcow2", "raw")
 	b.protect()
 	virsh := func(command string, args ...string) {
 		b.Helper()
-		b.at.Until(command, func() error {
-			_, err := b.at.Try(append([]string{command, vmName}, args...)...)
-			if refusal, ok := refusedDuringACut[command]; err != nil && (!ok || !strings.Contains(err.Error(), refusal)) {
-				b.Fatal(err)
-			}
-			return err
-		})
+		pause := slices.Contains(refusedDuringACut, command)
+		if pause {
+			b.on(b.at, "group", "pause", vmName)
+		}
+		b.at.Virsh(append([]string{command, vmName}, args...)...)
+		if pause {
+			b.on(b.at, "group", "resume", vmName)
+		}
 		b.runsOn(b.at)
 		b.stillProtected(command)
 	}
