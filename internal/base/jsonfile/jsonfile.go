@@ -25,15 +25,23 @@ type Format struct {
 
 // Write replaces the file atomically and durably.
 func (f Format) Write(fsys vfs.FS, path string, v any) error {
-	line, err := json.Marshal(v)
+	b, err := f.Encode(v)
 	if err != nil {
 		return err
 	}
-	b := f.frame(line)
 	if len(b) > maxSize {
 		return fmt.Errorf("%s would be larger than %d MiB: %w", path, maxSize>>20, redoubt.ErrInvalid)
 	}
 	return vfs.WriteAtomic(fsys, path, b)
+}
+
+// Encode returns the content of the file, for a caller that writes it in another way.
+func (f Format) Encode(v any) ([]byte, error) {
+	line, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	return f.frame(line), nil
 }
 
 // Read decodes the file into v. Its error wraps fs.ErrNotExist if there is no such file,

@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -13,20 +12,22 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 )
 
+var recordFormat = jsonfile.Format{Name: "redoubt-cut", Version: 1}
+
 const (
-	recordVersion = 1
-	recordSuffix  = ".json"
+	recordSuffix = ".cut"
 	// intactMode is given to a record by the guard, if the view was still frozen when it was revoked.
 	intactMode = 0o400
 )
 
 // record tells the guard about a cut. Like QEMU it does not outlive a reboot, so it is not synced.
 type record struct {
-	Version int            `json:"version"`
 	Libvirt []string       `json:"libvirt"`
 	UUID    uuid.UUID      `json:"uuid"`
 	Name    string         `json:"name"`
@@ -60,6 +61,10 @@ func (r *record) listening() bool { return unix.Access(r.socket(), unix.F_OK) ==
 
 // publish writes the record. It is locked until the returned file is closed.
 func (r *record) publish() (*os.File, error) {
+	content, err := recordFormat.Encode(r)
+	if err != nil {
+		return nil, err
+	}
 	if err := os.MkdirAll(r.marker(), 0o700); err != nil {
 		return nil, err
 	}
@@ -67,7 +72,8 @@ func (r *record) publish() (*os.File, error) {
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(r.dir))
 	}
-	if err = errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_EX), json.NewEncoder(f).Encode(r)); err == nil {
+	_, err = f.Write(content)
+	if err = errors.Join(err, unix.Flock(int(f.Fd()), unix.LOCK_EX)); err == nil {
 		err = os.Rename(f.Name(), r.path())
 	}
 	if err != nil {
@@ -77,15 +83,8 @@ func (r *record) publish() (*os.File, error) {
 }
 
 func readRecord(path string) (*record, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
 	r := &record{dir: strings.TrimSuffix(path, recordSuffix)}
-	if err = json.Unmarshal(text, r); err == nil && r.Version != recordVersion {
-		err = fmt.Errorf("%s has the unknown version %d", path, r.Version)
-	}
-	return r, err
+	return r, recordFormat.Read(vfs.OS, path, r)
 }
 
 // filesIn returns the paths in dir whose names match a pattern.

@@ -45,7 +45,7 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		return nil, err
 	}
 	c := &runningCut{m: m, id: rand.Text()[:12], views: map[string]*runningView{}, yield: make(chan struct{})}
-	c.record = &record{Version: recordVersion, Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
+	c.record = &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
 	track := d.nodes.removeBitmaps(since)
 	for name, k := range d.disks {
 		top, target := d.nodes.top(k), k.Target.Dev
