@@ -71,7 +71,7 @@ func (m *mover) vetBranches(ctx context.Context, group string) error {
 	r, err := ask(ctx, m.daemon.ListBranches, &adminv1.ListBranchesRequest{Group: group})
 	for _, b := range r.GetBranches() {
 		if strings.HasPrefix(b.KeptBy, "source/") {
-			return refusal(fmt.Sprintf("to inspect the writes, run redoubt failover test %[1]s --branch %[2]s; to discard them, run at the secondary site: redoubt branch drop %[1]s %[2]s", group, b.Id),
+			return refusal(fmt.Sprintf("to inspect the writes, run redoubt failover test %[1]s --branch %[2]s; to discard them, run redoubt branch drop %[1]s %[2]s at the secondary site, and wait until redoubt request list no longer shows it as pending", group, b.Id),
 				"a failover lost some writes of VM %s, and this host has the only copy of them", m.name)
 		}
 	}
