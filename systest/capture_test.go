@@ -185,7 +185,7 @@ func revertSnapshot(b *captureBed) {
 	b.checkMorePoints(3)
 	b.rewind()
 	b.changeBallast(0, ledger.Size, original)
-	b.at.Virsh("snapshot-revert", vmName, "before")
+	b.administer("snapshot-revert", "before")
 	b.runsOn(b.at)
 	b.stillProtected("the revert")
 	b.at.Virsh("snapshot-delete", vmName, "before")
@@ -215,21 +215,24 @@ func (b *captureBed) awaitDisk(name string, want bool) {
 }
 
 // refusedDuringACut lists the virsh commands that do not wait for an open cut, and so need a pause.
-var refusedDuringACut = []string{"blockcommit", "blockresize", "detach-disk"}
+var refusedDuringACut = []string{"blockcommit", "blockresize", "detach-disk", "snapshot-revert"}
+
+// administer runs a virsh command on the VM as the manual says.
+func (b *captureBed) administer(command string, args ...string) {
+	b.Helper()
+	if slices.Contains(refusedDuringACut, command) {
+		b.on(b.at, "group", "pause", vmName)
+		defer b.on(b.at, "group", "resume", vmName)
+	}
+	b.at.Virsh(append([]string{command, vmName}, args...)...)
+}
 
 func administerDisks(b *captureBed) {
 	b.boot("qcow2", "raw")
 	b.protect()
 	virsh := func(command string, args ...string) {
 		b.Helper()
-		pause := slices.Contains(refusedDuringACut, command)
-		if pause {
-			b.on(b.at, "group", "pause", vmName)
-		}
-		b.at.Virsh(append([]string{command, vmName}, args...)...)
-		if pause {
-			b.on(b.at, "group", "resume", vmName)
-		}
+		b.administer(command, args...)
 		b.runsOn(b.at)
 		b.stillProtected(command)
 	}

@@ -155,7 +155,9 @@ func TestCutsAbandonedAtTheirStart(t *testing.T) {
 				b.must(c.Close())
 			}
 			cancel()
-			b.must(b.m.awaitEnded(t.Context()))
+			if len(b.m.openCuts()) > 0 {
+				t.Fatal("a cancelled Cut has returned before its job ended")
+			}
 		}
 		b.awaitClean()
 		b.finish(b.cut(""))

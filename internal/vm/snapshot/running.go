@@ -70,8 +70,9 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 			err = busy("the snapshot was given up before it began")
 		}
 		c.release()
-		if !errors.Is(err, redoubt.ErrUnavailable) {
-			_ = m.awaitEnded(ctx) // the next cut reports it
+		// A pause cancels ctx, and must not return before the job has ended.
+		if libvirtDown := errors.Is(err, redoubt.ErrUnavailable) && ctx.Err() == nil; !libvirtDown {
+			_ = m.awaitEnded(context.WithoutCancel(ctx)) // the next cut reports it
 		}
 		return nil, err
 	}
