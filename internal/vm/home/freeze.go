@@ -19,6 +19,7 @@ const agentTimeout = 20 * time.Second
 type freezeState struct {
 	sync.Mutex // held while the agent is asked
 	wanted     bool
+	unguard    func(thawed bool) // set while the guard of snapshot capture watches the freeze
 }
 
 // Answers implements freeze.Guest.
@@ -40,6 +41,15 @@ func (k *Reconciler) Freeze(ctx context.Context) error {
 	if err := k.thaw(ctx); err != nil {
 		return err
 	}
+	if k.group.Captured() {
+		m, err := k.machine()
+		if err != nil {
+			return err
+		}
+		if k.freezing.unguard, err = m.GuardFreeze(ctx, k.records.now().Name); err != nil {
+			return err
+		}
+	}
 	if err := k.setFrozen(true); err != nil {
 		return err
 	}
@@ -58,7 +68,12 @@ func (k *Reconciler) Thaw(ctx context.Context) error {
 	k.freezing.Lock()
 	defer k.freezing.Unlock()
 	k.freezing.wanted = false
-	return k.thaw(ctx)
+	err := k.thaw(ctx)
+	if k.freezing.unguard != nil {
+		k.freezing.unguard(err == nil)
+		k.freezing.unguard = nil
+	}
+	return err
 }
 
 // thawLeftover thaws a guest that a crash, or a libvirt that was away, has left frozen.

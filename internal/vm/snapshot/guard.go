@@ -155,6 +155,9 @@ func guardCut(path string, log *slog.Logger) error {
 	}
 	defer f.Close()
 	log = log.With("vm", r.UUID)
+	if r.isFreeze() {
+		return r.guardFreeze(f, log)
+	}
 	files := scratchFiles{}
 	defer files.close()
 	listened := r.listening()
@@ -166,7 +169,7 @@ func guardCut(path string, log *slog.Logger) error {
 		listened = listened || r.listening()
 	}
 
-	for began := time.Now(); !r.revoked() && unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil; pause() {
+	for began := time.Now(); !r.revoked() && isLocked(f); pause() {
 		err := files.keepAhead(r, false)
 		if time.Since(began) > overdueAfter {
 			err = fmt.Errorf("it has been open for %s", overdueAfter)

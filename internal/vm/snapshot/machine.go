@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -45,6 +46,7 @@ type Machine struct {
 	o       Options
 	storage *storage.Host
 	backups backupWatch
+	freeze  atomic.Pointer[record] // nil unless the guest is meant to be frozen
 }
 
 var _ capture.Machine = (*Machine)(nil)
@@ -55,7 +57,7 @@ func New(o Options) *Machine {
 		o.Logger = slog.Default()
 	}
 	m := &Machine{o: o, storage: storage.NewHost(o.Libvirt, o.RunDir)}
-	if o.RunDir != "" && len(m.openCuts()) > 0 { // the last daemon's guard may have been killed with it
+	if o.RunDir != "" && len(m.records()) > 0 { // the last daemon's guard may have been killed with it
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		defer cancel()
 		_ = ensureGuard(ctx, o.RunDir) // the next cut reports it
@@ -126,6 +128,9 @@ func (m *Machine) Cut(ctx context.Context, since string, disks []string) (cut ca
 		cut, err = m.cutStopped(ctx, d, since)
 	default:
 		cut, err = m.cutRunning(ctx, d, since)
+	}
+	if r := m.freeze.Load(); err == nil && r != nil && r.revoked() {
+		return nil, errors.Join(errThawed, cut.Close())
 	}
 	return cut, asBusy(err)
 }

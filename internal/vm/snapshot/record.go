@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
@@ -32,6 +34,8 @@ type record struct {
 	UUID    uuid.UUID      `json:"uuid"`
 	Name    string         `json:"name"`
 	Disks   []recordedDisk `json:"disks"`
+	// ThawAfter is set in the record of a freeze.
+	ThawAfter time.Duration `json:"thaw_after,omitempty"`
 
 	dir string // holds the cut's socket and its marker
 }
@@ -82,6 +86,9 @@ func (r *record) publish() (*os.File, error) {
 	return f, nil
 }
 
+// isLocked reports whether the daemon still holds the record that is open as f.
+func isLocked(f *os.File) bool { return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil }
+
 func readRecord(path string) (*record, error) {
 	r := &record{dir: strings.TrimSuffix(path, recordSuffix)}
 	return r, recordFormat.Read(vfs.OS, path, r)
@@ -101,7 +108,9 @@ func filesIn(dir, pattern string) (paths []string) {
 func listRecords(runDir string) []string { return filesIn(cutsDir(runDir), "*"+recordSuffix) }
 
 // openCuts returns the machine's cuts that the guard has yet to end.
-func (m *Machine) openCuts() (records []*record) {
+func (m *Machine) openCuts() []*record { return slices.DeleteFunc(m.records(), (*record).isFreeze) }
+
+func (m *Machine) records() (records []*record) {
 	for _, path := range listRecords(m.o.RunDir) {
 		if r, err := readRecord(path); err == nil && r.UUID == m.o.UUID {
 			records = append(records, r)

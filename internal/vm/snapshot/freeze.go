@@ -1,0 +1,83 @@
+package snapshot
+
+// The guard also thaws a guest that the daemon has frozen for a cut. The record of a freeze has no
+// disks. The daemon removes its marker after it has thawed the guest, and the guard before it does.
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// thawTimeout is how long the guard tries to reach the guest's agent.
+const thawTimeout = 5 * time.Minute
+
+var errThawed = busy("the guest was frozen for too long, and has been thawed")
+
+// GuardFreeze must be called before the guest of the domain with this name is frozen. The guard
+// thaws the guest if the daemon dies, if it calls done with false, or if it has not called done by
+// the deadline of ctx or after overdueAfter, whichever is later. Cut then fails until done is called.
+func (m *Machine) GuardFreeze(ctx context.Context, name string) (done func(thawed bool), _ error) {
+	for slices.ContainsFunc(m.records(), (*record).isFreeze) { // its late thaw would end this freeze
+		if err := errors.Join(ensureGuard(ctx, m.o.RunDir), uptime.Sleep(ctx, guardPoll)); err != nil {
+			return nil, err
+		}
+	}
+	deadline, _ := ctx.Deadline()
+	r := &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: name, ThawAfter: max(overdueAfter, time.Until(deadline)),
+		dir: filepath.Join(cutsDir(m.o.RunDir), rand.Text())}
+	lock, err := r.publish()
+	if err != nil {
+		return nil, err
+	}
+	m.freeze.Store(r)
+	done = func(thawed bool) {
+		if m.freeze.Store(nil); thawed {
+			_ = r.revoke() // otherwise the guard thaws the guest again
+		}
+		lock.Close()
+	}
+	if err := ensureGuard(ctx, m.o.RunDir); err != nil {
+		done(true)
+		return nil, err
+	}
+	return done, nil
+}
+
+func (r *record) isFreeze() bool { return r.ThawAfter > 0 }
+
+// guardFreeze watches the freeze whose record is open as f, ends it, and removes its files.
+func (r *record) guardFreeze(f *os.File, log *slog.Logger) error {
+	for began := time.Now(); isLocked(f) && time.Since(began) < r.ThawAfter; {
+		time.Sleep(guardPoll)
+	}
+	if os.Remove(r.marker()) == nil {
+		log.Warn("thawing a guest that redoubtd has left frozen")
+		if err := r.thaw(); err != nil {
+			log.Error("cannot thaw the guest", "err", err, "hint", "run virsh domfsthaw")
+		}
+	}
+	return errors.Join(os.RemoveAll(r.dir), os.Remove(r.path()))
+}
+
+func (r *record) thaw() error {
+	ctx, cancel := context.WithTimeout(context.Background(), thawTimeout)
+	defer cancel()
+	for {
+		_, err := libvirt.At(r.Libvirt).Thaw(ctx, r.Name)
+		if err == nil || noQEMU(err) {
+			return nil
+		}
+		if uptime.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
+}
