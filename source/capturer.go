@@ -44,6 +44,8 @@ var errUnfinished = fmt.Errorf("the VM's disks are still being read or compared 
 type captureState struct {
 	Epoch redoubt.Epoch `json:"epoch"`
 	Cut   string        `json:"cut,omitempty"`
+	// Stored is CaptureStatus.NewestStored when the rest last changed, or the capturer stopped.
+	Stored time.Time `json:"stored,omitzero"`
 }
 
 // CaptureStatus describes the cuts of a machine that keeps its own disks.
@@ -104,6 +106,8 @@ func (c *capturer) now() time.Time {
 
 // run takes a cut in every interval until ctx is done.
 func (c *capturer) run(ctx context.Context) {
+	c.restoreLag()
+	defer c.saveLag()
 	var due, retry time.Duration
 	for ctx.Err() == nil {
 		settings := c.settings()
@@ -255,10 +259,15 @@ func (c *capturer) cutOnce(ctx context.Context, steps cutSteps) (capture.Cut, er
 // finishCut appends the baseline if the journal has all of the open cut, and before it the joins
 // of new disks that are complete.
 func (c *capturer) finishCut() error {
+	var hasDisk, awaitsDisk bool
 	for _, w := range c.work {
 		if !w.done() && !w.absent {
 			return errUnfinished
 		}
+		hasDisk, awaitsDisk = hasDisk || w.done() && c.owns(w.disk.Name), awaitsDisk || !w.done()
+	}
+	if awaitsDisk && !hasDisk { // the point would have only the machine's definition
+		return errUnfinished
 	}
 	for id, w := range c.work {
 		if !w.absent || !w.done() {
@@ -307,10 +316,10 @@ func (c *capturer) savePoint() error {
 }
 
 func (c *capturer) save(cut string) error {
-	next := captureState{Epoch: c.epoch, Cut: cut}
-	if next == c.saved {
+	if c.saved.Epoch == c.epoch && c.saved.Cut == cut {
 		return nil
 	}
+	next := captureState{Epoch: c.epoch, Cut: cut, Stored: c.status().NewestStored}
 	err := c.putState(captureKey, next)
 	if err == nil {
 		c.saved = next

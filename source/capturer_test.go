@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -306,6 +308,48 @@ func TestPauseWaitsForTheOpenCut(t *testing.T) {
 		time.Sleep(3 * cutEvery)
 		if after := b.vm.Stats(); after != before {
 			b.Fatalf("a cut was still open after the pause: %+v became %+v", before, after)
+		}
+	})
+}
+
+func TestCaptureRemembersItsLag(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.network.Cut("host1", "site")
+		want := b.group.Status().Capture.NewestStored
+		b.stop()
+		time.Sleep(time.Hour)
+		b.start()
+		synctest.Wait()
+		if got := b.group.Status().Capture.NewestStored; !got.Equal(want) {
+			b.Errorf("after a restart the newest stored cut is of %s, want %s", got, want)
+		}
+	})
+}
+
+func TestCaptureMakesNoPointWithoutADisk(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		definition := filepath.Join(b.TempDir(), "definition")
+		b.must(os.WriteFile(definition, make([]byte, 1<<20), 0o600))
+		b.must(b.group.AddDisks([]DiskConfig{{Name: "definition", Path: definition}}, func() error { return nil }))
+		time.Sleep(3 * cutEvery)
+		b.vm.SetFaults(capturetest.Faults{YieldAfter: 1})
+		b.vm.Resize("sda", 32<<20)
+		b.write("sda", 0, 32<<20)
+		b.must(b.group.AddDisks([]DiskConfig{{Name: "sda", CapturedSize: 32 << 20}}, func() error { return nil }))
+		for _, name := range []string{"vda", "vdb"} {
+			_, err := b.group.RemoveDisk(b.Context(), name)
+			b.must(err)
+		}
+		time.Sleep(60 * cutEvery)
+		b.site.mu.Lock()
+		defer b.site.mu.Unlock()
+		for i, disks := range b.site.points {
+			if len(disks) < 2 {
+				b.Fatalf("point %d has none of the VM's disks", i)
+			}
+		}
+		if newest := b.site.points[len(b.site.points)-1]; !newest["sda"].Equal(b.vm.Content("sda")) {
+			b.Error("the newest point lacks the new disk")
 		}
 	})
 }

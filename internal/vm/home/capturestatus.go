@@ -23,7 +23,7 @@ func CaptureOf(g *source.Group, st source.Status, now time.Time) *adminv1.Captur
 }
 
 // CaptureLag returns the age of the newest stored cut in seconds, or nil if it is unknown. The VM may
-// have written at any time since. A cut from before the group was opened counts as of that time.
+// have written at any time since. A cut of an earlier epoch or host counts as of when the group was opened.
 func CaptureLag(g *source.Group, st source.Status, now time.Time) *float64 {
 	newest := st.Capture.NewestStored
 	if newest.IsZero() && (st.CopyComplete || st.Comparing) {

@@ -50,6 +50,9 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 	if k.group.Captured() && !k.capture.defined.Load() {
 		k.published = ""
 	}
+	if joining := len(k.group.Disks()) > len(k.group.Members()); joining && len(def.Disks) == 0 {
+		k.capture.defined.Store(true) // a disk that replaces all others can join only through cuts
+	}
 	if len(def.Disks) == 0 || mark == k.published {
 		return nil
 	}
