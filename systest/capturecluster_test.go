@@ -94,11 +94,16 @@ func TestCaptureFailsOverWhileTheVMMoves(t *testing.T) {
 	b.runsAt(b.node)
 	b.failBack(home)
 
-	for range 3 { // home keeps the group for its branch, and uses it again in between
+	for i := range 3 { // home keeps the group for its branch, and uses it again in between
+		every := fmt.Sprintf("verify.every=%dh", 101+i)
+		b.on(b.at, "group", "set", vmName, every)
 		b.at.Migrate(vmName, b.otherHost().Host)
 		b.runsOn(b.otherHost())
 		b.stillProtected("a migration")
 		b.capturedBy(b.at)
+		if out := b.on(b.at, "config", "show", vmName); !strings.Contains(out, fmt.Sprintf("%dh", 101+i)) {
+			t.Fatalf("%s has not followed the VM:\n%s", every, out)
+		}
 	}
 	b.checkAndDropBranch(len(abandoned), lost)
 	home.Until("the deletion of the group", func() error {

@@ -43,6 +43,7 @@ type node struct {
 	events  *events.Recorder
 	groups  *groups.Registry    // nil without the role source
 	member  *hostcluster.Member // nil without that role
+	fence   *hostcluster.Fence  // nil without that role
 	relay   *relay.Relay        // nil without that role
 	next    *handover.State     // not nil: this life ends so that another one goes on
 }
@@ -120,6 +121,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		undo.add(inBackground(src.policies.Run))
 		undo.add(inBackground(n.groups.RunSync))
 		undo.add(inBackground(n.member.Run))
+		undo.add(inBackground(n.fence.Run))
 	}
 	undo.add(exchangeReports(n, svc, src, tgt))
 	undo.add(keepEventLog(n, svc, tgt))

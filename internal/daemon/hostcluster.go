@@ -18,6 +18,14 @@ func newClusterMember(n *node, site rpc.CallFunc, gate *move.Gate) *hostcluster.
 		}}
 }
 
+// newFence returns the part of a host that stops failed-over VMs whose groups it cannot open.
+func newFence(n *node, site rpc.CallFunc, gate *move.Gate) *hostcluster.Fence {
+	return &hostcluster.Fence{Call: site, Unopened: n.groups.UnopenedVMs, Hypervisor: libvirt.New(n.cfg.Libvirt.Socket), Logger: n.log,
+		Gate: func(ctx context.Context, reasons map[string]string) error {
+			return gate.Replace(ctx, "unopened", reasons)
+		}}
+}
+
 // serveClusters has a node answer the members of the hosts' clusters.
 func (t *targetRole) serveClusters(n *node) {
 	(&hostcluster.Site{Cluster: t.node, Now: n.machine.Now, Logger: n.log}).Serve(t.hosts)

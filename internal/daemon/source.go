@@ -53,7 +53,7 @@ func openSource(n *node) (*sourceRole, error) {
 	vms.Groups = registry
 	registry.UseVMs(vms)
 	n.groups = registry
-	n.member = newClusterMember(n, site.Call, gate)
+	n.member, n.fence = newClusterMember(n, site.Call, gate), newFence(n, site.Call, gate)
 	s := &sourceRole{node: n, host: registry.Host(), done: make(chan struct{})}
 	s.site, s.policies = site, policies
 	s.ctx, s.end = context.WithCancel(context.Background())

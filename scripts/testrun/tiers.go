@@ -183,7 +183,7 @@ var tiers = []*group{
 	// Snapshot capture of a guest that keeps its own disks.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFollowsTheVM TestCaptureSparesTheGuest`},
+		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
@@ -285,7 +285,8 @@ var tiers = []*group{
 		tests: map[string]string{
 			"internal/vm/snapshot": `TestGuardEndsCuts`,
 			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureFailsOverWhileTheVMMoves TestCaptureLifeCycle TestCaptureLifeCycleWithBackports TestCapturePoints
-				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration`,
+				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration
+				TestCaptureThawsWithoutTheDaemon`,
 		},
 		timeout: 60 * time.Minute,
 	},

@@ -30,6 +30,18 @@ func (r *Registry) Captured() (out []hostcluster.Captured) {
 	return out
 }
 
+// UnopenedVMs returns the captured VMs of the groups that could not be opened.
+func (r *Registry) UnopenedVMs() map[redoubt.GroupID]uuid.UUID {
+	vms := map[redoubt.GroupID]uuid.UUID{}
+	for _, f := range r.host.Failures() {
+		vm, _ := r.CapturedVM(string(f.ID))
+		if id, err := uuid.Parse(vm); err == nil {
+			vms[f.ID] = id
+		}
+	}
+	return vms
+}
+
 // Continue implements hostcluster.Groups. The previous host's settings pass the same checks as
 // those of a host that is replaced, so one host cannot make another run a script.
 func (r *Registry) Continue(ctx context.Context, e hostcluster.Entry) error {
@@ -43,6 +55,9 @@ func (r *Registry) Continue(ctx context.Context, e hostcluster.Entry) error {
 	s.Disks = r.withDefinition(s)
 	how := Adoption{Required: true}
 	rec, notes := r.restore(record{Spec: s}, &groupspec.Waiting{Reported: true, Spec: e.Spec}, how)
+	if kept, ok := (*r.site.specs.Load())[s.Name]; ok && kept.Settings[config.KeyCaptureVM] == e.VM.String() {
+		return r.updateKept(kept, rec)
+	}
 	if _, err := r.Create(ctx, how, rec.Spec); err != nil {
 		return err
 	}
@@ -50,6 +65,26 @@ func (r *Registry) Continue(ctx context.Context, e hostcluster.Entry) error {
 		r.at.Logger.Warn(note, "group", s.Name)
 	}
 	return nil
+}
+
+// updateKept gives a group that GiveUp has kept the labels and settings that it had on its last
+// host. Settings that do not follow a VM, such as scripts, stay as they are.
+func (r *Registry) updateKept(kept groupspec.Spec, arrived record) error {
+	c := Change{Spec: Spec{Name: arrived.Name, Labels: arrived.Labels, Settings: arrived.Settings}}
+	both, _ := r.restore(arrived, &groupspec.Waiting{Spec: kept}, Adoption{})
+	for key := range kept.Settings {
+		_, follows := both.Settings[key]
+		if _, still := arrived.Settings[key]; !still && (follows || key == config.KeyCaptureExclude) {
+			c.Unset = append(c.Unset, key)
+		}
+	}
+	for key := range kept.Labels {
+		if _, still := arrived.Labels[key]; !still {
+			c.Unlabel = append(c.Unlabel, key)
+		}
+	}
+	_, err := r.Change(c)
+	return err
 }
 
 // GiveUp implements hostcluster.Groups. The journal has nothing that the VM's own disks lack.

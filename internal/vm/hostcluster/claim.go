@@ -17,7 +17,7 @@ func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoub
 	var d *libvirt.Domain
 	mattersWhileOff := e.Presence == Absent || e.FailedOver
 	if !e.Unprotected && (run > 0 || run < 0 && mattersWhileOff) {
-		if d, err = m.find(ctx, e.VM); err != nil {
+		if d, err = find(ctx, m.Hypervisor, e.VM); err != nil {
 			return err
 		}
 	}
@@ -43,6 +43,11 @@ func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoub
 		m.Logger.Warn("powering off the VM, because its group has failed over to the secondary site", "group", e.Group, "machine", d.Name)
 		return m.Hypervisor.Destroy(ctx, d.Name)
 	}
+	layers := storageOf(d, true)
+	outdated := slices.ContainsFunc(e.Storage, func(image string) bool { return !slices.Contains(layers, image) })
+	if outdated && c.Presence == Off { // its points would mix old and current disks
+		return nil
+	}
 	if err := checkUnused(e, local); err != nil || c.Presence == Moving {
 		return err
 	}
@@ -55,9 +60,6 @@ func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoub
 		return err
 	}
 	m.Logger.Info("the VM has moved to this host, which now captures it", "group", e.Group, "machine", d.Name, "from", e.Owner)
-	if _, kept := local[e.Group]; kept {
-		return nil
-	}
 	return m.Groups.Continue(ctx, e)
 }
 
@@ -65,7 +67,7 @@ func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoub
 func (m *Member) checkOriginal(e Entry, d *libvirt.Domain) error {
 	var why string
 	switch {
-	case e.Clones[m.Name] == d.Run:
+	case e.Clones[m.Name] == d.Run && !e.FailedOver: // it may be the original, restarted while its first host hung
 		why = "both have run at the same time"
 	case !slices.ContainsFunc(storageOf(d, true), func(image string) bool { return slices.Contains(e.Storage, image) }):
 		why = "it uses other disks"

@@ -32,7 +32,7 @@ const (
 type Groups interface {
 	// Captured returns the groups that capture a VM. GroupUUID is empty if a group is not open.
 	Captured() []Captured
-	// Continue creates a group that has moved to this host.
+	// Continue creates a group that has moved to this host, or updates the one that GiveUp has kept.
 	Continue(context.Context, Entry) error
 	// GiveUp deletes a group that has moved away. It keeps a group that has branches.
 	GiveUp(context.Context, Entry) (deleted bool, err error)
@@ -198,7 +198,7 @@ func (m *Member) updateGate(ctx context.Context) error {
 
 // report brings the site's entry for a group of this host up to date, and answers its claims.
 func (m *Member) report(ctx context.Context, c Captured, e Entry) error {
-	d, err := m.find(ctx, c.VM)
+	d, err := find(ctx, m.Hypervisor, c.VM)
 	if err != nil {
 		return err
 	}
@@ -229,8 +229,8 @@ func (m *Member) giveUp(ctx context.Context, e Entry, here bool) error {
 }
 
 // find returns nil if the host has no such VM.
-func (m *Member) find(ctx context.Context, id uuid.UUID) (*libvirt.Domain, error) {
-	d, err := m.Hypervisor.Find(ctx, id)
+func find(ctx context.Context, h Hypervisor, id uuid.UUID) (*libvirt.Domain, error) {
+	d, err := h.Find(ctx, id)
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return nil, nil
 	}

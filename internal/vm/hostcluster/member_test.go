@@ -236,6 +236,14 @@ func TestGroupDoesNotFollow(t *testing.T) {
 		c.want("a", time.Minute, c.a, c.b)
 		c.wantError(c.b, "at the same time")
 	})
+	inCluster(t, "an old definition that has only some of the disks", func(c *bed) {
+		c.b.start("/added")
+		c.b.stop()
+		c.a.vm.Live.Devices.Disks = append(c.a.vm.Live.Devices.Disks, c.b.vm.Live.Devices.Disks...)
+		c.want("a", promptly, c.a, c.b)
+		c.a.vm = nil
+		c.want("a", time.Minute, c.a, c.b)
+	})
 	inCluster(t, "to a host that the owner does not list", func(c *bed) {
 		c.a.stop()
 		c.want("a", promptly, c.a)
@@ -263,6 +271,7 @@ func TestFailoverEndsTheVMOnOtherHosts(t *testing.T) {
 			e, original := c.b.listed().Entries[0], image == "/web"
 			e.FailedOver = true
 			c.b.start(image)
+			e.Clones = map[string]int32{"b": c.b.vm.Run} // the original may have hung while this one started
 			if err := c.b.watch(c.Context(), e, c.b.vm.Run, nil, nil); (c.b.vm.State == libvirt.Off) != original {
 				c.Errorf("the VM is %s: %v", c.b.vm.State, err)
 			}

@@ -33,6 +33,8 @@ const (
 	methodReport = "vms.report" // Report
 	methodClaim  = "vms.claim"  // claim -> whether the group has moved
 	methodLeave  = "vms.leave"  // the name of a group that a former owner has deleted
+
+	methodFailedOver = "vms.failed-over" // the name of a group of the caller -> whether it has failed over
 )
 
 // Presence says whether a host has a VM.

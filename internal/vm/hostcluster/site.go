@@ -52,6 +52,7 @@ func (s *Site) Serve(hosts *rpc.Server) {
 	rpc.HandleJSON(hosts, methodReport, groupspec.ForHosts(s.report))
 	rpc.HandleJSON(hosts, methodClaim, groupspec.ForHosts(s.claim))
 	rpc.HandleJSON(hosts, methodLeave, groupspec.ForHosts(s.leave))
+	rpc.HandleJSON(hosts, methodFailedOver, groupspec.ForHosts(s.failedOver))
 }
 
 // FormerHosts returns the addresses, by name, of the other hosts that may still hold branches of a group.
@@ -112,6 +113,14 @@ func (s *Site) list(ctx context.Context, host, tag string) (out listing, err err
 		out.Entries = nil
 	}
 	return out, err
+}
+
+func (s *Site) failedOver(ctx context.Context, host string, id redoubt.GroupID) (bool, error) {
+	if err := s.Cluster.Barrier(ctx); err != nil {
+		return false, err
+	}
+	g, _ := s.Cluster.Catalog().Group(id)
+	return g.Source == host && g.State != catalog.StateUnprotected && g.Writer != catalog.SourceWriter(host), nil
 }
 
 func (s *Site) report(ctx context.Context, host string, report Report) (any, error) {

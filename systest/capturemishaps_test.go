@@ -1,0 +1,106 @@
+package systest
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+// A guest that is frozen for a bookmark is thawed if the daemon hangs or dies.
+func TestCaptureThawsWithoutTheDaemon(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	image := b.at.NewDisk("vda", "raw", capturedSize)
+	b.at.Run("mke2fs", "-q", "-t", "ext4", image.Path)
+	b.at.Define(virt.Domain{Name: vmName, Guest: true, Mount: "vda", Disks: []virt.Disk{image}})
+	b.at.Virsh("start", vmName)
+	b.at.AwaitGuest(vmName)
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	awaitGuest := func(state string) {
+		b.at.Until("the guest to be "+state, func() error {
+			if out, err := b.at.Try("qemu-agent-command", vmName, `{"execute":"guest-fsfreeze-status"}`); !strings.Contains(out, state) {
+				return errors.Join(errors.New(out), err)
+			}
+			return nil
+		})
+	}
+	daemon := b.at.daemon
+	for _, kill := range []bool{false, true} {
+		b.must(daemon.Stop(patience))
+		daemon.Env = []string{crashpoint.EnvStop + "=home.guest.frozen"}
+		b.startDaemon(b.at)
+		result := make(chan error, 1)
+		go func() {
+			_, err := b.try(b.at, "bookmark", vmName, "frozen", "--app")
+			result <- err
+		}()
+		if awaitGuest("frozen"); kill {
+			daemon.Kill()
+		}
+		if awaitGuest("thawed"); !kill {
+			b.must(daemon.Signal(syscall.SIGCONT))
+		}
+		if <-result == nil {
+			t.Fatal("a thawed guest got an application-consistent bookmark")
+		}
+	}
+	daemon.Env = nil
+	b.startDaemon(b.at)
+	b.on(b.at, "bookmark", vmName, "frozen", "--app")
+}
+
+// protectWithoutGuest protects a VM that is off, and returns the content of its only disk.
+func (b *captureBed) protectWithoutGuest() []byte {
+	content := bytes.Repeat([]byte("vda\n"), 1<<19)
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{b.newImage("disk", "raw", content)}})
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.awaitLatestWith("vda")
+	return content
+}
+
+func (b *captureBed) awaitLatestWith(disk string) {
+	b.Helper()
+	c := b.dialNode()
+	defer c.Close()
+	b.at.Until("a point with disk "+disk, func() error {
+		r, err := c.ResolvePoint(b.ctx, &adminv1.ResolvePointRequest{Group: vmName, Point: "latest"})
+		for _, d := range r.GetDisks() {
+			if d.Name == disk {
+				return nil
+			}
+		}
+		return errors.Join(errors.New(r.String()), err)
+	})
+}
+
+func TestCaptureFollowsARenamedDisk(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	content := b.protectWithoutGuest()
+	b.at.daemon.Kill()
+	b.at.DefineXML(strings.Replace(b.at.Virsh("dumpxml", vmName), "dev='vda'", "dev='vdx'", 1))
+	b.startDaemon(b.at)
+	b.awaitLatestWith("vdx")
+	if points := b.points(); !bytes.Equal(b.readPoint(points[len(points)-1], "vdx"), content) {
+		t.Fatal("the renamed disk has the wrong content")
+	}
+}
+
+// The crash that causes a failover also damages the journal, and the host then starts the VM again.
+func TestCaptureFencesWithoutItsJournal(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.protectWithoutGuest()
+	b.at.daemon.Kill()
+	b.on(b.node, "failover", "unplanned", vmName, "--no-machine")
+	journal := strings.TrimSpace(b.at.Run("find", b.at.daemon.Dir, "-type", "d", "-name", vmName, "-not", "-path", "*/run/*", "-print", "-quit"))
+	b.must(errors.Join(os.Rename(journal, filepath.Join(b.at.daemon.Dir, "moved")), os.WriteFile(journal, nil, 0o600)))
+	b.at.Virsh("start", vmName, "--paused")
+	b.startDaemon(b.at)
+	b.startsNowhere()
+}
