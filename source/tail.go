@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/journal"
 )
 
 // keepTail saves what this side has above the fork as a branch, and returns its folder, which
@@ -22,9 +23,8 @@ func (r *reverse) keepTail(role Role) (string, error) {
 		if !r.holdsData() { // a new disk
 			return "", nil
 		}
-		f, _ := r.lineage.Find(r.epoch)
-		at := redoubt.Position{Epoch: f.Parent, LSN: f.At}
-		id = branchName(f.Parent, f.At)
+		at := r.failoverPoint()
+		id = branchName(at.Epoch, at.LSN)
 		if _, err := os.Stat(g.branches.dir(id)); err == nil { // it may hold other writes, lost by the same failover
 			id = g.branches.unusedID(at)
 		}
@@ -70,35 +70,83 @@ func (r *reverse) holdsData() bool {
 	})
 }
 
-// saveTail lays the branch on a point of the secondary. The journal's records do if
-// they reach back to one; otherwise the branch has the blocks that changed since.
+// saveTail lays the branch on a point of the secondary. The journal's records do if they reach
+// back to one and hold all the data; otherwise the branch has the blocks that changed since.
 func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	g, fork := r.group, r.start.fork
 	trimmed := max(fork, g.journal.Tail()-1)
 	base := max(fork, min(trimmed, g.shipped()))
-	// What a writer has shipped is a point, unless it was catching up. What a replica
-	// was sent may never have been stored.
-	if gap, ok := g.journal.Gap(); !role.Replaced && base > fork && (role.Mode == ModeReplica || ok && base > gap.From) {
-		err := r.withPoint(ctx, role.position(base), func(*compare.Differ) error { return nil })
-		if errors.Is(err, redoubt.ErrNotFound) {
-			return r.saveDiffering(ctx, id, role.position(fork))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if base == trimmed || role.Replaced { // another image has none of the writes
+	saveRecords := func() error {
 		if err := g.branches.noteBase(ctx, id, role.position(trimmed)); err != nil {
 			return err
 		}
 		_, err := g.branches.save(id, trimmed)
 		return err
 	}
+	if role.Replaced { // another image has none of the writes
+		return saveRecords()
+	}
+	copies, err := r.copiesAfter(trimmed)
+	if err != nil {
+		return err
+	}
+	if _, gap := g.journal.Gap(); copies && !gap { // Owed lists copies only while a gap is open
+		return r.saveByComparing(ctx, id, role)
+	}
+	// What was shipped is no point if it lies within a catch-up or a resynchronisation, or has been
+	// pruned. What a replica was sent may never have been stored.
+	if (base > fork || copies) && g.host.DialCompare != nil {
+		err := r.withPoint(ctx, role.position(base), func(*compare.Differ) error { return nil })
+		if errors.Is(err, redoubt.ErrNotFound) {
+			return r.saveByComparing(ctx, id, role)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if base == trimmed && !copies && !r.grownWithData() {
+		return saveRecords()
+	}
 	changed, err := g.journal.Owed(base)
 	if err != nil {
 		return err
 	}
 	return r.saveBlocks(ctx, id, role.position(base), changed)
+}
+
+// copiesAfter reports whether a record after l announces a copy from a disk that both sides have.
+// Such a record has no data.
+func (r *reverse) copiesAfter(l redoubt.LSN) (found bool, err error) {
+	shared := diskIDs(r.shared())
+	err = r.group.journal.Places(l, func(w *redoubt.Write, _ journal.Place) bool {
+		found = w.Kind == redoubt.KindCopy && slices.Contains(shared, w.Disk)
+		return !found
+	})
+	return found, err
+}
+
+// grownWithData reports whether a disk may hold data beyond the size that it has in the stream.
+// No record has the data that was in the image before the disk grew.
+func (r *reverse) grownWithData() bool {
+	return slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool {
+		_, data := r.group.disks.NextData(d.ID, d.Size)
+		return data
+	})
+}
+
+// saveByComparing saves what differs from the fork or, if that is no point, from the failover's point.
+func (r *reverse) saveByComparing(ctx context.Context, id string, role Role) error {
+	err := r.saveDiffering(ctx, id, role.position(r.start.fork))
+	if errors.Is(err, redoubt.ErrNotFound) {
+		return r.saveDiffering(ctx, id, r.failoverPoint())
+	}
+	return err
+}
+
+// failoverPoint returns the point at which the stream's epoch began.
+func (r *reverse) failoverPoint() redoubt.Position {
+	f, _ := r.lineage.Find(r.epoch)
+	return redoubt.Position{Epoch: f.Parent, LSN: f.At}
 }
 
 // position returns the position of l in the history that leads to r's epoch.
@@ -159,11 +207,7 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 	if err != nil {
 		return err
 	}
-	grown := slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool {
-		_, data := r.group.disks.NextData(d.ID, d.Size)
-		return data
-	})
-	if !differs && !grown && r.group.journalIncomplete(r.group.authority.Role()) {
+	if !differs && !r.grownWithData() && r.group.journalIncomplete(r.group.authority.Role()) {
 		return errNothingDiffers
 	}
 	return r.saveBlocks(ctx, id, at, changed)

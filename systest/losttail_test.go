@@ -30,6 +30,30 @@ func TestBranchAfterOverflow(t *testing.T) {
 	b.lostTail(prod, fork, end, true)
 }
 
+// After a catch-up, the journal begins among writes that have no recovery points, so a branch
+// cannot begin there.
+func TestBranchAfterACatchUp(t *testing.T) {
+	b := newOverflowBed(t)
+	b.change(20)
+	fork := b.overflow(20)
+	b.untilTrimmed(fork, func() { b.change(20) })
+	for _, n := range b.site.Targets {
+		b.must(n.Start())
+	}
+	b.caughtUp()
+	b.branchHasTheDisk(fork)
+}
+
+// The failover undoes a resynchronisation, whose data the journal does not have.
+func TestBranchAfterAResync(t *testing.T) {
+	b := newSmallBed(t)
+	fork := b.settled()
+	b.spoil("a", proofDisk)
+	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "resync", groupName, "--wait"))
+	b.put(b.source("a"), make([]byte, 512), 0)
+	b.branchHasTheDisk(fork)
+}
+
 // The replica has writes that were never stored when the node that has production is lost.
 func TestReplicaAheadOfWhatIsStored(t *testing.T) {
 	b := newOverflowBed(t)

@@ -211,13 +211,45 @@ func TestBackgroundPassContinuesAfterRestarts(t *testing.T) {
 // erases the range, so the branch must have it.
 func TestBranchOfAGrownDisk(t *testing.T) {
 	b := newSmallBed(t)
-	point, prod := b.settled(), b.site.Targets[0]
+	point := b.settled()
 	b.must(os.Truncate(filepath.Join(b.dir, "a"), 2*proofDisk))
 	b.must(b.site.Call(b.ctx, b.site.Source, nil, "disk", "grow", groupName, "a"))
 	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
 	b.inStateAt(b.site.Source, "Paused")
 	b.put(b.source("a"), bytes.Repeat([]byte{7}, 4096), proofDisk+4096)
-	want := b.hash(b.source("a"))
+	b.branchHasTheDisk(point)
+}
+
+// The range by which the disk grew already held data, which is in no journal record.
+func TestBranchOfADiskGrownWithData(t *testing.T) {
+	for _, replicated := range []bool{false, true} {
+		t.Run(fmt.Sprint("replicated=", replicated), func(t *testing.T) {
+			b := newSmallBed(t)
+			point := b.settled()
+			if !replicated {
+				b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
+				b.inStateAt(b.site.Source, "Paused")
+			}
+			f, err := os.OpenFile(filepath.Join(b.dir, "a"), os.O_WRONLY|os.O_APPEND, 0)
+			b.must(err)
+			_, err = f.Write(bytes.Repeat([]byte{6}, 1<<20))
+			b.must(err)
+			b.must(f.Close())
+			b.must(b.site.Call(b.ctx, b.site.Source, nil, "disk", "grow", groupName, "a"))
+			b.put(b.source("a"), bytes.Repeat([]byte{7}, 8192), proofDisk-4096)
+			if replicated {
+				b.caughtUp()
+			}
+			b.branchHasTheDisk(point)
+		})
+	}
+}
+
+// branchHasTheDisk fails over to the point and reverses replication. The branch must then have
+// what the old primary had on its first disk.
+func (b *bed) branchHasTheDisk(point redoubt.Position) {
+	b.Helper()
+	prod, want := b.site.Targets[0], b.hash(b.source(b.disks[0].Name))
 	b.failover(prod, point)
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
 	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
@@ -225,6 +257,6 @@ func TestBranchOfAGrownDisk(t *testing.T) {
 	b.must(b.site.Call(b.ctx, b.site.Source, branches, "branch", "list", groupName))
 	b.must(b.site.Call(b.ctx, prod, opened, "failover", "test", groupName, "--branch", branches.Branches[0].Id))
 	if got := b.hash(opened.Export.Disks[0]); got != want {
-		t.Errorf("the branch has %s, the old primary had %s", got, want)
+		b.Errorf("the branch has %s, the old primary had %s", got, want)
 	}
 }

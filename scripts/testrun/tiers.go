@@ -104,7 +104,7 @@ var tiers = []*group{
 			"systest": `TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds TestASilentRelayIsWaitedFor
 				TestAStuckRelayIsPassedOver TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
 				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree TestLosingTheFirstNodeWhileGrowingIsCritical
-				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBytesOfTheCatchUp
+				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBranchAfterACatchUp TestBranchAfterAResync TestBytesOfTheCatchUp
 				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
 				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
 				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestASecondPersonMustApprove
@@ -155,7 +155,7 @@ var tiers = []*group{
 				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
 				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
 				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
-				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk
+				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk TestBranchOfADiskGrownWithData
 				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
 				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
