@@ -38,7 +38,7 @@ func (h *health) verification() {
 // DifferenceHint says which site has changed according to a verification that found a difference,
 // and what to do about it in the group's state.
 func DifferenceHint(group, state string, v *adminv1.Verification) string {
-	if slices.Contains([]string{states.FailoverCommitPending, states.FailedOver, states.ReverseReplicating, states.Fenced, states.Replica}, state) {
+	if states.IsFailedOver(state) {
 		return "reverse replication saves the host's differing blocks as a branch and then overwrites them; run redoubt reverse " + group + " --wait"
 	}
 	repair := "run `redoubt repair " + group + "` to restore the host's blocks from the secondary site"

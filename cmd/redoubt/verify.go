@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func verifyCommand(a *app) *cobra.Command {
@@ -129,6 +130,11 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
 		return &redoubt.Error{Op: "verify a recovery point of", Object: group, Err: fmt.Errorf("an earlier verification found a different root hash, %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
 			Hint: "the stored data of this recovery point has changed; check the nodes with redoubt node scrub, and use another point"}
+	}
+	if v.Compared && !a.json {
+		if _, g, _ := a.findGroup(ctx, group); states.IsFailedOver(g.GetState()) {
+			fmt.Fprintln(a.out, "\nthe group is failed over, and its production disks were not read: their node verifies them, and redoubt status reports any damage")
+		}
 	}
 	if !v.Compared && !a.json {
 		if st.EarlierRoot == "" {

@@ -89,3 +89,12 @@ const (
 	PlacementReady    = "ready"
 	PlacementUnproven = "unproven" // it runs, but did not become ready in time
 )
+
+// IsFailedOver reports whether a group in the state, at either site, runs at the secondary site.
+func IsFailedOver(state string) bool {
+	switch state {
+	case FailoverCommitPending, FailedOver, ReverseReplicating, Fenced, Replica:
+		return true
+	}
+	return false
+}

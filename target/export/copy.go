@@ -181,7 +181,7 @@ func isZeros(block []byte) bool { return bytes.Equal(block, zeroBlock[:len(block
 
 // store writes p as the copy of r. The caller holds o.writing.
 func (o *Overlay) store(p []byte, r blockRun) error {
-	if err := o.data.checkLength(); err != nil { // a write would hide a truncation
+	if err := o.data.checkStamps(); err != nil { // a write would hide a truncation
 		return err
 	}
 	sums := make([]byte, 0, copyWrite*sumSize)

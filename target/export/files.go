@@ -114,10 +114,10 @@ func hasAllocatedBlocks(dir string) bool {
 }
 
 // checkFiles fails if the open instance could not be opened again, because a file was deleted,
-// replaced or truncated meanwhile.
+// replaced, truncated or rolled back meanwhile.
 func (in *Instance) checkFiles() error {
 	for _, o := range in.overlays {
-		if err := o.data.checkLength(); errors.Is(err, errDamaged) {
+		if err := o.data.checkStamps(); errors.Is(err, errDamaged) {
 			return err
 		}
 		for _, f := range append([]*os.File{o.log.f}, o.data.files...) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -75,6 +76,48 @@ func TestFileDeletedWhileServed(t *testing.T) {
 	s.check(os.Remove(filepath.Join(in.dir, "disk-1.data")))
 	if f := s.m.Fault(s.group()); f.Text == "" || f.Lost {
 		t.Errorf("got %+v, want a fault of a production that is still served", f)
+	}
+}
+
+// An older copy of the data file is a fault, and no later sync makes the file look current.
+func TestFileRolledBackWhileServed(t *testing.T) {
+	s := newOneNode(t)
+	in := s.failOver()
+	path := filepath.Join(in.dir, "disk-1.data")
+	old, err := os.ReadFile(path)
+	s.check(err)
+	s.store(in, 0, 'a')
+	s.check(errors.Join(in.disks.Drain(t.Context()), in.overlays[0].Sync()))
+	s.check(os.WriteFile(path, old, 0o600))
+	if s.m.Fault(s.group()).Text == "" {
+		t.Error("no fault is reported")
+	}
+	if err := in.overlays[0].Sync(); !errors.Is(err, errDamaged) {
+		t.Errorf("Sync returned %v, want %v", err, errDamaged)
+	}
+}
+
+// Another program overwrites a block of the data file, which only a comparison can find.
+func TestForeignWriteStartsAVerification(t *testing.T) {
+	for name, stopped := range map[string]bool{"running": false, "stopped": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newOneNode(t)
+			in := s.failOver()
+			s.store(in, 0, 'a')
+			s.check(in.disks.Drain(t.Context()))
+			if stopped {
+				s.stop()
+			}
+			f, err := os.OpenFile(filepath.Join(in.dir, "disk-1.data"), os.O_WRONLY, 0)
+			s.check(err)
+			_, err = f.WriteString("not what the client wrote")
+			s.check(errors.Join(err, f.Close()))
+			if stopped {
+				s.restart()
+			}
+			s.until("a fault", func() bool { return strings.Contains(s.m.Fault(s.group()).Text, "1 blocks of 4 KiB differ") })
+		})
 	}
 }
 

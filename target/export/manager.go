@@ -75,6 +75,7 @@ type Manager struct {
 	complaints complaint.Causes // of what is tried again every second
 	hydrating  chan struct{}    // see hydrateOptions.slots
 	keying     sync.Mutex       // keeps two openings of one instance from choosing different keys
+	monitor    blockdev.Monitor // of the data files of all productions
 
 	mu    sync.Mutex
 	tests map[string]*Instance

@@ -240,7 +240,7 @@ func (o *Overlay) Sync() error {
 	if err != nil {
 		return err
 	}
-	if err := o.data.checkLength(); err != nil { // a new stamp would hide a truncation
+	if err := o.data.checkStamps(); err != nil { // a new stamp would hide the damage
 		return o.latch(err)
 	}
 	if err := o.sync(fresh); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -23,6 +24,8 @@ type pieces struct {
 	content []vfs.File // the disk's bytes in the same files
 
 	oldest, newest stamp // of those that the files had when they were opened
+
+	stamped atomic.Uint64 // the count of syncs that the stamps of all files have reached
 }
 
 // openPieces opens the files. Unless create is set, one that is missing or too short is an error.
@@ -40,6 +43,7 @@ func openPieces(path string, size uint64, create bool, key fileKey) (*pieces, er
 			return nil, errors.Join(asDamage(name, err), p.Close())
 		}
 	}
+	p.stamped.Store(p.oldest.syncs)
 	return p, nil
 }
 
@@ -83,8 +87,9 @@ func (p *pieces) openNext(name string, create bool, key fileKey) error {
 // length returns how many bytes of the disk file number i holds.
 func (p *pieces) length(i int) int64 { return int64(min(p.size-uint64(i)*p.each, p.each)) }
 
-// checkLength fails if a file was truncated since it was opened and stamped.
-func (p *pieces) checkLength() error {
+// checkStamps fails if a file was truncated, or overwritten with an older copy, since it was stamped.
+func (p *pieces) checkStamps() error {
+	want := p.stamped.Load()
 	for i, f := range p.files {
 		fi, err := f.Stat()
 		if err != nil {
@@ -92,6 +97,10 @@ func (p *pieces) checkLength() error {
 		}
 		if fi.Size() < p.length(i)+stampSize {
 			return fmt.Errorf("%s was truncated while it was in use: %w", f.Name(), errDamaged)
+		}
+		// A stamp that is being written may be unreadable, which proves nothing.
+		if s, err := readStamp(f, p.length(i)); err == nil && s.syncs < want {
+			return fmt.Errorf("%s was overwritten with an older copy while it was in use: %w", f.Name(), errDamaged)
 		}
 	}
 	return nil
@@ -104,6 +113,7 @@ func (p *pieces) stamp(s stamp) error {
 			return err
 		}
 	}
+	p.stamped.Store(s.syncs)
 	return nil
 }
 

@@ -7,19 +7,24 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // Production is a writer, and is verified as a source is: once in each period, the chunks that clients
 // have written are compared with the stored history. It reads the others from that history, or from a
-// copy that is verified on every read.
+// copy that is verified on every read. A pass also starts when the files are opened again, and when
+// another program has had one of them open for writing.
 
 const (
 	// defaultVerifyEvery is the period until the group's source has told its own.
 	defaultVerifyEvery = 7 * 24 * time.Hour
-	// firstVerification bounds the wait after a start, so that restarts cannot starve verification.
+	// firstVerification bounds the wait after a failover, and after a pass that failed.
 	firstVerification = time.Hour
+	// verifyPoll is how often production looks for a reason to start a pass.
+	verifyPoll = 5 * time.Second
 	// verifyBatch chunks are compared at a time, with a pause of at most verifyPause after them.
 	verifyBatch = 32
 	verifyPause = 16 * time.Second
@@ -34,22 +39,75 @@ func (p *production) verifyEvery() time.Duration {
 	return defaultVerifyEvery
 }
 
-// keepVerified runs a pass in each period until production ends.
-func (p *production) keepVerified() {
-	began, limit := time.Now(), firstVerification
-	for uptime.Sleep(p.ctx, 5*time.Second) == nil {
-		if every := p.verifyEvery(); every > 0 && time.Since(began) >= min(every, limit) {
-			began, limit = time.Now(), every
-			if err := p.verifyOwnChunks(every / 2); err != nil && p.ctx.Err() == nil {
-				p.log.Warn("verification of the production disks failed", "err", err, "hint", redoubt.Hint(err))
-				limit = firstVerification
+// fileWatches are the watches on production's data files.
+type fileWatches struct {
+	all     []*blockdev.FileWatch
+	touched bool // by another program, since the last pass began
+}
+
+// poll updates touched and returns it.
+func (ws *fileWatches) poll() bool {
+	for _, w := range ws.all {
+		ws.touched = w.Touched() || ws.touched
+	}
+	return ws.touched
+}
+
+// startVerifying watches the data files and verifies them until production ends.
+func (p *production) startVerifying() {
+	files, reopened := &fileWatches{}, false
+	for _, o := range p.overlays {
+		reopened = reopened || o.bytesAt(written) > 0
+		for _, f := range o.data.files {
+			if w, err := p.m.monitor.WatchFile(f); err != nil {
+				p.log.Warn("only the periodic verification will notice if another program writes to a production disk's file", "file", f.Name(), "err", err)
+			} else {
+				files.all = append(files.all, w)
 			}
+		}
+	}
+	p.wg.Go(func() {
+		p.keepVerified(files, reopened)
+		for _, w := range files.all {
+			w.Close()
+		}
+	})
+}
+
+// keepVerified runs a paced pass in each period, and one at full speed when the files were touched.
+func (p *production) keepVerified(files *fileWatches, reopened bool) {
+	began, limit, urgent := time.Now(), firstVerification, false
+	if reopened {
+		limit = 0
+	}
+	retry := backoff.Delay{Min: 2 * verifyPoll, Max: firstVerification}
+	for uptime.Sleep(p.ctx, verifyPoll) == nil {
+		if files.poll() {
+			p.log.Warn("another program may have written to the files of the production disks; verifying them", "dir", p.dir)
+			files.touched, urgent, limit = false, true, 0
+		}
+		every := p.verifyEvery()
+		due, within := every > 0 && time.Since(began) >= min(every, limit), every/2
+		if urgent {
+			due, within = due || time.Since(began) >= limit, 0
+		}
+		if !due {
+			continue
+		}
+		began, limit = time.Now(), every
+		if err := p.verifyOwnChunks(within, files); err == nil {
+			urgent = false
+			retry.Reset()
+		} else if p.ctx.Err() == nil {
+			p.log.Warn("verification of the production disks failed", "err", err, "hint", redoubt.Hint(err))
+			limit = retry.Next()
 		}
 	}
 }
 
 // verifyOwnChunks compares the chunks in production's files, spread over at most the given time.
-func (p *production) verifyOwnChunks(within time.Duration) error {
+// It stops pausing once the files were touched.
+func (p *production) verifyOwnChunks(within time.Duration, files *fileWatches) error {
 	batches := time.Duration(1)
 	for _, o := range p.overlays {
 		batches += time.Duration(o.bytesAt(written) / (verifyBatch * compare.ChunkSize))
@@ -66,7 +124,7 @@ func (p *production) verifyOwnChunks(within time.Duration) error {
 			if err := p.compareWithHistory(p.ctx, compare.Options{Only: batch}); err != nil {
 				return err
 			}
-			if len(batch) == verifyBatch && uptime.Sleep(p.ctx, min(verifyPause, within/batches)) != nil {
+			if len(batch) == verifyBatch && !files.poll() && uptime.Sleep(p.ctx, min(verifyPause, within/batches)) != nil {
 				return p.ctx.Err()
 			}
 		}
