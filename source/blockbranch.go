@@ -26,6 +26,26 @@ func (br *branches) waived() bool {
 	return true
 }
 
+// hasWaiver is waived without using the permission up.
+func (br *branches) hasWaiver() bool {
+	_, err := os.Stat(filepath.Join(br.folder(), noBranchFile))
+	return err == nil
+}
+
+// expireWaiver withdraws a permission that was not needed. It was given for the data that the disks
+// held then, and must not discard the writes that a later failover loses.
+func (c *core) expireWaiver() {
+	path := filepath.Join(c.folder(), noBranchFile)
+	if _, err := os.Lstat(path); err != nil {
+		return
+	}
+	if err := errors.Join(os.Remove(path), vfs.OS.SyncDir(c.folder())); err != nil {
+		c.log.Error("cannot delete an unused permission to discard lost writes; delete the file before the next failover", "file", path, "err", err)
+		return
+	}
+	c.log.Info("deleted an unused permission to discard lost writes", "file", path)
+}
+
 func (br *branches) howToWaive() string {
 	return "run on " + br.host.Name + ": " + touch(filepath.Join(br.folder(), noBranchFile))
 }

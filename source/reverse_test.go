@@ -83,6 +83,32 @@ func TestReverseWithoutABranch(t *testing.T) {
 	}
 }
 
+// A waiver that was not needed must not discard the writes that the next failover loses.
+func TestUnusedWaiverExpires(t *testing.T) {
+	h, g := openOne(t, nbdConfig(t, ""))
+	defer h.Close()
+	waiver := filepath.Join(g.folder(), noBranchFile)
+	expires := func(when string, want bool, event func()) {
+		t.Helper()
+		if err := os.WriteFile(waiver, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		event()
+		if _, err := os.Stat(waiver); (err != nil) != want {
+			t.Errorf("%s: expired is %t, want %t", when, err != nil, want)
+		}
+	}
+	expires("replication connects", true, func() { writer{g}.onWelcome(ship.Welcome{Accepted: true, Epoch: g.Role().Epoch}) })
+	expires("reverse replication begins", false, func() { reverseTo(t, g, fencedBy(g)) })
+	expires("the host becomes the writer", true, func() {
+		role := g.Role()
+		role.Mode = ModeWriter
+		if err := g.authority.saveRole(role); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 // A crash can lose the release of the last records. If they stayed, they could fill the journal.
 func TestReplicaReleasesItsRecordsWhenAStreamBegins(t *testing.T) {
 	h, g := openOne(t, nbdConfig(t, ""))

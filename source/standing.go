@@ -165,7 +165,12 @@ func (a *authority) keepStop(s stopped) error {
 
 // saveRole makes r durable. group.json hears first of a role that does not write,
 // and last of one that does.
-func (a *authority) saveRole(r Role) error { return a.saveBar(r, a.lastStop(), r.save) }
+func (a *authority) saveRole(r Role) error {
+	if r.Mode == ModeWriter && a.Role().Mode != ModeWriter {
+		a.expireWaiver()
+	}
+	return a.saveBar(r, a.lastStop(), r.save)
+}
 
 // saveBar makes a role or a stop durable by save, and the bar that follows from them.
 func (a *authority) saveBar(r Role, s stopped, save func(*journal.Journal) error) error {

@@ -135,6 +135,9 @@ func (m writer) onWelcome(w ship.Welcome) {
 				m.log.Warn("cannot schedule a verification", "err", err)
 			}
 		}
+		if w.Accepted {
+			m.expireWaiver()
+		}
 		m.roster.learn(w)
 		if err := m.growth.declare(w); err != nil {
 			m.log.Warn("cannot send a disk's new size to the secondary site; will retry at the next connection", "err", err)
