@@ -58,6 +58,11 @@ func (g *Group) Grow(ctx context.Context, name string, size uint64) (before, aft
 // order of writes says that it has left. Points of before keep it. A host that does
 // not write the group lets go of disks that its history does not have.
 func (g *Group) RemoveDisk(ctx context.Context, name string) (redoubt.Disk, error) {
+	if d, ok := g.authority.identity().disk(name); ok {
+		if err := g.interference.refuseReplaced("remove a disk from group", d); err != nil {
+			return d, err
+		}
+	}
 	return g.roster.remove(ctx, name)
 }
 

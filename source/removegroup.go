@@ -22,6 +22,9 @@ type Removed struct {
 	// Unapplied is why the images may lack writes that the journal has; nil: they have
 	// every one, durably, and the journal may be purged.
 	Unapplied error
+	// Altered is why the files at the images' paths may lack writes that were applied, because
+	// another program has replaced or changed them. The journal cannot restore those writes.
+	Altered error
 }
 
 // lastWrites is how long a removal waits for what is on its way to the secondary.
@@ -51,6 +54,7 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 		s.stop()
 	}
 	if g := s.opened(); g != nil {
+		out.Altered = g.imagesAltered()
 		out.Unapplied = errors.Join(out.Unapplied, g.closeForGood(), g.disks.Err())
 	}
 	h.findLeftovers()
@@ -104,6 +108,9 @@ func (g *Group) mayResign(force bool) error {
 		return g.disks.Err()
 	}
 	for _, d := range g.Disks() {
+		if err := g.interference.refuseReplaced("delete group", d); err != nil {
+			return err
+		}
 		if g.exports.server.Clients(d.Name) > 0 {
 			return refuseRemoval(id, obstacle("clients are connected to disk %s", d.Name), "stop the clients, or unmount the disk and run redoubt disk detach; --force disconnects the clients")
 		}

@@ -81,7 +81,7 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.DeleteGroupResponse{Complete: left.Unapplied == nil, Agreed: left.Told}
+	out := &adminv1.DeleteGroupResponse{Complete: left.Unapplied == nil && left.Altered == nil, Agreed: left.Told}
 	for _, d := range g.Disks {
 		if !g.Captured() {
 			out.Paths = append(out.Paths, d.Path)
@@ -90,7 +90,10 @@ func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupR
 	if g.Leftover != nil {
 		out.Warnings = append(out.Warnings, "Redoubt's bitmaps or scratch files may remain with the VM: "+g.Leftover.Error())
 	}
-	if !out.Complete {
+	if left.Altered != nil {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v); keep the recovery points until you have checked the images", left.Altered))
+	}
+	if left.Unapplied != nil {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the images may be missing writes (%v): the journal in %s was kept, and creating a group with the same name and disks applies those writes", left.Unapplied, g.Settings["journal.dir"].Value))
 	}
 	if !out.Agreed {
