@@ -92,6 +92,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 			return ship.Welcome{}, nil, err
 		}
 	}
+	here.inDoubt = role.Mode == ModeFenced && m.disksInDoubt()
 	start := here.meets(hello)
 	if start.follows {
 		if err := m.follow(hello); err != nil {
@@ -128,6 +129,7 @@ type side struct {
 	head    redoubt.Position // of the journal, whose epoch is behind the role's if an earlier Begin was cut short
 	trimmed redoubt.LSN      // up to it the journal need not say what was written
 	foreign bool             // disks are here for reverse replication alone
+	inDoubt bool             // another program may have written to the disks
 }
 
 // reverseStart is how a reverse stream begins. The zero value: where the last one ended.
@@ -148,13 +150,14 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	v.unknown = r.Replaced || r.Mode == ModeReplica && mine == r.Epoch && !r.Whole(s.head.LSN)
 	v.mixture = v.unknown && r.Mode == ModeReplica
 	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch // its writer is lost: equal LSNs prove nothing
+	known := !s.foreign && !s.inDoubt
 	switch {
 	case r.Unrelated:
 		return reverseStart{resync: true, unknown: true, mixture: r.Mode == ModeReplica && !r.Whole(s.head.LSN), dirtyAfter: s.head.LSN}
 	case r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch && !r.Replaced:
 	case v.mixture, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN
-	case !s.foreign && !overtaken && s.equal(hello):
+	case known && !overtaken && s.equal(hello):
 		v.follows = true
 	default:
 		v.resync, v.dirtyAfter = true, max(min(v.fork, s.head.LSN), s.trimmed)

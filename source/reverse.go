@@ -81,8 +81,17 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		return err
 	}
 	hasTail := g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch
-	if !r.start.mixture && (hasTail || g.journalIncomplete(role)) {
+	incomplete := g.journalIncomplete(role) // then keepTail compares the disks
+	inDoubt := !r.start.mixture && !incomplete && g.disksInDoubt()
+	if !r.start.mixture && (hasTail || incomplete) {
+		hadWaiver := g.branches.hasWaiver()
 		if next.Branch, err = r.keepTail(role); err != nil {
+			return err
+		}
+		inDoubt = inDoubt && (!hadWaiver || g.branches.hasWaiver()) // one waiver covers both branches
+	}
+	if inDoubt {
+		if err := r.keepForeignWrites(); err != nil {
 			return err
 		}
 	}

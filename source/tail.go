@@ -91,14 +91,14 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 		return err
 	}
 	if _, gap := g.journal.Gap(); copies && !gap { // Owed lists copies only while a gap is open
-		return r.saveByComparing(ctx, id, role)
+		return r.saveByComparing(ctx, id, role.position(base), role.position(fork))
 	}
 	// What was shipped is no point if it lies within a catch-up or a resynchronisation, or has been
 	// pruned. What a replica was sent may never have been stored.
 	if (base > fork || copies) && g.host.DialCompare != nil {
 		err := r.withPoint(ctx, role.position(base), func(*compare.Differ) error { return nil })
 		if errors.Is(err, redoubt.ErrNotFound) {
-			return r.saveByComparing(ctx, id, role)
+			return r.saveByComparing(ctx, id, role.position(fork))
 		}
 		if err != nil {
 			return err
@@ -134,13 +134,15 @@ func (r *reverse) grownWithData() bool {
 	})
 }
 
-// saveByComparing saves what differs from the fork or, if that is no point, from the failover's point.
-func (r *reverse) saveByComparing(ctx context.Context, id string, role Role) error {
-	err := r.saveDiffering(ctx, id, role.position(r.start.fork))
-	if errors.Is(err, redoubt.ErrNotFound) {
-		return r.saveDiffering(ctx, id, r.failoverPoint())
+// saveByComparing saves what differs from the first of the positions that is a usable point, or else
+// from the failover's point. The secondary pins a point for the branch in the same order.
+func (r *reverse) saveByComparing(ctx context.Context, id string, positions ...redoubt.Position) error {
+	for _, at := range positions {
+		if err := r.saveDiffering(ctx, id, at); !errors.Is(err, redoubt.ErrNotFound) {
+			return err
+		}
 	}
-	return err
+	return r.saveDiffering(ctx, id, r.failoverPoint())
 }
 
 // failoverPoint returns the point at which the stream's epoch began.
@@ -190,12 +192,31 @@ var errNothingDiffers = errors.New("the disks are identical to the recovery poin
 
 // saveDiffering makes a branch of the blocks whose hashes differ from a point's.
 func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Position) error {
+	changed, err := r.differing(ctx, at)
+	if err != nil {
+		return err
+	}
+	if len(changed) == 0 && !r.grownWithData() && r.group.journalIncomplete(r.group.authority.Role()) {
+		return errNothingDiffers
+	}
+	return r.saveBlocks(ctx, id, at, changed)
+}
+
+// differing returns the blocks whose hashes differ from a point's. The error is redoubt.ErrNotFound
+// if at is no point, or lacks a part of the stream's disks.
+func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redoubt.DiskID][]redoubt.Extent, error) {
 	r.group.log.Warn("comparing the disks with the failover's recovery point, to save the lost writes as a branch", "point", at.String())
-	changed, differs := map[redoubt.DiskID][]redoubt.Extent{}, false
+	changed, shared := map[redoubt.DiskID][]redoubt.Extent{}, r.shared()
 	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
-		for _, d := range r.shared() {
+		_, there := differ.Opened()
+		if at != r.failoverPoint() && (len(disksNotIn(shared, there)) > 0 || slices.ContainsFunc(shared, differ.Smaller)) {
+			return redoubt.ErrNotFound
+		}
+		for _, d := range shared {
 			err := differ.Each(ctx, d, 0, func(found []redoubt.Extent, _ uint64) error {
-				changed[d.ID], differs = append(changed[d.ID], found...), differs || len(found) > 0
+				if len(found) > 0 {
+					changed[d.ID] = append(changed[d.ID], found...)
+				}
 				return nil
 			})
 			if err != nil {
@@ -204,13 +225,7 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	if !differs && !r.grownWithData() && r.group.journalIncomplete(r.group.authority.Role()) {
-		return errNothingDiffers
-	}
-	return r.saveBlocks(ctx, id, at, changed)
+	return changed, err
 }
 
 // saveBlocks makes a branch of the changed blocks, and of all that a disk has beyond the size

@@ -142,6 +142,26 @@ func TestFailbackIsProven(t *testing.T) {
 	}
 }
 
+// Another program wrote to the old primary's image, and production wrote to the same block. The
+// proof comes too late to save that block.
+func TestForeignWriteIsSavedBeforeReversing(t *testing.T) {
+	b := newSmallBed(t)
+	point, prod := b.settled(), b.site.Targets[0]
+	b.must(b.site.Source.Stop(patience))
+	off := b.spoil("a", proofDisk)
+	image, err := os.ReadFile(filepath.Join(b.dir, "a"))
+	b.must(err)
+	b.put(b.failover(prod, point)[0], bytes.Repeat([]byte{7}, 4096), uint64(off)&^4095)
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	b.must(b.site.Source.Start())
+	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
+	file := filepath.Join(b.dir, "branch")
+	b.must(b.site.Call(b.ctx, prod, nil, "export", "--to", file, groupName+"/a", "--branch", b.savedBranch()))
+	if saved, err := os.ReadFile(file); err != nil || !bytes.Equal(saved, image) {
+		t.Errorf("the branch does not have what the image had (%v)", err)
+	}
+}
+
 // Production's own file is damaged. That is not copied to the old primary, and only --unproven
 // goes on, with what the clients wrote.
 func TestFailbackFromDamagedProduction(t *testing.T) {

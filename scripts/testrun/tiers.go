@@ -156,6 +156,7 @@ var tiers = []*group{
 				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
 				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
 				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk TestBranchOfADiskGrownWithData
+				TestForeignWriteIsSavedBeforeReversing
 				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
 				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,

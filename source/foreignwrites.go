@@ -1,0 +1,53 @@
+package source
+
+import "github.com/redoubt-dr/redoubt"
+
+// What another program wrote to an image is in no journal, and reverse replication may overwrite it
+// before the proof can save it. Disks that are in doubt are therefore compared first. The result is
+// a branch of its own, because the change may be damage, which the journal's records do not have.
+
+// disksInDoubt reports whether the disks may hold data that did not come through the journal.
+func (g *Group) disksInDoubt() bool {
+	if g.captured() || g.host.DialCompare == nil {
+		return false
+	}
+	err := g.interference.inspect()
+	st := g.verify.status()
+	return err != nil || st.Suspicion != "" || st.Last != nil && st.Last.Differing > 0
+}
+
+// keepForeignWrites saves what differs from the failover's point as a branch, unless that is all
+// zeros, as on a new disk. The caller holds step.
+func (r *reverse) keepForeignWrites() error {
+	g, at := r.group, r.failoverPoint()
+	if !r.holdsData() || g.branches.waived() {
+		return nil
+	}
+	id := g.branches.unusedID(at)
+	changed, err := r.differing(g.running, at)
+	if err == nil && (r.grownWithData() || !r.allZeros(changed)) {
+		err = r.saveBlocks(g.running, id, at, changed)
+	}
+	if err != nil {
+		return &redoubt.Error{Op: "save the blocks that were changed outside Redoubt as branch", Object: g.branches.dir(id), Err: err,
+			Hint: "nothing was overwritten, and saving is retried automatically. To continue without these blocks, " + g.branches.howToWaive()}
+	}
+	return nil
+}
+
+// allZeros reports whether the extents can be read and hold only zeros.
+func (r *reverse) allZeros(extents map[redoubt.DiskID][]redoubt.Extent) bool {
+	buf := make([]byte, redoubt.MaxWriteData)
+	for d, list := range extents {
+		for _, e := range list {
+			for !e.Empty() {
+				w, err := r.group.branches.nextRecord(d, e, buf)
+				if err != nil || w.Kind != redoubt.KindZero || r.group.running.Err() != nil {
+					return false
+				}
+				e.Off, e.Len = w.Extent.End(), e.Len-w.Extent.Len
+			}
+		}
+	}
+	return true
+}
