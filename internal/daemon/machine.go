@@ -34,6 +34,8 @@ type Machine struct {
 	StateDir string // for what must be found while data_dir is not mounted
 	Fstab    string // the table of file systems; empty if there is none
 
+	ShardFileSize int64 // how much space a node reserves for shards at a time; 0 selects the default
+
 	// Tenant replaces libvirt. For a group with snapshot capture, its result must implement
 	// capture.Machine. It may return nil for other groups.
 	Tenant func(redoubt.GroupID, source.Premises) source.Tenant

@@ -117,6 +117,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool, Keys: t.keys, KeysMissing: t.keys.Missing,
 		Logger: n.log, Now: n.machine.Now, Uptime: n.machine.Uptime, Policy: policy, Allotted: allotted(policy), Quota: int64(c.Quota), SharesLink: t.sharesLink,
 		OnLockViolation: n.recordLockViolation,
+		LogFileSize:     n.machine.ShardFileSize,
 		CacheBytes:      int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
 		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
 	})

@@ -255,6 +255,8 @@ func (h *host) machine(port *memnet.Port, ready chan<- struct{}) daemon.Machine 
 		Now:      func() time.Time { return time.Now().Add(skew) },
 		Uptime:   func() time.Duration { return time.Since(booted) },
 		StateDir: h.path("state"),
+		// On a tmpfs, reserving files of the default size would take half of the CPU time of a run.
+		ShardFileSize: 4 * mib,
 	}
 }
 
