@@ -130,3 +130,27 @@ func TestRot(t *testing.T) {
 		t.Fatalf("with two rotten shards of three: %d wrong reads, %d errors", wrong, errs)
 	}
 }
+
+// Callers take ErrNotFound to mean that a recovery point was pruned, and skip the point.
+func TestMissingShardsAreNotAMissingPoint(t *testing.T) {
+	s := newSiteWith(t, 3, func(o *Options) { o.CacheBytes, o.HeadBytes = 1, 1 })
+	src := newSource(t, s, seeded.Rand(t))
+	stop := src.run()
+	src.copyAll()
+	src.shipped()
+	s.whole(src.group)
+	noErr(t, stopped(stop()))
+	s.nodes[2].stop() // so that nothing can be rebuilt
+
+	store := s.nodes[0].store
+	var id segment.ID
+	store.log.Each(func(i segment.Info) bool { id = i.ID; return false })
+	noErr(t, store.log.Delete(t.Context(), id))
+	sr := index.Series{Group: id.Group, UUID: id.UUID, Epoch: id.Epoch}
+	sg, err := store.shards.Segment(sr, id.Ordinal)
+	noErr(t, err)
+	_, err = store.shards.ReadRange(t.Context(), sr, &sg, 0, sg.Size, nil)
+	if !errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrNotFound) {
+		t.Fatalf("got %v, want only ErrUnavailable", err)
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
 // reverse ships a production instance's journal to the old primary. What
@@ -262,7 +263,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 		return byHashes(parted)
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)
-	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) { // never stored, or not retained
+	if errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, shards.ErrMissing) { // never stored, not retained, or lost
 		p.log.Warn("the secondary site's history of writes is incomplete, so it cannot list the changed blocks to send to the host; comparing the host's disks with the production disks instead", "err", err)
 		return byHashes(parted)
 	}

@@ -64,7 +64,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			}
 		}
 	}
-	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: last, Hint: readHint(last, "check that enough nodes are running: redoubt node list")}
+	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: s.asUnavailable(sr, sg, last), Hint: readHint(last, "check that enough nodes are running: redoubt node list")}
 }
 
 // readHint returns the hint for a failed read: the usual one, unless a node lacks the encryption key.

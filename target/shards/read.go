@@ -78,7 +78,7 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 				b, derr = s.readShard(ctx, sr, sg, i, from, part) // its node was thought to be down: the last resort
 			}
 			if derr != nil {
-				err = errors.Join(derr, err)
+				err = s.asUnavailable(sr, sg, errors.Join(derr, err))
 				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, "too few of the segment's shards can be read; start the nodes that are down")}
 			}
 		}
@@ -93,6 +93,21 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 		off += part
 	}
 	return slab.PartOf(out, out), nil
+}
+
+// ErrMissing means that nodes lack shards of a segment that the catalog lists.
+var ErrMissing = fmt.Errorf("shards are missing: %w", redoubt.ErrUnavailable)
+
+// asUnavailable replaces a shard's ErrNotFound with ErrMissing while the segment exists, because
+// callers take ErrNotFound to mean that the recovery point was pruned.
+func (s *Site) asUnavailable(sr index.Series, sg *catalog.Segment, err error) error {
+	if !errors.Is(err, redoubt.ErrNotFound) {
+		return err
+	}
+	if now, lookup := s.Segment(sr, sg.Ordinal); lookup != nil || now.Gone() || now.CRC != sg.CRC {
+		return err
+	}
+	return fmt.Errorf("%w: %s", ErrMissing, err.Error())
 }
 
 var errAvoided = fmt.Errorf("skipped a shard that is missing, suspect or on an unreachable node: %w", redoubt.ErrUnavailable)
