@@ -1,10 +1,7 @@
 package simulator
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -13,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
@@ -126,48 +123,36 @@ func (s *site) damage(verb string, h *host, rel string) {
 	}
 }
 
-// corruptProduction overwrites the first written block in the files of production at the secondary.
-func (s *site) corruptProduction() {
+// corruptProduction writes to a place twice, and puts the first version back into the files of
+// production at the secondary, as a medium that drops a write does. The files are encrypted, so
+// any other change would give a block that the model cannot name.
+func (s *site) corruptProduction(name string, place int) {
 	for _, h := range s.writers() {
 		if h.role != pki.RoleTarget || !s.mayDamage(h) {
 			continue
 		}
-		for _, rel := range listFolder(h.path("data", "exports")) {
-			if !strings.HasSuffix(rel, ".data") {
-				continue
-			}
-			path := h.path("data", "exports", rel)
-			if off, ok := firstWritten(path); ok {
-				s.makeRoom(h)
-				must(writeAt(path, s.model.newStamp().block(), off))
-				s.model.tampered()
-				s.model.silent, s.model.corruptProduction = true, true
-			}
+		i := slices.IndexFunc(h.group.GetDisks(), func(d *adminv1.Disk) bool { return d.GetName() == name })
+		if i < 0 {
+			continue
 		}
-	}
-}
-
-// firstWritten returns the offset of the first block in an overlay's data file that is not a
-// hydrated copy. A copy matches its checksum in the .sums file, and would heal itself.
-func firstWritten(path string) (off int64, ok bool) {
-	f := readFile(path)
-	if f == nil {
-		return 0, false
-	}
-	sums, err := os.ReadFile(strings.TrimSuffix(path, ".data") + ".sums")
-	if !errors.Is(err, fs.ErrNotExist) {
-		must(err)
-	}
-	for _, off := range slices.Sorted(maps.Keys(f.data)) {
-		for block := range slices.Chunk(f.data[off], blockSize) {
-			at := int(off / blockSize * 4)
-			if at+4 > len(sums) || binary.LittleEndian.Uint32(sums[at:]) != redoubt.Checksum(block) {
-				return off, true
-			}
-			off += blockSize
+		d := h.group.Disks[i]
+		path := h.path("data", "exports", group, fmt.Sprint("epoch-", h.group.Head.GetEpoch()), fmt.Sprintf("disk-%d.data", d.GetId()))
+		off := int64(place) * placeSize % int64(d.GetSize())
+		s.makeRoom(h)
+		var versions [2][]byte
+		for i := range versions {
+			s.write("write", name, place)
+			time.Sleep(time.Second) // until it is in the file
+			versions[i] = readFile(path).blockAt(off)
 		}
+		if versions[0] == nil || versions[1] == nil {
+			continue
+		}
+		must(writeAt(path, versions[0], off))
+		s.logf("%s has lost the last write", path)
+		s.model.tampered()
+		s.model.silent, s.model.corruptProduction = true, true
 	}
-	return 0, false
 }
 
 // applyAndStop stops the source with every write in its images. A full disk may have kept some out.

@@ -33,11 +33,11 @@ const (
 
 var themes = []theme{
 	{"clients", true, []move{
-		{14, "", "write DISK PLACE PLACE2"},
+		{6, "", "write DISK PLACE PLACE2"},
 		{2, "", "trim|zero DISK PLACE"},
 		{3, "", "wait 100ms|1s|5s"},
 		{3, "Protected", "redoubt s1 bookmark g NAME"},
-		{2, "Protected", "add-disk logs"},
+		{5, "Protected", "add-disk logs"},
 		{1, "Protected", "grow-disk DISK empty"},
 		{5, "", "start all"},
 	}},
@@ -193,7 +193,7 @@ var themes = []theme{
 		{3, "", "corrupt-image DISK PLACE"},
 		{3, "Protected", "change-image DISK PLACE; redoubt s1 verify g; redoubt s1 group pause g; rewrite-sector DISK PLACE; redoubt s1 verify|repair g; redoubt s1 group resume g"},
 		{1, "", "redoubt s1 group set g verify.every=0s"},
-		{6, "FailedOver ReverseReplicating", "write DISK PLACE; corrupt-production"},
+		{6, "FailedOver ReverseReplicating", "corrupt-production DISK PLACE"},
 		{3, "Protected", "redoubt ANY verify g; redoubt ANY repair g"},
 		{1, "", "replace-image DISK"},
 		{1, "", "delete-file|truncate-file s1 images/data"},
@@ -242,7 +242,8 @@ var placeholders = map[string]func(*site) string{
 
 func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
 
-// drawThemes returns the themes of a run.
+// drawThemes returns the themes of a run. An optional theme is listed up to three times, which
+// multiplies its weights, so that some runs dwell on it between two failovers.
 func (s *site) drawThemes() (chosen []theme) {
 	if s.vm != nil {
 		chosen = append(chosen, captureTheme)
@@ -252,14 +253,16 @@ func (s *site) drawThemes() (chosen []theme) {
 		if t := themes[i]; t.basic {
 			chosen = append(chosen, t)
 		} else if optional > 0 && (s.vm == nil || !slices.Contains(imageThemes, t.name)) {
-			chosen, optional = append(chosen, t), optional-1
+			chosen = append(chosen, slices.Repeat([]theme{t}, 1+s.rand.IntN(3))...)
+			optional--
 		}
 	}
 	return chosen
 }
 
 // drawMove returns the next steps. One move in twenty ignores the state of the group, because
-// operators also type commands that must be refused.
+// operators also type commands that must be refused. Half of the moves follow a write, because most
+// faults show only if there is something new to lose.
 func (s *site) drawMove(chosen []theme) []string {
 	state := ""
 	if node := s.answeringNode(); node != nil && s.rand.IntN(20) > 0 {
@@ -273,7 +276,11 @@ func (s *site) drawMove(chosen []theme) []string {
 			}
 		}
 	}
-	return s.expand(pick(s, urn).text)
+	var steps []string
+	if s.rand.IntN(2) == 0 {
+		steps = s.expand("write DISK PLACE")
+	}
+	return append(steps, s.expand(pick(s, urn).text)...)
 }
 
 // expand turns the text of a move into steps.

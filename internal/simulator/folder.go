@@ -75,6 +75,19 @@ func readFile(path string) *file {
 	}
 }
 
+// blockAt returns the block at off, or nil if that is a hole or f is nil.
+func (f *file) blockAt(off int64) []byte {
+	if f == nil {
+		return nil
+	}
+	for start, data := range f.data {
+		if start <= off && off+blockSize <= start+int64(len(data)) {
+			return data[off-start:][:blockSize]
+		}
+	}
+	return nil
+}
+
 func readXattrs(path string) map[string][]byte {
 	buf := make([]byte, 4096)
 	n, err := unix.Listxattr(path, buf)

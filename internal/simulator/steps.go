@@ -95,8 +95,8 @@ func (s *site) do(words []string) {
 		s.changeImage(args[0], number(args[1]))
 	case "corrupt-image": // DISK PLACE
 		s.corruptImage(args[0], number(args[1]))
-	case "corrupt-production":
-		s.corruptProduction()
+	case "corrupt-production": // DISK PLACE
+		s.corruptProduction(args[0], number(args[1]))
 	case "restore-data-dir":
 		s.restoreDataDir()
 	case "lose-journal":
