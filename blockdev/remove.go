@@ -13,6 +13,12 @@ import (
 // is as it was. The journal's records of it stay; whoever opens the group without
 // it says so, see GroupOptions.Gone.
 func (g *Group) Remove(ctx context.Context, id redoubt.DiskID) error {
+	return g.RemoveWith(ctx, id, func() error { return nil })
+}
+
+// RemoveWith is like Remove, but calls commit once the disk's writes are durable, before it closes
+// the backing. If commit fails, the disk stays in the group.
+func (g *Group) RemoveWith(ctx context.Context, id redoubt.DiskID, commit func() error) error {
 	d, err := g.disk("remove disk", id, redoubt.Extent{})
 	if err != nil {
 		return err
@@ -20,7 +26,10 @@ func (g *Group) Remove(ctx context.Context, id redoubt.DiskID) error {
 	g.mu.Lock()
 	d.gone.Store(true) // inside the order: no write to it comes later
 	g.mu.Unlock()
-	if err := g.Drain(ctx); err != nil {
+	if err = g.Drain(ctx); err == nil {
+		err = commit()
+	}
+	if err != nil {
 		d.gone.Store(false)
 		return err
 	}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,13 +68,15 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	if err := ro.exports.server.Remove(name); err != nil && !ro.captured() {
 		return d, err
 	}
-	if err := ro.disks.Remove(ctx, d.ID); err != nil {
-		_ = ro.exports.add(v)
-		return d, err
+	err := ro.disks.RemoveWith(ctx, d.ID, func() error {
+		crashpoint.Here("source.remove.closed")
+		return ro.authority.changeIdentity(func(id *identity) { id.remove(d) })
+	})
+	if _, stays := ro.authority.identity().disk(name); stays {
+		return fail(errors.Join(err, ro.exports.add(v)), "the disk stays in the group; fix the cause, and remove the disk again")
 	}
-	crashpoint.Here("source.remove.closed")
-	if err := ro.authority.changeIdentity(func(id *identity) { id.remove(d) }); err != nil {
-		return fail(err, "the disk is no longer served; restart redoubtd, and remove the disk again")
+	if err != nil {
+		ro.log.Warn("cannot close the image of a removed disk", "disk", name, "err", err)
 	}
 	crashpoint.Here("source.remove.durable")
 	ro.log.Warn("disk removed", "disk", name, "hint", "if the configuration still lists the disk, remove it there too")
