@@ -39,7 +39,13 @@ type lockGuard struct {
 
 	mu       sync.Mutex
 	reported map[redoubt.GroupID]time.Time
-	damaged  map[redoubt.GroupID]error // the last errStillNeeded
+	damaged  map[redoubt.GroupID]droppedWrite
+}
+
+// droppedWrite is the last errStillNeeded of a group, and the shard that has the write.
+type droppedWrite struct {
+	shard segment.ID
+	err   error
 }
 
 var (
@@ -64,17 +70,25 @@ func (lg *lockGuard) keeps(ctx context.Context, id segment.ID) bool {
 		return false
 	}
 	g, _ := lg.catalog.Group(id.Group)
-	if g.UUID != id.UUID || id.Epoch < g.Lineage[0].Epoch {
-		return false // of a history that was deleted
+	if historyDeleted(&g, id) {
+		return false
 	}
 	err := lg.check(ctx, &g, l.Period, id)
 	switch {
 	case errors.Is(err, errStillNeeded):
+		lg.mu.Lock()
+		lg.damaged[g.ID] = droppedWrite{id, err}
+		lg.mu.Unlock()
 		lg.violated(g.ID, err)
 	case err != nil && !errors.Is(err, errUnproven) && ctx.Err() == nil:
 		lg.complaints.Warn(lg.logger, lg.now(), "keep "+string(g.ID), "cannot check whether a shard of a locked group can be deleted; keeping it for now", "shard", id.String(), "err", err)
 	}
 	return err != nil
+}
+
+// historyDeleted reports whether all recovery points of the shard's history were deleted.
+func historyDeleted(g *catalog.Group, id segment.ID) bool {
+	return g.UUID != id.UUID || id.Epoch < g.Lineage[0].Epoch
 }
 
 // check returns nil if the group's recovery points can do without the shard.
@@ -156,9 +170,6 @@ func (lg *lockGuard) violated(id redoubt.GroupID, cause error) {
 	lg.mu.Lock()
 	last, known := lg.reported[id]
 	due := !known || time.Since(last) > time.Hour
-	if errors.Is(cause, errStillNeeded) {
-		lg.damaged[id] = cause
-	}
 	if due {
 		lg.reported[id] = time.Now()
 	}
@@ -176,6 +187,14 @@ func (lg *lockGuard) violated(id redoubt.GroupID, cause error) {
 // dropped writes which retained points of a locked group need.
 func (s *Store) DroppedWrites(id redoubt.GroupID) error {
 	s.locks.mu.Lock()
-	defer s.locks.mu.Unlock()
-	return s.locks.damaged[id]
+	d := s.locks.damaged[id]
+	s.locks.mu.Unlock()
+	if d.err == nil {
+		return nil
+	}
+	// Deleting the points ends the problem, unless the deletion itself broke the lock.
+	if g, _ := s.locks.catalog.Group(id); historyDeleted(&g, d.shard) && s.locks.memory.contradicts(d.shard) == nil {
+		return nil
+	}
+	return d.err
 }

@@ -119,6 +119,17 @@ func TestLockedGroupIsPrunedOnlyAsItsPointsAllow(t *testing.T) {
 		t.Fatalf("after a hostile leader's pass, %d of %d shards are left; %d violations", got, want, f.violations.Load())
 	}
 	isErr(t, follower.store.DroppedWrites(f.group), errStillNeeded)
+
+	// The report ends once the points are deleted and the lock has really ended.
+	f.must(catalog.Operate{Group: f.group, Epoch: 1, Op: catalog.OpUnprotect})
+	for i := 0; c.Locked(f.group); i++ {
+		now, interval := c.LockClock()
+		f.must(catalog.TickLockClock{Node: f.s.nodes[i%3].id, From: now, Waited: interval})
+	}
+	f.must(catalog.Operate{Group: f.group, Epoch: 1, Op: catalog.OpDeletePoints})
+	isErr(t, follower.store.DroppedWrites(f.group), errStillNeeded)
+	f.c.add(24 * time.Hour)
+	noErr(t, follower.store.DroppedWrites(f.group))
 }
 
 func TestNodesOutlastAHastenedLock(t *testing.T) {

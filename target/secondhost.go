@@ -267,7 +267,7 @@ func (hg *hostGuard) refuseSecond(ctx context.Context, g *catalog.Group, h *ship
 	if !known {
 		o = catalog.OtherLife{Life: h.Life.ID, Since: now}
 	}
-	if !known || o.Addr != h.From || time.Duration(now-o.Seen) > secondNoted {
+	if !known || o.Addr != h.From || time.Duration(now-o.Seen).Abs() > secondNoted {
 		o.Addr, o.Seen = h.From, now
 		if err := hg.setLives(ctx, catalog.SetLives{Group: g.ID, Was: l.Life, Lives: l.Note(o)}); err != nil {
 			return err
@@ -289,7 +289,7 @@ func (hg *hostGuard) Second(g *catalog.Group) *ship.Second {
 		return nil
 	}
 	o := l.Others[len(l.Others)-1]
-	if hg.now().UnixNano()-o.Seen > int64(secondFresh) {
+	if hg.now().Sub(time.Unix(0, o.Seen)).Abs() > secondFresh { // the clock may have been set back since
 		return nil
 	}
 	return &ship.Second{Source: g.Source, Here: ship.Speaker{Addr: l.Addr, Life: l.Life}, Other: ship.Speaker{Addr: o.Addr, Life: o.Life}, Since: o.Since}

@@ -126,7 +126,7 @@ func (s *Store) guardLocks() {
 		s.o.OnLockViolation("", err)
 	}
 	s.locks = &lockGuard{localNode: s.localNode, memory: memory, log: s.log, shards: s.shards, repair: s.repair, thin: s.thin,
-		report: s.o.OnLockViolation, reported: map[redoubt.GroupID]time.Time{}, damaged: map[redoubt.GroupID]error{}}
+		report: s.o.OnLockViolation, reported: map[redoubt.GroupID]time.Time{}, damaged: map[redoubt.GroupID]droppedWrite{}}
 }
 
 // start registers the methods that other nodes call, and starts the background tasks.
