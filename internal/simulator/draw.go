@@ -40,6 +40,7 @@ var themes = []theme{
 		{5, "Protected", "add-disk logs"},
 		{1, "Protected", "grow-disk DISK empty"},
 		{5, "", "start all"},
+		{4, atSecondary, "recover"}, // checks for lost writes before a later mishap excuses them
 	}},
 	{"failover", true, []move{
 		{8, atPrimary, "redoubt NODE failover unplanned g"},
@@ -87,7 +88,8 @@ var themes = []theme{
 	{"disks", false, []move{
 		{8, "", "add-disk logs|temp"},
 		{4, "", "redoubt s1 disk remove g logs|temp"},
-		{4, "", "grow-disk DISK empty|empty|written"},
+		{2, "", "grow-disk DISK empty|empty|written"},
+		{4, "Protected", "grow-disk DISK empty|written"},
 	}},
 	{"settings", false, []move{
 		{2, "", "redoubt s1 group set g journal.on_full=block|journal.on_full=track|lease=30s|bookmark_every=1m"},
@@ -172,7 +174,8 @@ var themes = []theme{
 	}},
 	{"secondary restored", false, []move{
 		{2, "", "backup secondary"},
-		{6, "", "restore secondary; start secondary; wait 4s"},
+		{3, "", "restore secondary; start secondary; wait 4s"},
+		{6, "Protected", "restore secondary; start secondary; wait 4s"},
 		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
 		{2, "Protected", "restore-others NODE; wait 4s; write DISK PLACE; wait 1s"},
 		{4, "", "restore secondary data/cluster; start secondary; wait 4s"},
@@ -248,16 +251,35 @@ func (s *site) drawThemes() (chosen []theme) {
 	if s.vm != nil {
 		chosen = append(chosen, captureTheme)
 	}
-	optional := 1 + s.rand.IntN(5)
+	var optional []theme
 	for _, i := range s.rand.Perm(len(themes)) {
 		if t := themes[i]; t.basic {
 			chosen = append(chosen, t)
-		} else if optional > 0 && (s.vm == nil || !slices.Contains(imageThemes, t.name)) {
-			chosen = append(chosen, slices.Repeat([]theme{t}, 1+s.rand.IntN(3))...)
-			optional--
+		} else if s.vm == nil || !slices.Contains(imageThemes, t.name) {
+			optional = append(optional, t)
 		}
 	}
+	if s.rand.IntN(2) == 0 {
+		return append(chosen, optional[0], stateTheme(optional))
+	}
+	for _, t := range optional[:1+s.rand.IntN(5)] {
+		chosen = append(chosen, slices.Repeat([]theme{t}, 1+s.rand.IntN(3))...)
+	}
 	return chosen
+}
+
+// stateTheme collects the moves that need a certain state of the group. Half of the runs use it,
+// because such a move is rare if a run must both draw its theme and reach its state.
+func stateTheme(from []theme) theme {
+	all := theme{name: "states"}
+	for _, t := range from {
+		for _, m := range t.moves {
+			if m.states != "" {
+				all.moves = append(all.moves, m)
+			}
+		}
+	}
+	return all
 }
 
 // drawMove returns the next steps. One move in twenty ignores the state of the group, because

@@ -54,6 +54,7 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 				mu.Lock()
 				runs, steps, cpu = runs+1, steps+len(o.Steps), cpu+o.CPU
 				if other.Kind != "" {
+					err = other.Save(h.Folder)
 					h.printf("IGNORED, because it fails with the fix too: %v\n", other)
 				} else if o.Kind != "" {
 					failures, err = append(failures, o), o.Save(h.Folder)

@@ -61,12 +61,16 @@ func (s *site) redoubt(h *host, args ...string) (ok bool, output string) {
 	return code == 0, out.String()
 }
 
-// client returns a client of the host's admin socket, to be closed.
+// client returns the client of the host's admin socket. Closing it only ends its connections; it is
+// used again because making one for each call would take a tenth of a run's CPU time.
 func (s *site) client(h *host) *admin.Client {
-	c, err := admin.Dial("unix:"+h.path("run", "admin.sock"), nil)
-	must(err)
-	c.UseDialer(s.net.Attach(h.name).Dial)
-	return c
+	if h.client == nil {
+		c, err := admin.Dial("unix:"+h.path("run", "admin.sock"), nil)
+		must(err)
+		c.UseDialer(s.net.Attach(h.name).Dial)
+		h.client = c
+	}
+	return h.client
 }
 
 // ask makes one call to a host.

@@ -72,7 +72,8 @@ type host struct {
 	known  int            // how many histories the model had at the backup
 	undo   []func() error // puts back the files that were damaged since the daemon last ran
 
-	group *adminv1.Group // from the last status; nil if there was none
+	client *admin.Client
+	group  *adminv1.Group // from the last status; nil if there was none
 }
 
 // process is a running daemon.
