@@ -24,15 +24,22 @@ func fingerprintField(req *raft.AppendEntriesRequest) *[]byte {
 }
 
 // fingerprintPrefix tells a fingerprint from the address that older nodes send in its place.
-const fingerprintPrefix = "\x00entry"
+// It must change whenever fingerprint does, so that nodes ignore each other's during an upgrade.
+const fingerprintPrefix = "\x00v2"
 
-// fingerprint identifies a command. Its first bytes name the proposer's run and its sequence number.
-// Other entries have none, because each founder writes the first configuration itself.
+// fingerprint identifies an entry. A command's first bytes name the proposer's run and its sequence
+// number. Entries without data, which are the most common, have the time at which the leader appended
+// them. Configurations have no fingerprint, because each founder writes the first one itself.
 func fingerprint(e *raft.Log) []byte {
-	if e.Type != raft.LogCommand {
-		return []byte(fingerprintPrefix)
+	b := []byte(fingerprintPrefix)
+	switch e.Type {
+	case raft.LogCommand:
+		return binary.BigEndian.AppendUint32(b, redoubt.Checksum(e.Data[:min(len(e.Data), 256)]))
+	case raft.LogBarrier, raft.LogNoop:
+		return binary.BigEndian.AppendUint64(b, uint64(e.AppendedAt.UnixNano()))
+	default:
+		return b
 	}
-	return binary.BigEndian.AppendUint32([]byte(fingerprintPrefix), redoubt.Checksum(e.Data[:min(len(e.Data), 256)]))
 }
 
 // withFingerprint adds the fingerprint of the entry that precedes the new ones.

@@ -4,6 +4,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -39,6 +40,25 @@ func TestMajorityRestoredFromBackups(t *testing.T) {
 	s.eventually(func() bool {
 		return slices.ContainsFunc(s.nodes, func(h *host) bool { return len(h.fatal) > 0 })
 	}, "a node shuts down")
+}
+
+// Most entries are barriers, so two histories often have one at the same index.
+func TestBarriersOfDifferentHistoriesDiverge(t *testing.T) {
+	s := newSite(t, 3)
+	n := s.leader().node
+	barrier := n.raft.Barrier(0)
+	noErr(t, barrier.Error())
+	var own raft.Log
+	noErr(t, n.store.checked.GetLog(barrier.(raft.IndexFuture).Index(), &own)) // past the cache
+	other := own
+	other.AppendedAt = own.AppendedAt.Add(time.Minute)
+	for previous, want := range map[*raft.Log]uint64{&own: 0, &other: own.Index} {
+		req := raft.AppendEntriesRequest{Term: own.Term, PrevLogEntry: own.Index, PrevLogTerm: own.Term}
+		*fingerprintField(&req) = fingerprint(previous)
+		if got := n.divergesAt(&req); got != want {
+			t.Errorf("the logs diverge at %d, want %d", got, want)
+		}
+	}
 }
 
 func TestDivergesAt(t *testing.T) {
