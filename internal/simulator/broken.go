@@ -21,6 +21,12 @@ var breakages = map[string][]edit{
 	"fence": {{"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"}},
 	// A failback trusts the journals, and does not compare the old primary with production.
 	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary()", "equal = true"}},
+	// Nothing compares the sites unless an operator asks, so a changed image goes unnoticed.
+	"offline-change": {
+		{"source/verifyschedule.go", "kind, wait := v.dueLocked(role.Epoch)", "kind, wait := passScheduled, verifyIdle"},
+		{"admin/health_verify.go", `h.add(false, "unverified", hint, "the disks`, `func(...any) {}(hint, "the disks`},
+		{"admin/health_verify.go", `h.add(false, "unverified", hint, "verification`, `func(...any) {}(hint, "verification`},
+	},
 	// A failover just after a group was protected again leaves production without recovery points.
 	"no-points": {
 		{"target/export/failover.go", "point = m.o.Node.Catalog().FailoverPoint(&g, point)", ""},

@@ -173,6 +173,9 @@ func (s *site) lastResort(node *host) {
 	}
 	switch {
 	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
+		if node != nil { // The sizes must be those that the secondary knows.
+			s.groupDisks = node.group.GetDisks()
+		}
 		s.reinstall("same")
 	case node != nil && hinted(source.group, "group delete g --force"):
 		s.groupDisks = node.group.GetDisks()
