@@ -279,6 +279,11 @@ func (c *capturer) finishCut() error {
 		}
 		w.absent = false
 	}
+	for _, w := range c.work {
+		if w.outgrown && !w.absent {
+			return errUnfinished
+		}
+	}
 	return c.appendBaseline()
 }
 

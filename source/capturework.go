@@ -38,6 +38,9 @@ type diskWork struct {
 	after redoubt.LSN
 	// absent says that recovery points do not have the disk yet, and so need not wait for it.
 	absent bool
+	// outgrown says that the machine's disk is larger than disk, which cannot grow until the secondary
+	// site has confirmed its join. A recovery point with the disk would lack the writes to the new range.
+	outgrown bool
 }
 
 func (w *diskWork) addPending(e redoubt.Extent) {
@@ -89,7 +92,7 @@ func (w *diskWork) unscanned() uint64 {
 // idle reports whether no work is left.
 func (c *capturer) idle() bool {
 	for _, w := range c.work {
-		if !w.done() {
+		if !w.done() || w.outgrown {
 			return false
 		}
 	}
@@ -117,6 +120,9 @@ func (c *capturer) prepare() error {
 	for _, w := range c.work {
 		if w.scan != noScan && !w.absent && !c.mayScan(w) {
 			return fmt.Errorf("the disks are copied or compared when the secondary site has caught up: %w", errWaiting)
+		}
+		if joinSent := !w.absent && w.done(); joinSent && w.outgrown && c.authority.identity().joins(w.disk.ID) {
+			return fmt.Errorf("disk %s has grown, and the secondary site has yet to confirm that it was added: %w", w.disk.Name, errWaiting)
 		}
 	}
 	return nil
@@ -246,9 +252,8 @@ func (c *capturer) followSize(ctx context.Context, w *diskWork, size uint64) err
 	switch size -= size % redoubt.SectorSize; {
 	case size < w.disk.Size:
 		return errShrunk(w.disk, size)
-	case size == w.disk.Size, w.absent: // a new disk grows once it has joined
-		return nil
-	case c.authority.identity().joins(w.disk.ID) && w.scan == scanCompare:
+	case size == w.disk.Size, w.absent, c.authority.identity().joins(w.disk.ID):
+		w.outgrown = size > w.disk.Size
 		return nil
 	}
 	if err := c.save(""); err != nil {
@@ -263,6 +268,6 @@ func (c *capturer) followSize(ctx context.Context, w *diskWork, size uint64) err
 	} else if w.scan == scanCompare {
 		w.after = c.journal.Head().LSN
 	}
-	w.disk = grown.After
+	w.disk, w.outgrown = grown.After, false
 	return nil
 }

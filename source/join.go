@@ -38,12 +38,12 @@ func (c *copier) load() (err error) {
 // join copies a disk that is being added, says that it has joined, and sees
 // that the secondary knows it. It waits until the group itself is copied.
 func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
-	if _, _, whole := ro.copy.Progress(); !whole {
-		return nil
-	}
 	if ro.captured() { // the capturer copies the disk and appends its join
 		_ = uptime.Sleep(ctx, ro.cfg.PollInterval)
 		return ro.confirm(ctx, ro.journal.Head().LSN)
+	}
+	if _, _, whole := ro.copy.Progress(); !whole {
+		return nil
 	}
 	c := ro.adds
 	st := c.snapshot()

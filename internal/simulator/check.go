@@ -96,7 +96,7 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 		if m.unproven || m.corruptProduction {
 			doubt = m.doubt
 		}
-		return from.now, doubt, "before the failback " + from.host + " served"
+		return s.withVMTails(from.now), doubt, "before the failback " + from.host + " served"
 	case own == nil:
 		return nil, 0, ""
 	case atSecondary: // a failback, or a resync after it, in an epoch that no client saw

@@ -52,6 +52,26 @@ func readMachine(m *capturetest.Machine, names []string) content {
 	return c
 }
 
+// withVMTails adds what the VM's disks hold beyond the sizes that production had. A disk that grew
+// after the last cut keeps that range in a failback, because it was never part of the group.
+func (s *site) withVMTails(contents []content) []content {
+	if s.vm == nil {
+		return contents
+	}
+	contents = slices.Clone(contents)
+	for _, d := range s.groupDisks {
+		for off, st := range stampsOf(s.vm.Content(d.GetName())) {
+			if off < d.GetSize() {
+				continue
+			}
+			for i, c := range contents {
+				contents[i] = c.with(d.GetName(), off, st)
+			}
+		}
+	}
+	return contents
+}
+
 func (s *site) capturedDisks(names ...string) (disks []*adminv1.ConfiguredDisk) {
 	for _, name := range names {
 		disks = append(disks, &adminv1.ConfiguredDisk{Name: name, CapturedSize: uint64(s.diskSize(name))})
