@@ -19,6 +19,7 @@ func (s *site) check() {
 	s.checkProduction()
 	if node := s.answeringNode(); node != nil {
 		_ = s.checkPoints(node) // while there are mishaps, a point need not be readable
+		s.checkAnyPosition(node)
 		s.collectReceipt(node)
 		s.checkLock(node)
 		if s.vm != nil {
@@ -167,6 +168,14 @@ func (s *site) checkPoints(node *host) error {
 		}
 	}
 	return err
+}
+
+// checkAnyPosition reads a random position, because the list of points shows only a few of them.
+func (s *site) checkAnyPosition(node *host) {
+	if head := node.group.GetCommitted(); head.GetLsn() > 0 {
+		p := written(node.group, &adminv1.Position{Epoch: head.GetEpoch(), Lsn: 1 + s.rand.Uint64N(head.GetLsn())})
+		_ = s.checkPoint(node, position(p), s.model.at(p)) // not every position is a point
+	}
 }
 
 func (s *site) checkPoint(node *host, at string, want []content) error {

@@ -187,7 +187,7 @@ var themes = []theme{
 	}},
 	{"files damaged", false, []move{
 		{6, "", "delete-file|delete-file|flip-bit|truncate-file HOST FILE; start HOST"},
-		{12, atSecondary, "delete-file|delete-file|flip-bit|truncate-file WRITER EXPORTFILE; start WRITER"},
+		{12, atSecondary, "write DISK PLACE; delete-file|delete-file|flip-bit|truncate-file WRITER EXPORTFILE; start WRITER; wait 2s"},
 	}},
 	{"images changed", false, []move{
 		{6, "", "stop s1; change-image DISK PLACE; start s1"},
@@ -367,18 +367,24 @@ func (s *site) drawBranch() string {
 	return "none"
 }
 
-// drawFile returns the path of a file below dir at a host.
+// drawFile returns the path of a file below dir at a host. It draws one level at a time, so that a
+// folder with many files does not crowd out the files beside it.
 func (s *site) drawFile(hostName, dir string) string {
-	var files []string
-	if h := s.host(hostName); h != nil {
-		for _, rel := range listFolder(h.path(dir)) {
-			if info, err := os.Stat(h.path(dir, rel)); err == nil && !info.IsDir() {
-				files = append(files, dir+"/"+rel)
-			}
-		}
-	}
-	if len(files) == 0 {
+	h := s.host(hostName)
+	if h == nil {
 		return dir + "/none"
 	}
-	return pick(s, files)
+	entries, _ := os.ReadDir(h.path(dir)) // a missing folder has no files
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool {
+		info, err := e.Info()
+		return err != nil || info.Size() == 0
+	})
+	if len(entries) == 0 {
+		return dir + "/none"
+	}
+	e := pick(s, entries)
+	if e.IsDir() {
+		return s.drawFile(hostName, dir+"/"+e.Name())
+	}
+	return dir + "/" + e.Name()
 }
