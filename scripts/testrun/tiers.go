@@ -166,9 +166,10 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/move":     `TestVolumeGroup`,
-			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
-			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
+			"internal/vm/move": `TestVolumeGroup`,
+			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
+				TestInterruptedLookupReturnsNoDomain`,
+			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade

@@ -95,9 +95,11 @@ func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 		return nil, err
 	}
 	if out.Live = out.Config; out.State != Off {
-		_, out.Live, err = describe(l, d, 0)
+		if _, out.Live, err = describe(l, d, 0); err != nil {
+			return nil, err
+		}
 	}
-	return out, err
+	return out, nil
 }
 
 func describe(l *golibvirt.Libvirt, d golibvirt.Domain, flags golibvirt.DomainXMLFlags) (string, *libvirtxml.Domain, error) {

@@ -163,3 +163,18 @@ func TestCutsAbandonedAtTheirStart(t *testing.T) {
 		b.finish(b.cut(""))
 	})
 }
+
+// A lookup is interrupted ever later, as by a stop of the daemon. Callers use any domain that it returns.
+func TestInterruptedLookupReturnsNoDomain(t *testing.T) {
+	b := newBed(t, virt.NewHostWith(t, virt.Options{SharedLoopback: true}))
+	b.start()
+	for limit, found := time.Millisecond, 0; found < 100; limit += limit / 200 {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		d, err := b.m.o.Libvirt.Find(ctx, b.m.o.UUID)
+		if cancel(); err == nil {
+			found++
+		} else if d != nil || limit > virt.Patience {
+			t.Fatalf("Find returned a domain: %t, and the error %v", d != nil, err)
+		}
+	}
+}
