@@ -76,27 +76,40 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	g, fork := r.group, r.start.fork
 	trimmed := max(fork, g.journal.Tail()-1)
 	base := max(fork, min(trimmed, g.shipped()))
-	saveRecords := func() error {
-		if err := g.branches.noteBase(ctx, id, role.position(trimmed)); err != nil {
+	saveRecords := func(after redoubt.LSN) error {
+		if err := g.branches.noteBase(ctx, id, role.position(after)); err != nil {
 			return err
 		}
-		_, err := g.branches.save(id, trimmed)
+		_, err := g.branches.save(id, after)
 		return err
 	}
-	if role.Replaced { // another image has none of the writes
-		return saveRecords()
+	findPoint := func(l redoubt.LSN) error {
+		if g.host.DialCompare == nil {
+			return nil
+		}
+		return r.withPoint(ctx, role.position(l), func(*compare.Differ) error { return nil })
 	}
 	copies, err := r.copiesAfter(trimmed)
 	if err != nil {
 		return err
+	}
+	if role.Replaced { // another image has none of the writes, and only the secondary has what was copied
+		if shipped := g.shipped(); copies && shipped > trimmed {
+			if err := findPoint(shipped); err == nil {
+				return saveRecords(shipped)
+			} else if !errors.Is(err, redoubt.ErrNotFound) {
+				return err
+			}
+		}
+		return saveRecords(trimmed)
 	}
 	if _, gap := g.journal.Gap(); copies && !gap { // Owed lists copies only while a gap is open
 		return r.saveByComparing(ctx, id, role.position(base), role.position(fork))
 	}
 	// What was shipped is no point if it lies within a catch-up or a resynchronisation, or has been
 	// pruned. What a replica was sent may never have been stored.
-	if (base > fork || copies) && g.host.DialCompare != nil {
-		err := r.withPoint(ctx, role.position(base), func(*compare.Differ) error { return nil })
+	if base > fork || copies {
+		err := findPoint(base)
 		if errors.Is(err, redoubt.ErrNotFound) {
 			return r.saveByComparing(ctx, id, role.position(fork))
 		}
@@ -105,7 +118,7 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 		}
 	}
 	if base == trimmed && !copies && !r.grownWithData() {
-		return saveRecords()
+		return saveRecords(trimmed)
 	}
 	changed, err := g.journal.Owed(base)
 	if err != nil {

@@ -2,6 +2,8 @@ package systest
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -52,6 +54,22 @@ func TestBranchAfterAResync(t *testing.T) {
 	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "resync", groupName, "--wait"))
 	b.put(b.source("a"), make([]byte, 512), 0)
 	b.branchHasTheDisk(fork)
+}
+
+// The image is gone too, so only the secondary has the data of the resynchronisation.
+func TestBranchAfterAResyncWithoutTheImage(t *testing.T) {
+	b := newSmallBed(t)
+	fork, image := b.settled(), filepath.Join(b.dir, "a")
+	b.spoil("a", proofDisk)
+	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "resync", groupName, "--wait"))
+	b.verifiedIn(2)
+	b.branchHasTheDisk(fork, func() {
+		b.fenced()
+		b.must(b.site.Source.Stop(patience))
+		b.must(os.WriteFile(image+".new", make([]byte, proofDisk), 0o600))
+		b.must(os.Rename(image+".new", image))
+		b.must(b.site.Source.Start())
+	})
 }
 
 // The replica has writes that were never stored when the node that has production is lost.

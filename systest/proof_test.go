@@ -267,11 +267,14 @@ func TestBranchOfADiskGrownWithData(t *testing.T) {
 
 // branchHasTheDisk fails over to the point and reverses replication. The branch must then have
 // what the old primary had on its first disk.
-func (b *bed) branchHasTheDisk(point redoubt.Position) {
+func (b *bed) branchHasTheDisk(point redoubt.Position, beforeReversing ...func()) {
 	b.Helper()
 	prod, want := b.site.Targets[0], b.hash(b.source(b.disks[0].Name))
 	b.failover(prod, point)
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	for _, step := range beforeReversing {
+		step()
+	}
 	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
 	branches, opened := &adminv1.ListBranchesResponse{}, &adminv1.TestFailoverResponse{}
 	b.must(b.site.Call(b.ctx, b.site.Source, branches, "branch", "list", groupName))
