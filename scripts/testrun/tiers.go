@@ -166,10 +166,9 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/move": `TestVolumeGroup`,
-			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
-				TestInterruptedLookupReturnsNoDomain`,
-			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
+			"internal/vm/move":     `TestVolumeGroup`,
+			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
+			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade
@@ -285,7 +284,7 @@ var tiers = []*group{
 	{
 		tier: long,
 		tests: map[string]string{
-			"internal/vm/snapshot": `TestGuardEndsCuts`,
+			"internal/vm/snapshot": `TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
 			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureFailsOverWhileTheVMMoves TestCaptureLifeCycle TestCaptureLifeCycleWithBackports TestCapturePoints
 				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration
 				TestCaptureThawsWithoutTheDaemon`,
