@@ -117,7 +117,9 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 			return err
 		}
 	}
-	if base == trimmed && !copies && !r.grownWithData() {
+	// No record has the data that was in the image before a disk grew, and none may reach its new end.
+	grown := slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool { return !slices.Contains(g.authority.identity().Disks, d) })
+	if base == trimmed && !copies && !grown {
 		return saveRecords(trimmed)
 	}
 	changed, err := g.journal.Owed(base)
@@ -139,7 +141,6 @@ func (r *reverse) copiesAfter(l redoubt.LSN) (found bool, err error) {
 }
 
 // grownWithData reports whether a disk may hold data beyond the size that it has in the stream.
-// No record has the data that was in the image before the disk grew.
 func (r *reverse) grownWithData() bool {
 	return slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool {
 		_, data := r.group.disks.NextData(d.ID, d.Size)

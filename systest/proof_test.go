@@ -265,6 +265,17 @@ func TestBranchOfADiskGrownWithData(t *testing.T) {
 	}
 }
 
+// Nothing was written to the new range, and the branch has the new size all the same.
+func TestBranchKeepsAGrownSize(t *testing.T) {
+	b := newSmallBed(t)
+	point := b.settled()
+	b.must(os.Truncate(filepath.Join(b.dir, "a"), 2*proofDisk))
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
+	b.inStateAt(b.site.Source, "Paused")
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "disk", "grow", groupName, "a"))
+	b.branchHasTheDisk(point)
+}
+
 // branchHasTheDisk fails over to the point and reverses replication. The branch must then have
 // what the old primary had on its first disk.
 func (b *bed) branchHasTheDisk(point redoubt.Position, beforeReversing ...func()) {

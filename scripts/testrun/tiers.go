@@ -156,7 +156,7 @@ var tiers = []*group{
 				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
 				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
 				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk TestBranchOfADiskGrownWithData
-				TestForeignWriteIsSavedBeforeReversing TestBranchAfterAResyncWithoutTheImage
+				TestForeignWriteIsSavedBeforeReversing TestBranchAfterAResyncWithoutTheImage TestBranchKeepsAGrownSize
 				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
 				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
