@@ -86,12 +86,14 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 	if !r.start.mixture && (hasTail || incomplete) {
 		hadWaiver := g.branches.hasWaiver()
 		if next.Branch, err = r.keepTail(role); err != nil {
+			g.roster.noteBlocked(err)
 			return err
 		}
 		inDoubt = inDoubt && (!hadWaiver || g.branches.hasWaiver()) // one waiver covers both branches
 	}
 	if inDoubt {
 		if err := r.keepForeignWrites(); err != nil {
+			g.roster.noteBlocked(err)
 			return err
 		}
 	}

@@ -72,6 +72,9 @@ func TestReverseWithoutABranch(t *testing.T) {
 	if err := s.Begin(10); !strings.Contains(redoubt.Hint(err), "touch "+word) || g.Role().Mode != ModeFenced {
 		t.Fatalf("%s: %v; hint: %s", g.Role().Mode, err, redoubt.Hint(err))
 	}
+	if err := g.Blocked(); !strings.Contains(redoubt.Hint(err), "touch "+word) {
+		t.Errorf("health does not say why reverse replication waits: %v", err)
+	}
 	if err := os.WriteFile(word, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
