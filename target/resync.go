@@ -77,7 +77,10 @@ func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
 	if g.State != catalog.StateResyncing {
 		return nil
 	}
-	if _, open := c.catalog.OpenGapOf(g.ID, g.Epoch); open || c.catalog.Standing(g.ID).Gap {
+	// Standing.Gap stays set if a failover has abandoned the copy, so this epoch must be hidden too.
+	hidden := func(t catalog.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
+	copying := c.catalog.Standing(g.ID).Gap && slices.ContainsFunc(c.catalog.Retention(g.ID).Tracks, hidden)
+	if _, open := c.catalog.OpenGapOf(g.ID, g.Epoch); open || copying {
 		return nil
 	}
 	if now, _ := c.catalog.Group(g.ID); now.State != catalog.StateResyncing || now.Committed != g.Committed {
