@@ -353,3 +353,13 @@ func TestCaptureMakesNoPointWithoutADisk(t *testing.T) {
 		}
 	})
 }
+
+func TestCaptureComparesADiskThatHasShrunk(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.vm.Corrupt("vda", make([]byte, 1<<20), 1<<20) // no bitmap records what a shrink discards
+		b.vm.Resize("vda", 1<<20)
+		time.Sleep(2 * cutEvery)
+		b.vm.Resize("vda", 8<<20)
+		b.settle()
+	})
+}

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -251,7 +252,8 @@ func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
 func (c *capturer) followSize(ctx context.Context, w *diskWork, size uint64) error {
 	switch size -= size % redoubt.SectorSize; {
 	case size < w.disk.Size:
-		return errShrunk(w.disk, size)
+		c.since = "" // the bitmap forgets the range that was cut off
+		return cmp.Or(c.save(""), errShrunk(w.disk, size))
 	case size == w.disk.Size, w.absent, c.authority.identity().joins(w.disk.ID):
 		w.outgrown = size > w.disk.Size
 		return nil
