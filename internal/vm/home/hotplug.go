@@ -116,8 +116,26 @@ func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
 		if !hasWritable(d.Config, target) {
 			return errUndefinedDisk(d, target)
 		}
+		if next := pendingImage(d, disk); next != "" {
+			return trouble(d.Name, "shut the VM down and start it, or undo the change with virsh edit",
+				"disk %s is %s in the running VM but %s in its definition, so a failback would overwrite another image", target, libvirt.Address(disk.Source), next)
+		}
 	}
 	return nil
+}
+
+// pendingImage returns the image that replaces a disk at the VM's next start, or "". A layer of the
+// same disk does not count, because the two definitions may have been read during a snapshot.
+func pendingImage(d *libvirt.Domain, live libvirtxml.DomainDisk) string {
+	isLayerOf := func(top, other libvirtxml.DomainDisk) bool {
+		return slices.ContainsFunc(libvirt.Layers(other), func(s *libvirtxml.DomainDiskSource) bool { return libvirt.Address(s) == libvirt.Address(top.Source) })
+	}
+	for _, next := range d.Config.Devices.Disks {
+		if next.Target.Dev == live.Target.Dev && !isLayerOf(next, live) && !isLayerOf(live, next) {
+			return libvirt.Address(next.Source)
+		}
+	}
+	return ""
 }
 
 // checkCopied returns an error while the VM has a disk that recovery points do not have yet.
