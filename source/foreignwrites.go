@@ -1,6 +1,10 @@
 package source
 
-import "github.com/redoubt-dr/redoubt"
+import (
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+)
 
 // What another program wrote to an image is in no journal, and reverse replication may overwrite it
 // before the proof can save it. Disks that are in doubt are therefore compared first. The result is
@@ -10,6 +14,9 @@ import "github.com/redoubt-dr/redoubt"
 func (g *Group) disksInDoubt() bool {
 	if g.captured() || g.host.DialCompare == nil {
 		return false
+	}
+	if g.authority.Role().Mode == ModeFenced && slices.ContainsFunc(g.authority.identity().foreign(), g.holdsData) {
+		return true
 	}
 	err := g.interference.inspect()
 	st := g.verify.status()

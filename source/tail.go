@@ -64,10 +64,12 @@ func (c *core) journalIncomplete(role Role) bool {
 // holdsData reports whether any disk may hold anything but zeros. Without the journal that wrote
 // them, its blocks may be the only copy of acknowledged writes.
 func (r *reverse) holdsData() bool {
-	return slices.ContainsFunc(r.shared(), func(d redoubt.Disk) bool {
-		_, data := r.group.disks.NextData(d.ID, 0)
-		return data
-	})
+	return slices.ContainsFunc(r.overwritten(), r.group.holdsData)
+}
+
+func (g *Group) holdsData(d redoubt.Disk) bool {
+	_, data := g.disks.NextData(d.ID, 0)
+	return data
 }
 
 // saveTail lays the branch on a point of the secondary. The journal's records do if they reach
@@ -174,11 +176,25 @@ func (r Role) position(l redoubt.LSN) redoubt.Position {
 	return redoubt.Position{Epoch: e, LSN: l}
 }
 
-// shared returns the disks as far as both sides have them.
-func (r *reverse) shared() (out []redoubt.Disk) {
+// shared returns the disks as far as both sides have them, except those that the journal does not describe.
+func (r *reverse) shared() []redoubt.Disk {
+	foreign := r.group.authority.identity().foreign()
+	return disksNotIn(r.overwritten(), foreign)
+}
+
+// disksAt returns the disks of a branch on a point. Only the failover's point is sure to have them all.
+func (r *reverse) disksAt(at redoubt.Position) []redoubt.Disk {
+	if at == r.failoverPoint() {
+		return r.overwritten()
+	}
+	return r.shared()
+}
+
+// overwritten returns the disks as far as the stream writes to them.
+func (r *reverse) overwritten() (out []redoubt.Disk) {
 	id := r.group.authority.identity()
 	for _, d := range id.Disks {
-		if i := slices.IndexFunc(r.disks, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 && !slices.Contains(id.foreign(), d) {
+		if i := slices.IndexFunc(r.disks, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 {
 			d.Size = min(d.Size, r.disks[i].Size)
 			out = append(out, d)
 		}
@@ -220,7 +236,7 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 // if at is no point, or lacks a part of the stream's disks.
 func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redoubt.DiskID][]redoubt.Extent, error) {
 	r.group.log.Warn("comparing the disks with the failover's recovery point, to save the lost writes as a branch", "point", at.String())
-	changed, shared := map[redoubt.DiskID][]redoubt.Extent{}, r.shared()
+	changed, shared := map[redoubt.DiskID][]redoubt.Extent{}, r.disksAt(at)
 	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
 		_, there := differ.Opened()
 		if at != r.failoverPoint() && (len(disksNotIn(shared, there)) > 0 || slices.ContainsFunc(shared, differ.Smaller)) {
@@ -245,7 +261,7 @@ func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redou
 // saveBlocks makes a branch of the changed blocks, and of all that a disk has beyond the size
 // that it has in the stream, because Begin erases that.
 func (r *reverse) saveBlocks(ctx context.Context, id string, at redoubt.Position, changed map[redoubt.DiskID][]redoubt.Extent) error {
-	own, disks := r.group.authority.identity().Disks, r.shared()
+	own, disks := r.group.authority.identity().Disks, r.disksAt(at)
 	all := map[redoubt.DiskID][]redoubt.Extent{}
 	for i, d := range disks {
 		for _, e := range changed[d.ID] {

@@ -276,12 +276,38 @@ func TestBranchKeepsAGrownSize(t *testing.T) {
 	b.branchHasTheDisk(point)
 }
 
+// The host's state is from before the disk grew, so only the image has the unreplicated write.
+func TestBranchOfADiskWhoseGrowthWasForgotten(t *testing.T) {
+	b := newSmallBed(t)
+	b.settled()
+	backup := filepath.Join(b.dir, "backup")
+	b.must(b.site.Source.Stop(patience))
+	tool(b, "cp", "-a", b.groupDir(), backup)
+	b.must(b.site.Source.Start())
+	b.inStateAt(b.site.Source, "Protected")
+	b.must(os.Truncate(filepath.Join(b.dir, "a"), 2*proofDisk))
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "disk", "grow", groupName, "a"))
+	b.put(b.source("a"), bytes.Repeat([]byte{6}, 4096), proofDisk)
+	b.caughtUp()
+	_, g, err := b.site.Status(b.ctx, b.site.Source)
+	b.must(err)
+	b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
+	b.put(b.source("a"), bytes.Repeat([]byte{7}, 8192), proofDisk-4096)
+	b.branchHasTheDisk(redoubt.Position{Epoch: 1, LSN: redoubt.LSN(g.GetCommitted().GetLsn())}, func() {
+		b.must(b.site.Source.Stop(patience))
+		b.must(os.RemoveAll(b.groupDir()))
+		b.must(os.Rename(backup, b.groupDir()))
+		b.loseJournal()
+		b.must(b.site.Source.Start())
+	})
+}
+
 // branchHasTheDisk fails over to the point and reverses replication. The branch must then have
 // what the old primary had on its first disk.
 func (b *bed) branchHasTheDisk(point redoubt.Position, beforeReversing ...func()) {
 	b.Helper()
 	prod, want := b.site.Targets[0], b.hash(b.source(b.disks[0].Name))
-	b.failover(prod, point)
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "unplanned", groupName, "--at", point.String()))
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
 	for _, step := range beforeReversing {
 		step()
@@ -289,6 +315,9 @@ func (b *bed) branchHasTheDisk(point redoubt.Position, beforeReversing ...func()
 	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName, "--wait"))
 	branches, opened := &adminv1.ListBranchesResponse{}, &adminv1.TestFailoverResponse{}
 	b.must(b.site.Call(b.ctx, b.site.Source, branches, "branch", "list", groupName))
+	if len(branches.Branches) == 0 {
+		b.Fatal("the old primary has saved no branch")
+	}
 	b.must(b.site.Call(b.ctx, prod, opened, "failover", "test", groupName, "--branch", branches.Branches[0].Id))
 	if got := b.hash(opened.Export.Disks[0]); got != want {
 		b.Errorf("the branch has %s, the old primary had %s", got, want)

@@ -144,7 +144,9 @@ func TestMissingShardsAreNotAMissingPoint(t *testing.T) {
 
 	store := s.nodes[0].store
 	var id segment.ID
-	store.log.Each(func(i segment.Info) bool { id = i.ID; return false })
+	if err := store.log.Each(func(i segment.Info) bool { id = i.ID; return false }); err != nil {
+		t.Fatal(err)
+	}
 	noErr(t, store.log.Delete(t.Context(), id))
 	sr := index.Series{Group: id.Group, UUID: id.UUID, Epoch: id.Epoch}
 	sg, err := store.shards.Segment(sr, id.Ordinal)

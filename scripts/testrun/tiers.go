@@ -156,7 +156,7 @@ var tiers = []*group{
 				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
 				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
 				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk TestBranchOfADiskGrownWithData
-				TestForeignWriteIsSavedBeforeReversing TestBranchAfterAResyncWithoutTheImage TestBranchKeepsAGrownSize
+				TestBranchOfADiskWhoseGrowthWasForgotten TestForeignWriteIsSavedBeforeReversing TestBranchAfterAResyncWithoutTheImage TestBranchKeepsAGrownSize
 				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
 				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
@@ -183,8 +183,9 @@ var tiers = []*group{
 	},
 	// Snapshot capture of a guest that keeps its own disks.
 	{
-		tier:  platform,
-		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM TestCaptureSparesTheGuest`},
+		tier: platform,
+		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
+			TestCaptureReportsAPendingChangeOfImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
