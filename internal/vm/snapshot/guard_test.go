@@ -150,7 +150,8 @@ func TestCutsAbandonedAtTheirStart(t *testing.T) {
 		b.finish(c)
 		const steps = 20
 		for i := range steps {
-			ctx, cancel := context.WithTimeout(t.Context(), took*time.Duration(i)/steps)
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(took*time.Duration(i)/steps, cancel)
 			if c, err := b.m.Cut(ctx, "", b.names); err == nil {
 				b.must(c.Close())
 			}
