@@ -167,10 +167,10 @@ func TestReopenedTestFailoverIsPinned(t *testing.T) {
 }
 
 // failover promotes p on n and returns the exported disks.
-func (b *bed) failover(n *site.Node, p redoubt.Position) []*adminv1.Disk {
+func (b *bed) failover(n *site.Node, p redoubt.Position, flags ...string) []*adminv1.Disk {
 	b.Helper()
 	r := &adminv1.UnplannedFailoverResponse{}
-	b.must(b.site.Call(b.ctx, n, r, "failover", "unplanned", groupName, "--at", p.String()))
+	b.must(b.site.Call(b.ctx, n, r, append([]string{"failover", "unplanned", groupName, "--at", p.String()}, flags...)...))
 	b.judge(r.Export.Disks, p)
 	b.must(b.model.Fork(redoubt.Epoch(r.Promotion.Epoch), p))
 	return r.Export.Disks

@@ -77,7 +77,7 @@ func TestReplicaAheadOfWhatIsStored(t *testing.T) {
 	b := newOverflowBed(t)
 	first, others := b.site.Targets[0], b.site.Targets[1:]
 	b.change(20)
-	relay := b.use(2, b.failover(first, b.safe()))
+	relay := b.use(2, b.failover(first, b.safe(), "--hydrate"))
 	b.must(b.site.Call(b.ctx, first, nil, "failover", "commit", groupName))
 	b.fenced()
 	b.must(b.site.Call(b.ctx, first, nil, "reverse", groupName, "--wait"))
@@ -93,6 +93,8 @@ func TestReplicaAheadOfWhatIsStored(t *testing.T) {
 	}
 	fork := write()
 	b.wait(first, "the writes to be stored", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error { return isAt(g.GetCommitted(), fork) })
+	// Until then, a write to part of a block reads the rest from the other nodes.
+	b.hydrated(first, "production to need no other node", (*adminv1.Hydration).GetComplete)
 	for _, n := range others {
 		n.Kill()
 	}
