@@ -20,7 +20,6 @@ func (s *site) check() {
 	if node := s.answeringNode(); node != nil {
 		_ = s.checkPoints(node) // while there are mishaps, a point need not be readable
 		s.checkAnyPosition(node)
-		s.collectReceipt(node)
 		s.checkLock(node)
 		if s.vm != nil {
 			s.checkBetweenCuts(node)

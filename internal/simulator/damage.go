@@ -151,7 +151,7 @@ func (s *site) corruptProduction(name string, place int) {
 		must(writeAt(path, versions[0], off))
 		s.logf("%s has lost the last write", path)
 		s.model.tampered()
-		s.model.silent, s.model.corruptProduction = true, true
+		s.model.corruptProduction = true
 	}
 }
 

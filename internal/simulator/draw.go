@@ -59,6 +59,7 @@ var themes = []theme{
 		{3, "", "redoubt NODE failover test g --at POINT"},
 		{2, "", "redoubt NODE failover cleanup g"},
 		{2, "", "redoubt NODE branch drop g BRANCH"},
+		{3, "FailedOver ReverseReplicating", "recover-without-branch; cut s1 all; write DISK PLACE; redoubt NODE failover unplanned g; recover"},
 	}},
 	{"lost production", false, []move{
 		{12, "FailedOver ReverseReplicating", "cut WRITER all; write DISK PLACE; crash WRITER; heal; wait 10s; redoubt NODE failover unplanned g"},
@@ -198,7 +199,10 @@ var themes = []theme{
 		{1, "", "redoubt s1 group set g verify.every=0s"},
 		{6, "FailedOver ReverseReplicating", "corrupt-production DISK PLACE"},
 		{3, "Protected", "redoubt ANY verify g; redoubt ANY repair g"},
+		{2, "FailedOver ReverseReplicating", "corrupt-production DISK PLACE; verified"},
+		{4, "FailoverCommitPending FailedOver", "change-image DISK PLACE; write DISK PLACE; recover"},
 		{1, "", "replace-image DISK"},
+		{1, "Protected", "replace-image DISK; write DISK PLACE; redoubt s1 group delete g"},
 		{1, "", "delete-file|truncate-file s1 images/data"},
 	}},
 	{"new host", false, []move{

@@ -5,11 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // imagePath returns the path of a disk's image at the source, from the working directory.
@@ -136,12 +138,21 @@ func (s *site) growDisk(name string, written bool) {
 	}
 }
 
-// changeImage writes to an image behind Redoubt's back.
+// changeImage writes to an image behind Redoubt's back. If a fenced daemon can see that, reverse
+// replication must save the block before it overwrites it.
 func (s *site) changeImage(name string, place int) {
-	if size := s.diskSize(name); size >= mib {
-		s.makeRoom(s.source())
-		must(writeAt(imagePath(name), s.model.newStamp().block(), int64(place)*placeSize%size))
-		s.model.tampered()
+	source, size := s.source(), s.diskSize(name)
+	if size < mib {
+		return
+	}
+	s.makeRoom(source)
+	g := s.refresh(source)
+	w := write{stamp: s.model.newStamp(), disk: name, off: uint64(int64(place) * placeSize % size), host: source, epoch: g.GetHead().GetEpoch()}
+	must(writeAt(imagePath(name), w.stamp.block(), int64(w.off)))
+	s.model.tampered()
+	if g.GetState() == states.Fenced && hasDisk(g, name) && g.GetAppliedLsn() == g.GetHead().GetLsn() {
+		time.Sleep(10 * time.Second) // until the daemon has looked
+		s.model.owed[w.stamp] = w
 	}
 }
 

@@ -3,119 +3,21 @@ package simulator
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
 
-// write is one block that a client wrote, or cleared if the stamp is zeros.
-type write struct {
-	stamp  stamp
-	disk   string
-	diskID uint32
-	off    uint64
-	host   *host
-	epoch  uint64
-}
-
-// write sends one request to every host that serves production. verb is write, trim or zero.
-func (s *site) write(verb, name string, place int) (acknowledged bool) {
-	acknowledged = s.vm != nil && s.guestWrite(verb, name, place, false)
-	for _, h := range s.writers() {
-		if s.hasVM(h) || !s.checkServed(h) {
-			continue
-		}
-		i := slices.IndexFunc(h.group.Disks, func(d *adminv1.Disk) bool { return d.GetName() == name })
-		if i < 0 {
-			continue
-		}
-		d := h.group.Disks[i]
-		w := write{disk: name, diskID: d.GetId(), off: uint64(place) * placeSize % d.GetSize(), host: h, epoch: h.group.Head.GetEpoch()}
-		if verb == "write" {
-			w.stamp = s.model.newStamp()
-		}
-		err := s.withDisk(h, d, func(c *oracle.Client) error {
-			switch verb {
-			case "zero":
-				return c.Zero(w.off, blockSize, true)
-			case "trim":
-				if err := c.Trim(w.off, blockSize); err != nil {
-					return err
-				}
-				return c.Flush()
-			}
-			return c.Write(w.stamp.block(), w.off, true)
-		})
-		s.logf("%s at %s: %s place %d, stamp %d, error %v", verb, h.name, name, w.off/placeSize, w.stamp, err)
-		s.model.wrote(s.model.current(h.name), w, err == nil)
-		acknowledged = acknowledged || err == nil
-	}
-	return acknowledged
-}
-
-// rewriteSector has a client of the source write half of a block back as it has read it. If the
-// sites differ there, the secondary gets a block that is half of each.
-func (s *site) rewriteSector(name string, place int) {
-	source := s.source()
-	if !s.checkServed(source) {
-		return
-	}
-	for _, d := range source.group.Disks {
-		if d.GetName() != name {
-			continue
-		}
-		off, half := uint64(place)*placeSize%d.GetSize(), make([]byte, blockSize/2)
-		s.logf("rewrite: error %v", s.withDisk(source, d, func(c *oracle.Client) error {
-			if _, err := c.ReadAt(half, int64(off)); err != nil {
-				return err
-			}
-			return c.Write(half, off, true)
-		}))
-	}
-}
-
-// burst writes zeros over zeros, so many MiB of them, to fill the journal.
-func (s *site) burst(megabytes int) {
-	between := make([]byte, placeSize-blockSize)
-	if s.vm != nil {
-		s.guestBurst(min(megabytes, 4))
-	}
-	for _, h := range s.writers() {
-		if s.hasVM(h) || !s.checkServed(h) {
-			continue
-		}
-		d := h.group.Disks[0]
-		err := s.withDisk(h, d, func(c *oracle.Client) (err error) {
-			for i := uint64(0); i < uint64(megabytes)*mib/placeSize && err == nil; i++ {
-				err = c.Write(between, i*placeSize%d.GetSize()+blockSize, false)
-			}
-			return err
-		})
-		s.logf("burst at %s: error %v", h.name, err)
-	}
-}
-
-// collectReceipt keeps the loss receipt, which the next failover replaces.
-func (s *site) collectReceipt(node *host) {
-	if len(s.model.owed) == 0 || node.group.GetPromotion() == nil || s.source().group == nil {
-		return
-	}
-	if r, err := ask(s, node, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: group}); err == nil {
-		s.model.receipts = append(s.model.receipts, r.GetReceipt())
-	}
-}
-
 // checkLosses looks for each acknowledged write that was neither overwritten nor given up. It must
-// be in production, in a loss receipt or in a branch.
+// be in production or in a branch. A loss receipt is not enough, because it does not hold the data.
 func (s *site) checkLosses(node *host) {
 	missing := maps.Clone(s.model.owed)
 	found := func(c content) {
 		maps.DeleteFunc(missing, func(_ stamp, w write) bool { return c[w.disk][w.off] == w.stamp })
 	}
 	found(s.model.current(sourceName).last().content)
-	maps.DeleteFunc(missing, func(_ stamp, w write) bool { return slices.ContainsFunc(s.model.receipts, w.listedIn) })
 	if len(missing) == 0 {
 		return
 	}
@@ -125,30 +27,36 @@ func (s *site) checkLosses(node *host) {
 		fail("lost write", "the branches cannot be listed: %v", err)
 	}
 	for _, b := range branches.GetBranches() {
-		at, id := "", b.GetId()
-		if b.GetKeptBy() == "history" {
-			at, id = position(&adminv1.Position{Epoch: b.GetEpoch(), Lsn: b.GetHeadLsn()}), ""
-		}
-		c, err := s.readPoint(node, at, id)
-		s.logf("branch %s has %v, error %v", b.GetId(), c, err)
-		found(c)
+		found(s.checkBranch(node, b))
 	}
 	for _, st := range slices.Sorted(maps.Keys(missing)) {
 		w := missing[st]
-		fail("lost write", "write %d to place %d of %s, which %s acknowledged in epoch %d, is neither in production nor in a receipt or branch",
+		fail("lost write", "write %d to place %d of %s, which %s acknowledged in epoch %d, is neither in production nor in a branch",
 			st, w.off/placeSize, w.disk, w.host.name, w.epoch)
 	}
 }
 
-func (w write) listedIn(r *adminv1.LossReceipt) bool {
-	if r.GetOldHead().GetEpoch() != w.epoch {
-		return false
+// checkBranch returns the content of a branch, or nil if it does not open. It fails for content
+// that the disks never had.
+func (s *site) checkBranch(node *host, b *adminv1.Branch) content {
+	at, id := "", b.GetId()
+	if b.GetKeptBy() == "history" {
+		at, id = position(&adminv1.Position{Epoch: b.GetEpoch(), Lsn: b.GetHeadLsn()}), ""
 	}
-	for _, d := range r.GetDisks() {
-		covers := func(e *adminv1.Extent) bool { return e.GetOff() <= w.off && w.off < e.GetOff()+e.GetLen() }
-		if d.GetDisk() == w.diskID && slices.ContainsFunc(d.GetExtents(), covers) {
-			return true
-		}
+	c, err := s.readPoint(node, at, id)
+	s.logf("branch %s has %v, error %v", b.GetId(), c, err)
+	if err == nil && !c.matchesAny(s.model.seen, s.model.doubt) {
+		fail("wrong branch", "branch %s has %v, which the disks never had", b.GetId(), c)
 	}
-	return false
+	return c
+}
+
+// checkReleasedImages follows a command. If that says that the images have every write, they must.
+func (s *site) checkReleasedImages(served *history) {
+	if s.model.silent || !strings.Contains(s.lastOutput, "these images contain every write") {
+		return
+	}
+	if got := s.readImages(); !got.matchesAny(served.now, 0) {
+		fail("lost write", "the released images have %v\nbut clients wrote %v", got, served.now[0])
+	}
 }

@@ -36,8 +36,7 @@ type model struct {
 	// secondaryRestored allows two writers, if both sites say so.
 	secondaryRestored bool
 
-	owed     map[stamp]write // acknowledged, and neither overwritten nor given up
-	receipts []*adminv1.LossReceipt
+	owed     map[stamp]write    // acknowledged, and neither overwritten nor given up
 	promises map[string]promise // by locked point
 }
 

@@ -29,12 +29,9 @@ func (s *site) recover() {
 	for ; ; time.Sleep(time.Second) {
 		s.checkProduction()
 		node := s.answeringNode()
-		if node != nil {
-			s.collectReceipt(node)
-			if s.recovered(node) {
-				s.checkLosses(node)
-				return
-			}
+		if node != nil && s.recovered(node) {
+			s.checkLosses(node)
+			return
 		}
 		if time.Since(began) > recoveryTime {
 			s.checkOneWriter()
@@ -52,6 +49,17 @@ func (s *site) recover() {
 			s.nextCommand(node)
 		}
 	}
+}
+
+// recoverWithoutBranch gives up the writes that the last failover lost, if any, but not later ones.
+func (s *site) recoverWithoutBranch() {
+	source := s.source()
+	if state := s.refresh(source).GetState(); state == states.Fenced || state == states.Replica {
+		s.makeRoom(source)
+		must(os.WriteFile(source.path("data", "groups", group, "without-branch"), nil, 0o600))
+		s.model.forgive()
+	}
+	s.recover()
 }
 
 // recovered reports whether all is Normal, and a new write reaches the newest point at every node.

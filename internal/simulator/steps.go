@@ -37,6 +37,8 @@ func (s *site) do(words []string) {
 		s.addDisk(args[0])
 	case "grow-disk": // DISK empty|written
 		s.growDisk(args[0], args[1] == "written")
+	case "recover-without-branch":
+		s.recoverWithoutBranch()
 	case "add-node":
 		s.addNode()
 	case "replace-node": // HOST
@@ -147,6 +149,9 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	ok, s.lastOutput = s.redoubt(h, args...)
 	if ok && alone && strings.HasPrefix(line, "failover planned") && !strings.Contains(line, "--no-wait") {
 		s.checkLossless(before)
+	}
+	if ok && alone && s.vm == nil {
+		s.checkReleasedImages(before)
 	}
 	return ok
 }
