@@ -79,6 +79,8 @@ type Ask struct {
 	Stored bool `json:"stored,omitempty"`
 	// Identify asks for Opened.Last.
 	Identify bool `json:"identify,omitempty"`
+	// Branch is the ID of a branch that the host is about to base on the point. The server pins the point.
+	Branch string `json:"branch,omitempty"`
 }
 
 // Opened answers an Ask.

@@ -25,12 +25,12 @@ const (
 	baseTimeout = 10 * time.Second
 )
 
-// noteBase asks the secondary for the fingerprint of the point at, and stores it for the branch
+// noteBase has the secondary pin the point at, and stores the point's fingerprint for the branch
 // that is about to be saved. If the secondary does not tell it, the fingerprint is unknown.
 func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position) error {
-	base, err := br.askBase(ctx, at)
+	base, err := br.askBase(ctx, id, at)
 	if err != nil {
-		br.log.Warn("the secondary site did not identify the recovery point that a branch starts from; that point cannot be verified when the branch is opened", "branch", id, "point", at.String(), "err", err)
+		br.log.Warn("the secondary site did not pin and identify the recovery point that a branch starts from; export the branch before that point expires", "branch", id, "point", at.String(), "err", err)
 	}
 	if err := os.MkdirAll(br.dir(""), 0o700); err != nil {
 		return err
@@ -41,7 +41,7 @@ func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position
 	return writeJSON(br.dir(id)+baseSuffix, base)
 }
 
-func (br *branches) askBase(ctx context.Context, at redoubt.Position) (ship.Fingerprint, error) {
+func (br *branches) askBase(ctx context.Context, id string, at redoubt.Position) (ship.Fingerprint, error) {
 	if br.host.DialCompare == nil {
 		return ship.Fingerprint{}, nil
 	}
@@ -52,7 +52,7 @@ func (br *branches) askBase(ctx context.Context, at redoubt.Position) (ship.Fing
 		return ship.Fingerprint{}, err
 	}
 	defer client.Close()
-	opened, err := client.Open(compare.Ask{Group: br.cfg.Name, UUID: br.authority.uuid(), At: at, Identify: true})
+	opened, err := client.Open(compare.Ask{Group: br.cfg.Name, UUID: br.authority.uuid(), At: at, Identify: true, Branch: id})
 	return ship.Fingerprint(opened.Last), err
 }
 

@@ -151,7 +151,7 @@ func (r *reverse) grownWithData() bool {
 }
 
 // saveByComparing saves what differs from the first of the positions that is a usable point, or else
-// from the failover's point. The secondary pins a point for the branch in the same order.
+// from the failover's point.
 func (r *reverse) saveByComparing(ctx context.Context, id string, positions ...redoubt.Position) error {
 	for _, at := range positions {
 		if err := r.saveDiffering(ctx, id, at); !errors.Is(err, redoubt.ErrNotFound) {

@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -67,6 +68,11 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	}
 	if a.Torn {
 		return pacedImage{v, c.pace}, nil
+	}
+	if a.Branch != "" {
+		if err := c.pinForHost(ctx, &g, a.Branch, at); err != nil {
+			return nil, errors.Join(err, v.Close())
+		}
 	}
 	// The writer may read what its disks ought to hold now, and nothing of the past.
 	readable := at == g.Committed && g.Writer == catalog.SourceWriter(g.Source)

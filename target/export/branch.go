@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/branchpin"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -138,10 +139,11 @@ func (m *Manager) pinBranch(ctx context.Context, id redoubt.GroupID, name string
 
 // UnpinBranch ends that, when the branch has been dropped.
 func (m *Manager) UnpinBranch(ctx context.Context, id redoubt.GroupID, branch string) error {
-	return m.removePin(ctx, id, branchPin(branch))
+	names := branchpin.Names(branch)
+	return errors.Join(m.removePin(ctx, id, names[0]), m.removePin(ctx, id, names[1]))
 }
 
-func branchPin(branch string) string { return "branch-" + branch }
+func branchPin(branch string) string { return branchpin.Names(branch)[0] }
 
 // EachData calls fn for everything of a disk that may hold anything but zeros,
 // in order, at most 1 MiB at a time. data is valid during the call only.
