@@ -285,7 +285,7 @@ var tiers = []*group{
 	{
 		tier: long,
 		tests: map[string]string{
-			"internal/vm/snapshot": `TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
+			"internal/vm/snapshot": `TestCutGivesWayToAResize TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
 			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureFailsOverWhileTheVMMoves TestCaptureLifeCycle TestCaptureLifeCycleWithBackports TestCapturePoints
 				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration
 				TestCaptureThawsWithoutTheDaemon`,

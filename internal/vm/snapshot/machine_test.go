@@ -259,3 +259,22 @@ func TestCutsLoseNoChannelEvent(t *testing.T) {
 		b.finish(b.wantChanges(b.cut(id), true))
 	})
 }
+
+func TestCutGivesWayToAResize(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBed(t, h, h.NewDisk("a", "qcow2", diskSize), h.NewDisk("b", "raw", diskSize))
+		b.start()
+		since := b.finish(b.cut(""))
+		b.write(block(0), 1)
+		before, err := b.m.inspect(t.Context(), b.names)
+		b.must(err)
+		h.Virsh("blockresize", b.vm, "vdb", "32M")
+		if _, err := b.m.cutRunning(t.Context(), before, since); !errors.Is(err, errDisksChanged) {
+			t.Fatalf("a cut with the old size returned %v", err)
+		}
+		b.awaitClean()
+		c := b.cut(since)
+		b.wantData(c, block(0), 1)
+		b.finish(c)
+	})
+}

@@ -97,6 +97,9 @@ func (c *runningCut) open(ctx context.Context, track []object, since string) err
 			return err
 		}
 		crashpoint.Here("snapshot.tracking")
+		if err := c.checkSizes(s); err != nil {
+			return err
+		}
 		if c.record.revoked() {
 			return errEnded
 		}
@@ -114,6 +117,21 @@ func (c *runningCut) open(ctx context.Context, track []object, since string) err
 	for _, v := range c.views {
 		if v.client, err = nbdclient.Dial(ctx, nbdclient.Options{Socket: c.record.socket(), Export: v.export(), Timeout: overdueAfter, ConfirmHoles: true}); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkSizes fails if a disk no longer fits its scratch file. QEMU would refuse the backup job, and
+// libvirt can crash while it undoes one. A resize during BeginBackup itself cannot be prevented.
+func (c *runningCut) checkSizes(s *libvirt.Session) error {
+	nodes, err := queryGraph(s)
+	if err != nil {
+		return err
+	}
+	for _, k := range c.record.Disks {
+		if top := nodes.named(k.Node); top == nil || top.Image.Size != k.Size {
+			return errDisksChanged
 		}
 	}
 	return nil
