@@ -67,7 +67,7 @@ func (r *report) finish(elapsed time.Duration) bool {
 			skips = append(skips, fmt.Sprintf("%s %s%s: %s", res.pkg, s.name, res.suffix(), s.reason))
 		}
 		if res.failure != "" {
-			failures = append(failures, fmt.Sprintf("%s: %s\n    %s", res, res.failure, res.logFile))
+			failures = append(failures, fmt.Sprintf("%s: %s\n    %s%s", res, res.failure, res.logFile, firstMessages(res.output)))
 		} else if res.skipped {
 			skipped++
 		}
@@ -111,4 +111,15 @@ func excerpt(output string) string {
 		lines = slices.Concat(lines[:keep], []string{gap}, lines[len(lines)-keep:])
 	}
 	return strings.Join(lines, "\n")
+}
+
+// firstMessages returns the first lines that a test logged. They usually name the failed assertion,
+// and CI services keep only the end of long output.
+func firstMessages(output string) string {
+	lines := slices.DeleteFunc(strings.Split(output, "\n"), func(line string) bool { return !messageLine.MatchString(line) })
+	var b strings.Builder
+	for _, line := range lines[:min(8, len(lines))] {
+		fmt.Fprintf(&b, "\n%.400s", line)
+	}
+	return b.String()
 }
