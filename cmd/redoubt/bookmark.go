@@ -28,6 +28,9 @@ func bookmarkCommand(a *app) *cobra.Command {
 		Long: `Creates a bookmark, a recovery point with a name. Run it on the protected host or on a node.
 A group that has failed over cannot be bookmarked.
 
+A bookmark is replicated like a write, after the command returns. If the journal overflows first, the bookmark
+is lost, and its name selects the previous bookmark of that name, if there is one.
+
 With --app, the group's freeze hooks pause file systems and applications while the bookmark is taken, so that
 it is application-consistent and --at latest-app finds it. If a hook fails, no bookmark is created unless
 --or-crash is given. Applications are always thawed afterwards.
