@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
@@ -24,6 +25,9 @@ const (
 func (s *site) recover() {
 	s.endMishaps()
 	s.each("all", func(h *host) { s.setClock(h, 0) })
+	if s.model.siteRestored && s.victim != nil {
+		time.Sleep(15 * time.Second) // until the nodes have noticed whether their histories differ
+	}
 	began := time.Now()
 	problem, since := "", began
 	for ; ; time.Sleep(time.Second) {
@@ -33,6 +37,7 @@ func (s *site) recover() {
 			s.checkLosses(node)
 			return
 		}
+		s.replaceDivergedNode()
 		if time.Since(began) > recoveryTime {
 			s.checkOneWriter()
 			fail("no recovery", "the documented commands do not lead back to Protected\n%s", s.describe())
@@ -242,6 +247,21 @@ func (s *site) reopenProduction(node *host) bool {
 	s.operate(others[0].name, []string{"job", "cancel", group}) // a refusal names the job that is in the way
 	s.operate(others[0].name, []string{"failover", "commit", group})
 	return s.operate(others[0].name, []string{"failover", "unplanned", group})
+}
+
+// replaceDivergedNode follows the hint of nodes that have ended because the one that was not restored
+// with them became their leader.
+func (s *site) replaceDivergedNode() {
+	blames := func(h *host) bool {
+		return !h.running() && strings.Contains(redoubt.Hint(h.exit), "stop redoubtd on "+s.victim.name+",")
+	}
+	if s.victim == nil || s.victim.retired || !slices.ContainsFunc(s.named("secondary"), blames) {
+		return
+	}
+	s.stop(s.victim)
+	s.victim.retired = true
+	s.each("secondary", s.start)
+	s.replaceNode(s.victim)
 }
 
 // revive deals with a daemon that has ended by itself, and reports whether it did anything.
