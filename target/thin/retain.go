@@ -19,6 +19,7 @@ func (th *Thinner) Loop() {
 	for range uptime.Aligned(th.ctx, th.o.Tick) {
 		for _, g := range th.o.Catalog.Groups() {
 			if g.Owner != th.o.Self || g.Baseline == 0 {
+				th.noteRetain(g.ID, nil) // no later pass of this node would clear an old error
 				continue
 			}
 			// A pass under way goes on at once, a new one is made at intervals.
