@@ -108,6 +108,7 @@ func (s *site) damage(verb string, h *host, rel string) {
 	}
 	if s.model.forgive(); image {
 		s.model.tampered()
+		s.model.imageDetached = s.model.imageDetached || verb == "delete-file"
 	}
 	h.undo = append(h.undo, func() error { return old.write(path) })
 	first := slices.Min(slices.Collect(maps.Keys(old.data)))

@@ -147,7 +147,7 @@ func (s *site) changeImage(name string, place int) {
 	}
 	s.makeRoom(source)
 	g := s.refresh(source)
-	w := write{stamp: s.model.newStamp(), disk: name, off: uint64(int64(place) * placeSize % size), host: source, epoch: g.GetHead().GetEpoch()}
+	w := write{stamp: s.model.newStamp(), disk: name, off: uint64(int64(place) * placeSize % size), host: source, epoch: g.GetHead().GetEpoch(), outside: true}
 	must(writeAt(imagePath(name), w.stamp.block(), int64(w.off)))
 	s.model.tampered()
 	if g.GetState() == states.Fenced && hasDisk(g, name) && g.GetAppliedLsn() == g.GetHead().GetLsn() {
@@ -185,6 +185,7 @@ func (s *site) replaceImage(name string) {
 	if size := s.diskSize(name); size > 0 {
 		s.newImage(name, size, 0)
 		s.model.tampered()
+		s.model.imageDetached = true
 	}
 }
 

@@ -45,7 +45,8 @@ func (s *site) checkBranch(node *host, b *adminv1.Branch) content {
 	}
 	c, err := s.readPoint(node, at, id)
 	s.logf("branch %s has %v, error %v", b.GetId(), c, err)
-	if err == nil && !c.matchesAny(s.model.seen, s.model.doubt) {
+	// Blocks that a comparison has saved may be damage, and lie on a point that is newer than they are.
+	if err == nil && !strings.Contains(id, "-differing-") && !c.matchesAny(s.model.seen, s.model.doubt) {
 		fail("wrong branch", "branch %s has %v, which the disks never had", b.GetId(), c)
 	}
 	return c

@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"maps"
 	"slices"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -29,6 +30,8 @@ type model struct {
 	unproven bool
 	// silent is set once content was changed without a signal, which only a scheduled pass finds.
 	silent bool
+	// imageDetached is set while the source's daemon may be writing to an image that was deleted.
+	imageDetached bool
 	// corruptProduction is set once the files of production at the secondary were changed.
 	corruptProduction bool
 	// rolledBack names the hosts that were restored and have not served the disks since.
@@ -160,6 +163,14 @@ func (m *model) carriedOver(h *history, lsn uint64) (possible []content) {
 func (m *model) tampered() {
 	m.doubt, m.unproven = m.newStamp(), true
 	m.forgive()
+}
+
+// sourceStarts records that the writes to a deleted image have gone with the last daemon.
+func (m *model) sourceStarts() {
+	if m.imageDetached {
+		m.imageDetached, m.doubt = false, m.newStamp()
+		maps.DeleteFunc(m.owed, func(_ stamp, w write) bool { return w.host.name == sourceName && !w.outside })
+	}
 }
 
 // restored records that hosts have files of an earlier time.

@@ -185,6 +185,8 @@ func (s *site) lastResort(node *host) {
 		return
 	}
 	switch {
+	case source.group == nil && node != nil && node.group.GetState() == states.Unprotected:
+		s.operate(node.name, []string{"group", "protect", group}) // the host's protect command is refused until then
 	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
 		if node != nil { // The sizes must be those that the secondary knows.
 			s.groupDisks = node.group.GetDisks()

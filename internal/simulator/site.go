@@ -212,6 +212,9 @@ func (s *site) start(h *host) {
 	if h.running() {
 		return
 	}
+	if h.name == sourceName {
+		s.model.sourceStarts()
+	}
 	cfg, err := config.Load(h.path("redoubtd.yaml"))
 	must(err)
 	ctx, cancel := context.WithCancel(context.Background())

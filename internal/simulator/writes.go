@@ -14,6 +14,8 @@ type write struct {
 	off   uint64
 	host  *host
 	epoch uint64
+
+	outside bool // another program made it, in the file at the image's path
 }
 
 // write sends one request to every host that serves production. verb is write, trim or zero.
