@@ -82,7 +82,8 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 	}
 	hasTail := g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch
 	incomplete := g.journalIncomplete(role) // then keepTail compares the disks
-	inDoubt := !r.start.mixture && !incomplete && g.disksInDoubt()
+	// An unfinished copy is not worth saving, but a file that has replaced it may be.
+	inDoubt := (!r.start.mixture && !incomplete || r.start.mixture && role.Replaced) && g.disksInDoubt()
 	if !r.start.mixture && (hasTail || incomplete) {
 		hadWaiver := g.branches.hasWaiver()
 		if next.Branch, err = r.keepTail(role); err != nil {
