@@ -61,6 +61,9 @@ func (ba *jointMarks) join(m redoubt.Bookmark) (*partOf, error) {
 	if err := ba.bookmarks.mayMark(m.Name); err != nil {
 		return nil, err
 	}
+	if err := ba.bookmarks.checkCopied(m.Name); err != nil {
+		return nil, err
+	}
 	switch b := ba.part; {
 	case b == nil || b.mark.Set != m.Set && b.over():
 		ba.part = &partOf{mark: m}

@@ -68,6 +68,9 @@ func (bm *bookmarks) add(ctx context.Context, name string, kind BookmarkKind) (B
 	if err := bm.mayMark(name); err != nil {
 		return Bookmarked{}, err
 	}
+	if err := bm.awaitCopy(ctx, name); err != nil {
+		return Bookmarked{}, err
+	}
 	var b Bookmarked
 	var err error
 	if kind != BookmarkCrash {
@@ -94,9 +97,33 @@ func (bm *bookmarks) mayMark(name string) error {
 			Hint: "run redoubt status to see how to resume replication"}
 	}
 	if _, gap := bm.custody.Gap(); gap {
-		return &redoubt.Error{Op: "add bookmark", Object: name, Err: redoubt.ErrState, Hint: "the journal overflowed, so there are no new recovery points until the secondary site has caught up"}
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: redoubt.ErrState, Hint: "the journal overflowed or a disk has grown, so there are no new recovery points until the secondary site has caught up"}
 	}
 	return nil
+}
+
+// copyPatience is how long a bookmark waits for the end of a first copy or a resynchronisation.
+const copyPatience = 3 * time.Second
+
+// awaitCopy is checkCopied after a short wait, which lets a script bookmark a small new group.
+func (bm *bookmarks) awaitCopy(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, copyPatience)
+	defer cancel()
+	for {
+		if err := bm.checkCopied(name); err == nil || uptime.Sleep(ctx, ackPoll) != nil {
+			return err
+		}
+	}
+}
+
+// checkCopied fails while the disks are being copied, because a bookmark would be no recovery point.
+// With snapshot capture, the bookmark's own cut completes the copy.
+func (bm *bookmarks) checkCopied(name string) error {
+	if bm.captured() || len(bm.host.targets()) == 0 || bm.copy.complete() {
+		return nil
+	}
+	return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the disks are still being copied to the secondary site: %w", redoubt.ErrState),
+		Hint: "there are no new recovery points until the first copy or the resynchronisation is complete; redoubt status shows its progress"}
 }
 
 // markAtRest freezes, places b and thaws, whatever happens in between.

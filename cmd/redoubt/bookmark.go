@@ -26,10 +26,11 @@ func bookmarkCommand(a *app) *cobra.Command {
 			return args("GROUP", "NAME")(c, given)
 		},
 		Long: `Creates a bookmark, a recovery point with a name. Run it on the protected host or on a node.
-A group that has failed over cannot be bookmarked.
+A group cannot be bookmarked after a failover, or during its first copy or a resynchronisation.
 
-A bookmark is replicated like a write, after the command returns. If the journal overflows first, the bookmark
-is lost, and its name selects the previous bookmark of that name, if there is one.
+A bookmark is replicated like a write, after the command returns. It is lost if the waiting writes are merged
+first: by a journal overflow, by coalescing, or by disk grow with data. Its name then selects the previous bookmark
+of that name, if there is one.
 
 With --app, the group's freeze hooks pause file systems and applications while the bookmark is taken, so that
 it is application-consistent and --at latest-app finds it. If a hook fails, no bookmark is created unless
