@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -109,14 +108,3 @@ func (g *Group) askFor(ctx context.Context, ask *ship.Ask) (ship.Welcome, error)
 }
 
 func (g *Group) stateHere() string { return g.authority.held().State }
-
-// lastCopy says how production goes on from the disks of a host that is not the
-// writer, when those who could make it one are lost.
-func (g *Group) lastCopy() string {
-	head, dir := g.journal.Head(), g.folder()
-	if !g.authority.Role().Whole(head.LSN) {
-		return ""
-	}
-	return fmt.Sprintf("if the secondary site is permanently lost, you can continue from this host's disks, which are at position %s: stop redoubtd, run rm -r %s && mkdir -p %s && touch %s, and start redoubtd. This host then accepts writes, unless it reaches a secondary site to which the group has failed over; ",
-		head, dir, dir, filepath.Join(dir, withoutFile))
-}

@@ -22,8 +22,8 @@ type Removed struct {
 	// Unapplied is why the images may lack writes that the journal has; nil: they have
 	// every one, durably, and the journal may be purged.
 	Unapplied error
-	// Altered is why the files at the images' paths may lack writes that were applied, because
-	// another program has replaced or changed them. The journal cannot restore those writes.
+	// Altered is why the files at the images' paths may lack writes that the journal cannot restore:
+	// another program has replaced or changed them, or the group has failed over.
 	Altered error
 }
 
@@ -54,7 +54,9 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 		s.stop()
 	}
 	if g := s.opened(); g != nil {
-		out.Altered = g.imagesAltered()
+		if out.Altered = g.imagesAltered(); g.authority.Role().Mode != ModeWriter {
+			out.Altered = errors.New("the group has failed over, and its production disks are at the secondary site")
+		}
 		out.Unapplied = errors.Join(out.Unapplied, g.closeForGood(), g.disks.Err())
 	}
 	h.findLeftovers()

@@ -1,0 +1,32 @@
+package source
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// lastCopy returns the hint on how to make a failed-over host's disks writable when the secondary
+// site is lost. Its commands delete nothing, because the group's folder may hold the only copy of writes.
+func (g *Group) lastCopy() string {
+	const lost = "if the secondary site is permanently lost, "
+	head, dir := g.journal.Head(), g.folder()
+	if !g.authority.Role().Whole(head.LSN) {
+		return ""
+	}
+	if err := g.disks.Err(); err != nil {
+		return fmt.Sprintf("%sthis host's journal has writes that its images lack (%v): fix that, restart redoubtd, and repeat this command; ", lost, err)
+	}
+	state := "are at position " + head.String()
+	if err := g.imagesAltered(); err != nil {
+		state = fmt.Sprintf("were at position %s but may be damaged (%v)", head, err)
+	}
+	aside := filepath.Join(g.host.DataDir, fmt.Sprintf("old-group-%s-%d-%d", g.cfg.Name, head.Epoch, head.LSN))
+	commands := fmt.Sprintf("mv -T %s %s && mkdir -p %[1]s", dir, aside)
+	if _, err := os.Stat(g.branches.dir("")); err == nil {
+		commands += fmt.Sprintf(" && mv %s %s", filepath.Join(aside, branchFolder), dir)
+	}
+	return fmt.Sprintf("%syou can continue from this host's disks, which %s: stop redoubtd, run %s && touch %s, and start redoubtd. "+
+		"This host then accepts writes, unless it reaches a secondary site to which the group has failed over. Delete %s once you have checked the disks; ",
+		lost, state, commands, filepath.Join(dir, withoutFile), aside)
+}
