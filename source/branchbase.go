@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"sort"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -54,6 +55,22 @@ func (br *branches) askBase(ctx context.Context, id string, at redoubt.Position)
 	defer client.Close()
 	opened, err := client.Open(compare.Ask{Group: br.cfg.Name, UUID: br.authority.uuid(), At: at, Identify: true, Branch: id})
 	return ship.Fingerprint(opened.Last), err
+}
+
+// lastCommon returns fork, or an earlier LSN if the journal and the secondary have different
+// records there. A host that was restored from a backup uses LSNs again.
+func (br *branches) lastCommon(ctx context.Context, role Role, fork redoubt.LSN) redoubt.LSN {
+	differs := func(l redoubt.LSN) bool {
+		own := ship.JournalFingerprint(br.journal, l)
+		own.Time = 0 // it may have been corrected at one site only
+		theirs, err := br.askBase(ctx, "", role.position(l))
+		return err == nil && theirs.Contradicts(own)
+	}
+	first := br.journal.Tail()
+	if fork < first || !differs(fork) {
+		return fork
+	}
+	return first - 1 + redoubt.LSN(sort.Search(int(fork-first), func(i int) bool { return differs(first + redoubt.LSN(i)) }))
 }
 
 // base returns what noteBase has stored. Branches of released versions have none.

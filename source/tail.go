@@ -75,7 +75,8 @@ func (g *Group) holdsData(d redoubt.Disk) bool {
 // saveTail lays the branch on a point of the secondary. The journal's records do if they reach
 // back to one and hold all the data; otherwise the branch has the blocks that changed since.
 func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
-	g, fork := r.group, r.start.fork
+	g := r.group
+	fork := g.branches.lastCommon(ctx, role, r.start.fork)
 	trimmed := max(fork, g.journal.Tail()-1)
 	base := max(fork, min(trimmed, g.shipped()))
 	saveRecords := func(after redoubt.LSN) error {
@@ -110,7 +111,7 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	}
 	// What was shipped is no point if it lies within a catch-up or a resynchronisation, or has been
 	// pruned. What a replica was sent may never have been stored.
-	if base > fork || copies {
+	if base != r.start.fork || copies {
 		err := findPoint(base)
 		if errors.Is(err, redoubt.ErrNotFound) {
 			return r.saveByComparing(ctx, id, role.position(fork))
