@@ -100,6 +100,7 @@ func Open(o Options) (_ *Node, err error) {
 	n.run(n.nameDuty)
 	n.run(n.lockClockDuty)
 	n.run(n.seek)
+	n.run(n.watchFolder)
 	return n, nil
 }
 

@@ -23,10 +23,10 @@ const (
 	repeatEvery = time.Minute
 )
 
-// ImageProblem is a condition of an image that no comparison of content can clear. It is
-// reported for as long as it lasts.
+// ImageProblem is a condition of an image or the journal that no comparison of content can clear.
+// It is reported for as long as it lasts.
 type ImageProblem struct {
-	Code string // image-missing, image-truncated or image-in-use
+	Code string // image-missing, image-truncated, image-in-use or journal-missing
 	Text string
 	Hint string
 }
@@ -111,6 +111,11 @@ func (in *interference) inspect() (err error) {
 			err = errors.Join(err, in.report(im))
 			problems = append(problems, in.problemsOf(d, im)...)
 		}
+	}
+	if in.journal.Detached() {
+		problems = append(problems, ImageProblem{Code: "journal-missing",
+			Text: "the journal in " + in.journalDir() + " was deleted, moved or replaced while in use: a crash would lose recent writes",
+			Hint: "if the journal was moved, move it back. Otherwise restart redoubtd, which applies all writes to the images before it stops, and then follow redoubt status"})
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -129,6 +129,9 @@ func (s *Store) guardLocks() {
 		report: s.o.OnLockViolation, reported: map[redoubt.GroupID]time.Time{}, damaged: map[redoubt.GroupID]droppedWrite{}}
 }
 
+// checkFilesEvery is how often the node makes sure that the files of its shard log still exist.
+const checkFilesEvery = 20 * time.Second
+
 // start registers the methods that other nodes call, and starts the background tasks.
 func (s *Store) start() {
 	s.shards.Serve()
@@ -149,6 +152,7 @@ func (s *Store) start() {
 	t.Go(s.garbage.Loop)
 	t.Go(s.peers.Probe)
 	t.Go(func() { s.trialLoop(t.ctx) })
+	t.every(checkFilesEvery, func(context.Context) { s.log.CheckFiles() })
 	t.every(digestSweep, s.removeUnusedDigests)
 	t.every(s.o.Tick, s.finishUpgrade)
 }

@@ -124,6 +124,25 @@ func (s *site) damage(verb string, h *host, rel string) {
 	}
 }
 
+// swapFolder replaces a folder by a copy of itself under the running daemon, whose open files then
+// have no name. The daemon must notice, and is then restarted.
+func (s *site) swapFolder(h *host, rel string) {
+	if !normal(s.refresh(h)) || !s.mayDamage(h) {
+		return
+	}
+	s.makeRoom(h)
+	synctest.Wait()
+	files := readFolder(h.dir)
+	must(os.RemoveAll(h.path(rel)))
+	files.restore(h.dir, rel)
+	if time.Sleep(30 * time.Second); normal(s.refresh(h)) {
+		fail("unnoticed damage", "%s says Normal although %s was replaced", h.name, rel)
+	}
+	s.stop(h)
+	s.model.restored([]*host{h})
+	s.start(h)
+}
+
 // corruptProduction writes to a place twice, and puts the first version back into the files of
 // production at the secondary, as a medium that drops a write does. The files are encrypted, so
 // any other change would give a block that the model cannot name.

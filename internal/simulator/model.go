@@ -169,7 +169,7 @@ func (m *model) tampered() {
 func (m *model) sourceStarts() {
 	if m.imageDetached {
 		m.imageDetached, m.doubt = false, m.newStamp()
-		maps.DeleteFunc(m.owed, func(_ stamp, w write) bool { return w.host.name == sourceName && !w.outside })
+		maps.DeleteFunc(m.owed, func(_ stamp, w write) bool { return !w.outside })
 	}
 }
 

@@ -24,7 +24,10 @@ const (
 // calls for, and fails unless that leads back to Protected and Normal.
 func (s *site) recover() {
 	s.endMishaps()
-	s.each("all", func(h *host) { s.setClock(h, 0) })
+	s.each("all", func(h *host) {
+		s.setClock(h, 0)
+		h.restarted = false
+	})
 	if s.model.siteRestored && s.victim != nil {
 		time.Sleep(15 * time.Second) // until the nodes have noticed whether their histories differ
 	}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -121,15 +122,13 @@ func (in *Instance) checkFiles() error {
 			return err
 		}
 		for _, f := range append([]*os.File{o.log.f}, o.data.files...) {
-			open, err := f.Stat()
-			named, gone := os.Stat(f.Name())
-			if err == nil && (errors.Is(gone, fs.ErrNotExist) || gone == nil && !os.SameFile(open, named)) {
+			if vfs.Detached(f, f.Name()) {
 				return fmt.Errorf("%s was deleted or replaced while it was in use: %w", f.Name(), errDamaged)
 			}
 		}
 	}
-	if _, err := os.Stat(journalPath(in.dir)); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s was deleted while it was in use: %w", journalPath(in.dir), errDamaged)
+	if _, err := os.Stat(journalPath(in.dir)); errors.Is(err, fs.ErrNotExist) || in.journal.Detached() {
+		return fmt.Errorf("%s was deleted or replaced while it was in use: %w", journalPath(in.dir), errDamaged)
 	}
 	return nil
 }

@@ -31,6 +31,9 @@ func roundDown(n int64) int64   { return n &^ (SectorSize - 1) }
 func roundUp(n int64) int64     { return roundDown(n + SectorSize - 1) }
 func aligned(off, n int64) bool { return (off|n)%SectorSize == 0 }
 
+// Unwrap returns the file that holds the encrypted data.
+func (f *file) Unwrap() vfs.File { return f.File }
+
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	if aligned(off, int64(len(p))) {
 		return f.readSectors(p, off)

@@ -81,6 +81,7 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 		site.Founding = s.target.Node.Founding()
 		site.Others = append(site.Others, s.unstoredWithoutGroup()...)
 		site.Others = append(site.Others, s.target.missingKeys()...)
+		site.Others = append(site.Others, failedNodes(nodes)...)
 		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {
 			site.NoMajority = q.Leaderless

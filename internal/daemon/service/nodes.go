@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
@@ -124,6 +125,20 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 		out = append(out, c)
 	}
 	return out
+}
+
+// failedNodes returns a reason for each node whose shard log has failed. Missing keys have a reason of their own.
+func failedNodes(nodes []*adminv1.ClusterNode) (reasons []*adminv1.HealthReason) {
+	level := admin.HealthCritical
+	if slices.ContainsFunc(nodes, func(n *adminv1.ClusterNode) bool { return n.Voter && n.Failed == "" }) {
+		level = admin.HealthWarning
+	}
+	for _, n := range nodes {
+		if n.Failed != "" && !strings.Contains(n.Failed, secret.ErrNoKey.Error()) {
+			reasons = append(reasons, &adminv1.HealthReason{Level: level, Code: "node-failed", Text: "node " + n.Id + " cannot store shards: " + n.Failed, Hint: n.FailedHint})
+		}
+	}
+	return reasons
 }
 
 // growing reports whether some segments from a smaller site still lack their copies.
