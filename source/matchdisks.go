@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -72,6 +73,9 @@ func (g *Group) matchForReverse(disks []redoubt.Disk) error {
 	if err == nil {
 		err = g.growth.catchUpSizes(disks)
 	}
+	if role := g.authority.Role(); err == nil && role.Mode == ModeFenced && g.journalIncomplete(role) {
+		err = g.growth.adoptStorageSizes()
+	}
 	if err != nil { // an operator cannot enlarge a disk that is locked
 		return errors.Join(err, g.machine.endApplying())
 	}
@@ -101,6 +105,29 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 	return nil
 }
 
+// adoptStorageSizes follows a VM's disks that grew after its last cut, so that its branch has the
+// whole disks. The VM's storage is open, and the caller holds step.
+func (gr *growth) adoptStorageSizes() error {
+	for _, d := range gr.authority.identity().Disks {
+		v, open := gr.disks.Volume(d.Name)
+		if !open || !gr.machine.owns(d.Name) {
+			continue
+		}
+		err := gr.machine.use(d.Name, func(disk capture.Disk) error {
+			d.Size = min(disk.Size(), redoubt.MaxDiskSize)
+			d.Size -= d.Size % uint64(max(redoubt.SectorSize, d.Sector))
+			return nil
+		})
+		if from := v.Disk().Size; err == nil && d.Size > from {
+			err = gr.disks.Resize(d.ID, from, d.Size, func() error { return gr.storeToldSize(d) })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // adoptSize stores a size that the secondary already knows. If the new range holds data, which
 // no journal describes, reverse replication is told to overwrite the whole disk.
 func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
@@ -112,10 +139,15 @@ func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
 	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {
 		err = gr.authority.changeIdentity(func(id *identity) { id.Foreign = append(without(id.Foreign, d.ID), d.ID) })
 	}
-	if err == nil {
-		err = gr.setSize(d)
-	}
 	if err != nil {
+		return err
+	}
+	return gr.storeToldSize(d)
+}
+
+// storeToldSize stores a size for which the journal needs no resize record.
+func (gr *growth) storeToldSize(d redoubt.Disk) error {
+	if err := gr.setSize(d); err != nil {
 		return err
 	}
 	return gr.markTold(d)
