@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -23,7 +24,7 @@ type Removed struct {
 	// every one, durably, and the journal may be purged.
 	Unapplied error
 	// Altered is why the files at the images' paths may lack writes that the journal cannot restore:
-	// another program has replaced or changed them, or the group has failed over.
+	// another program has replaced or changed them, or the secondary has newer writes.
 	Altered error
 }
 
@@ -38,7 +39,9 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 	if err != nil {
 		return out, err
 	}
+	var outdated error
 	if f := s.failure(); f == nil {
+		outdated = s.opened().imagesOutdated() // before the answer to resign replaces what the secondary said
 		out.Told, err = s.opened().resign(ctx, by, force)
 	} else if out.Unapplied = f.Err; !force {
 		err = refuseRemoval(id, obstacle("the group could not be opened, so its journal may hold writes that its images lack (%v)", f.Err), "fix that problem first, or add --force to delete the group and keep its journal")
@@ -54,13 +57,22 @@ func (h *Host) Remove(ctx context.Context, id redoubt.GroupID, by string, force 
 		s.stop()
 	}
 	if g := s.opened(); g != nil {
-		if out.Altered = g.imagesAltered(); g.authority.Role().Mode != ModeWriter {
-			out.Altered = errors.New("the group has failed over, and its production disks are at the secondary site")
-		}
+		out.Altered = cmp.Or(outdated, g.imagesOutdated(), g.imagesAltered())
 		out.Unapplied = errors.Join(out.Unapplied, g.closeForGood(), g.disks.Err())
 	}
 	h.findLeftovers()
 	return out, nil
+}
+
+// imagesOutdated returns why the secondary may have writes that this host lacks, or nil.
+func (g *Group) imagesOutdated() error {
+	if g.authority.Role().Mode != ModeWriter {
+		return errors.New("the group has failed over, and its production disks are at the secondary site")
+	}
+	if lost := g.contact.heard().lost; lost != "" {
+		return errors.New("the group needs a resynchronisation: " + lost)
+	}
+	return nil
 }
 
 func refuseRemoval(id redoubt.GroupID, why error, hint string) error {
