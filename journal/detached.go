@@ -1,17 +1,24 @@
 package journal
 
-import "github.com/redoubt-dr/redoubt/internal/base/vfs"
+import (
+	"slices"
 
-// Detached reports whether another program has deleted, moved or replaced the file that takes the
-// next record. Records would then not survive a crash.
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+)
+
+// Detached reports whether another program has deleted, moved or replaced the metadata files or the
+// file that takes the next record. What is written to them would then not survive a crash.
 func (j *Journal) Detached() bool {
-	var f vfs.File
+	var files []vfs.File
+	if j.ff != nil {
+		files = append(files, j.ff.files[:]...)
+	}
 	j.mu.Lock()
 	if n := len(j.chain); n > 0 {
-		f = j.chain[n-1].file
+		files = append(files, j.chain[n-1].file)
 	} else if len(j.spare) > 0 {
-		f = j.spare[0].file
+		files = append(files, j.spare[0].file)
 	}
 	j.mu.Unlock()
-	return f != nil && vfs.Detached(f, f.Name())
+	return slices.ContainsFunc(files, func(f vfs.File) bool { return vfs.Detached(f, f.Name()) })
 }

@@ -189,7 +189,7 @@ var themes = []theme{
 	{"files damaged", false, []move{
 		{6, "", "delete-file|delete-file|flip-bit|truncate-file HOST FILE; start HOST"},
 		{1, "", "swap-folder s1 data/groups/g/journal"},
-		{1, "", "swap-folder NODE data/cluster|data/target/shards"},
+		{1, "", "swap-folder NODE data/cluster|data/cluster/wal|data/target/shards"},
 		{12, atSecondary, "write DISK PLACE; delete-file|delete-file|flip-bit|truncate-file WRITER EXPORTFILE; start WRITER; wait 2s"},
 	}},
 	{"images changed", false, []move{
