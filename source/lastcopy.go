@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // lastCopy returns the hint on how to make a failed-over host's disks writable when the secondary
@@ -25,6 +26,11 @@ func (g *Group) lastCopy() string {
 	commands := fmt.Sprintf("mv -T %s %s && mkdir -p %[1]s", dir, aside)
 	if _, err := os.Stat(g.branches.dir("")); err == nil {
 		commands += fmt.Sprintf(" && mv %s %s", filepath.Join(aside, branchFolder), dir)
+	}
+	if journal := g.journalDir(); !strings.HasPrefix(journal, dir+"/") { // it may be a mount point, which cannot be moved
+		hidden := filepath.Join(journal, "."+filepath.Base(aside))
+		commands += fmt.Sprintf(" && mkdir %s && mv %s/* %[1]s", hidden, journal)
+		aside += " and " + hidden
 	}
 	return fmt.Sprintf("%syou can continue from this host's disks, which %s: stop redoubtd, run %s && touch %s, and start redoubtd. "+
 		"This host then accepts writes, unless it reaches a secondary site to which the group has failed over. Delete %s once you have checked the disks; ",
