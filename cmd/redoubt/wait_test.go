@@ -34,6 +34,7 @@ func (s *blockedSite) GetStatus(context.Context, *adminv1.GetStatusRequest) (*ad
 }
 
 func (s *blockedSite) ReverseReplicate(context.Context, *adminv1.ReverseReplicateRequest) (*adminv1.ReverseReplicateResponse, error) {
+	time.Sleep(50 * time.Millisecond) // long enough to be reported as a wait of its own
 	return &adminv1.ReverseReplicateResponse{}, nil
 }
 
@@ -46,14 +47,16 @@ func (s *blockedSite) Failback(ctx context.Context, _ *adminv1.FailbackRequest) 
 	}
 }
 
-// operator reads standard error and calls act when the obstacle appears.
+// operator reads standard error and calls act when the obstacle appears in the named wait.
+// A slow call before that wait may show the obstacle too.
 type operator struct {
 	text bytes.Buffer
+	wait string
 	act  func()
 }
 
 func (o *operator) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("db: warning: disk c is missing (add it)")) {
+	if bytes.HasPrefix(p, []byte(o.wait)) && bytes.Contains(p, []byte("db: warning: disk c is missing (add it)")) {
 		o.act()
 	}
 	return o.text.Write(p)
@@ -78,7 +81,7 @@ func TestWaitingCommandsShowTheObstacle(t *testing.T) {
 			defer func() { _ = errors.Join(srv.Shutdown(context.Background()), <-served) }()
 
 			var out bytes.Buffer
-			stderr := &operator{act: sync.OnceFunc(func() { close(site.seen) })}
+			stderr := &operator{wait: want, act: sync.OnceFunc(func() { close(site.seen) })}
 			root := newRoot(&app{out: &out, err: stderr, waitInterval: 10 * time.Millisecond})
 			root.SetArgs(append(strings.Fields(command), "--socket", socket))
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
