@@ -24,7 +24,8 @@ func TestMove(t *testing.T) {
 		run  func(*hypervisorBed)
 	}{
 		{"three kinds of disks", moveThreeDisks}, {"offline", moveOffline}, {"cancel", moveCancelled},
-		{"again", moveAgain}, {"refusals", moveRefused}, {"from the site", moveFromTheSite}, {"no secondary", moveAlone},
+		{"again", moveAgain}, {"refusals", moveRefused}, {"from the site", moveFromTheSite},
+		{"during reloads", moveDuringReloads}, {"no secondary", moveAlone},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(b.within(t)) })
 	}
@@ -153,6 +154,19 @@ func moveOffline(b *hypervisorBed) {
 	}
 	m.whole()
 	m.sparse()
+}
+
+// A reload of libvirt can put the old definition back just after a new one was accepted.
+func moveDuringReloads(b *hypervisorBed) {
+	m := b.newMoved(virt.Domain{Name: "reloaded"})
+	for _, way := range []string{"protect", "release"} {
+		command := m.haltAt(way, "ready")
+		b.home.ReloadDuringDefine(m.name, func() { m.must(command.Process.Signal(syscall.SIGCONT)) })
+		if command.end() != 0 {
+			m.Fatalf("vm %s: %s", way, &command.said)
+		}
+	}
+	m.whole()
 }
 
 func moveCancelled(b *hypervisorBed) {

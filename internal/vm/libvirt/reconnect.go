@@ -27,14 +27,15 @@ func (c *Conn) AddReconnect(ctx context.Context, name, socket string, exports []
 	if err != nil || !v.HasReconnect() {
 		return err
 	}
-	text, err := c.WholeXML(ctx, name)
+	old, err := c.WholeXML(ctx, name)
 	if err != nil {
 		return err
 	}
-	if text, err = withReconnect(text, socket, exports); err != nil || text == "" {
+	text, err := withReconnect(old, socket, exports)
+	if err != nil || text == "" {
 		return err
 	}
-	return c.Define(ctx, text)
+	return c.Redefine(ctx, name, old, text)
 }
 
 // withReconnect returns the changed definition, or "" if it is to stay as it is.

@@ -32,7 +32,11 @@ func (m *mover) definition(ctx context.Context) (definition, error) {
 
 // redefine changes the elements of some disks in the persistent definition, all or none.
 func (m *mover) redefine(ctx context.Context, disks []disk, change func(disk, *etree.Element) error) error {
-	def, err := m.definition(ctx)
+	old, err := m.virt.WholeXML(ctx, m.name)
+	if err != nil {
+		return err
+	}
+	def, err := parse(old)
 	if err != nil {
 		return err
 	}
@@ -49,7 +53,7 @@ func (m *mover) redefine(ctx context.Context, disks []disk, change func(disk, *e
 	if err != nil {
 		return err
 	}
-	return m.virt.Define(ctx, text)
+	return m.virt.Redefine(ctx, m.name, old, text)
 }
 
 func (d definition) element(target string) *etree.Element {
