@@ -77,16 +77,32 @@ func (m writer) runHeld(ctx context.Context) {
 			} else if changed {
 				return
 			}
-			if m.resyncHere(&w) && m.authority.held().State != stateUnprotected {
-				if err := m.resynchronise(ctx, w); err == nil {
+			if m.resyncHere(&w) {
+				if err = m.resyncFromHold(ctx, w); err == nil {
 					return
-				} else {
-					m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
 				}
+				m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
 			}
 		}
 		_ = uptime.Sleep(ctx, m.cfg.PollInterval)
 	}
+}
+
+// resyncFromHold begins the resynchronisation that w orders. If the group is unprotected here,
+// this host has missed that it was protected again, so that hold ends first.
+func (m writer) resyncFromHold(ctx context.Context, w ship.Welcome) error {
+	if m.authority.held().State != stateUnprotected {
+		return m.resynchronise(ctx, w)
+	}
+	m.authority.step.Lock()
+	defer m.authority.step.Unlock()
+	if m.authority.held().Ask != nil || w.Hold != nil && w.Hold.State == stateUnprotected {
+		return obstacle("the group's protection is being ended")
+	}
+	if err := m.tie(); err != nil {
+		return err
+	}
+	return m.authority.setHold(hold{}) // the next mode resynchronises
 }
 
 // resumeUnknown ends a pause that the operator wants to end and of which the
