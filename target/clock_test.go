@@ -113,3 +113,27 @@ func TestBothClocksAhead(t *testing.T) {
 	}
 	isErr(t, ask(later+300), redoubt.ErrInvalid)
 }
+
+// After the clocks were set back, a segment's times span the pause before its writes. Pruning must
+// not count those writes as old because the segment begins early.
+func TestPruningAfterClocksWereSetBack(t *testing.T) {
+	for _, writes := range []int{1, 2} {
+		clk := &clock{}
+		clk.set(day1())
+		f := newFeed(t, newSiteAt(t, 3, clk.now), clk, seeded.Rand(t))
+		f.policy(parsed(t, "every=1m"))
+		f.baseline()
+		clk.add(time.Hour)
+		f.burst(1, time.Second)
+		clk.add(-time.Hour)
+		f.burst(1, time.Second)
+		clk.add(5 * time.Minute)
+		f.burst(writes, time.Second)
+		clk.add(2 * time.Hour)
+		noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+		r, newest := f.owner.node.Catalog().Retention(f.group), f.position(redoubt.LSN(len(f.all)))
+		if !r.Has(newest) || r.Plans == 0 {
+			t.Errorf("%d writes: after %d passes, point %s is kept: %t", writes, r.Plans, newest, r.Has(newest))
+		}
+	}
+}

@@ -20,6 +20,9 @@ const Haste = 8
 // TimeIn returns the time, as the catalog counts it, of a write of the segment
 // that has the time own by its writer's clock. d is the segment's delta.
 func TimeIn(sg *catalog.Segment, d *ship.Delta, own int64) int64 {
+	if own >= d.LastTime { // also if the catalog's times are ahead of the writer's
+		return sg.LastTime
+	}
 	ahead := max(0, d.LastTime-sg.LastTime)
 	return min(max(own-ahead, sg.FirstTime), sg.LastTime)
 }
@@ -51,6 +54,9 @@ func (w *times) LastWrite(e redoubt.Epoch, limit redoubt.LSN, ns int64) (lsn red
 	if sg.LastTime <= ns && sg.Last <= limit {
 		return sg.Last, sg.LastTime, true, nil
 	}
+	if sg.First == sg.Last { // its write has LastTime; FirstTime is earlier after a clock was set back
+		return w.before(&sg)
+	}
 	lsn, at = sg.First, sg.FirstTime
 	if sg.Gone() {
 		return lsn, at, true, nil
@@ -62,6 +68,9 @@ func (w *times) LastWrite(e redoubt.Epoch, limit redoubt.LSN, ns int64) (lsn red
 	for i := range d.Entries {
 		n := &d.Entries[i]
 		t := TimeIn(&sg, d, n.Time)
+		if t > ns && n.LSN == sg.First {
+			return w.before(&sg)
+		}
 		if t > ns || n.LSN > limit {
 			return max(min(n.LSN-1, limit), sg.First), at, true, nil
 		}
@@ -71,6 +80,12 @@ func (w *times) LastWrite(e redoubt.Epoch, limit redoubt.LSN, ns int64) (lsn red
 		lsn = limit
 	}
 	return lsn, at, true, nil
+}
+
+// before returns the write of the same epoch that precedes the segment.
+func (w *times) before(sg *catalog.Segment) (lsn redoubt.LSN, at int64, ok bool, err error) {
+	previous, ok := w.h.o.Catalog.FindSegment(w.g.ID, sg.Epoch, sg.First-1)
+	return previous.Last, previous.LastTime, ok, nil
 }
 
 // liftedMost bounds the ranges that are looked into for one question.
