@@ -3,7 +3,6 @@ package target
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -71,7 +70,9 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	}
 	if a.Branch != "" {
 		if err := c.pinForHost(ctx, &g, a.Branch, at); err != nil {
-			return nil, errors.Join(err, v.Close())
+			// The host still needs the point's fingerprint, which guards the branch against a wrong base.
+			c.complaints.Warn(c.logger, c.now(), "pin for "+string(g.ID), "cannot pin the recovery point that a branch starts from; export the branch before that point expires",
+				"group", g.ID, "branch", a.Branch, "point", at.String(), "err", err)
 		}
 	}
 	// The writer may read what its disks ought to hold now, and nothing of the past.
