@@ -65,9 +65,6 @@ func (bm *bookmarks) add(ctx context.Context, name string, kind BookmarkKind) (B
 	if err := redoubt.ValidName("bookmark", name); err != nil {
 		return Bookmarked{}, err
 	}
-	if err := bm.mayMark(name); err != nil {
-		return Bookmarked{}, err
-	}
 	if err := bm.awaitCopy(ctx, name); err != nil {
 		return Bookmarked{}, err
 	}
@@ -105,11 +102,14 @@ func (bm *bookmarks) mayMark(name string) error {
 // copyPatience is how long a bookmark waits for the end of a first copy or a resynchronisation.
 const copyPatience = 3 * time.Second
 
-// awaitCopy is checkCopied after a short wait, which lets a script bookmark a small new group.
+// awaitCopy is mayMark and checkCopied. It waits briefly for the copy, so that a script can bookmark a small new group.
 func (bm *bookmarks) awaitCopy(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, copyPatience)
 	defer cancel()
 	for {
+		if err := bm.mayMark(name); err != nil {
+			return err
+		}
 		if err := bm.checkCopied(name); err == nil || uptime.Sleep(ctx, ackPoll) != nil {
 			return err
 		}
