@@ -169,7 +169,7 @@ func (m *model) tampered() {
 func (m *model) sourceStarts() {
 	if m.imageDetached {
 		m.imageDetached, m.doubt = false, m.newStamp()
-		maps.DeleteFunc(m.owed, func(_ stamp, w write) bool { return !w.outside })
+		maps.DeleteFunc(m.owed, func(_ stamp, w write) bool { return !w.outside && (w.host == nil || w.host.role != pki.RoleTarget) })
 	}
 }
 
