@@ -77,7 +77,7 @@ func (o *opening) checkDevices() error {
 		other := cmp.Or(id.markedAs(m), o.markedInOtherGroup(m))
 		if m.Inode != 0 && other != "" {
 			return &redoubt.Error{Op: "open disk", Object: d.Path, Err: fmt.Errorf("the path of disk %s now leads to the image of disk %s: %w", d.Name, other, redoubt.ErrState),
-				Hint: "rename the image file back, or put its current path into the configuration. If disk " + d.Name + " really should use this other image, run touch " + word}
+				Hint: "rename the image file back, or put its current path into the configuration. If disk " + d.Name + " really should use this other image, run " + touch(word)}
 		}
 		if old.Device == "" {
 			continue // checkImages notes that the file is another one
@@ -87,7 +87,7 @@ func (o *opening) checkDevices() error {
 			what += ", which is disk " + other
 		}
 		return &redoubt.Error{Op: "open disk", Object: d.Path, Err: fmt.Errorf("disk %s was the device %s, but its path now leads to %s: %w", d.Name, old.Device, what, redoubt.ErrState),
-			Hint: "use a stable path in the configuration, such as one in /dev/disk/by-id, or in /dev/disk/by-path if the device has no ID. If the device was replaced or moved to another bus address on purpose, run touch " + word}
+			Hint: "use a stable path in the configuration, such as one in /dev/disk/by-id, or in /dev/disk/by-path if the device has no ID. If the device was replaced or moved to another bus address on purpose, run " + touch(word)}
 	}
 	return nil
 }

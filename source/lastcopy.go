@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 )
 
 // lastCopy returns the hint on how to make a failed-over host's disks writable when the secondary
@@ -23,16 +25,16 @@ func (g *Group) lastCopy() string {
 		state = fmt.Sprintf("were at position %s but may be damaged (%v)", head, err)
 	}
 	aside := filepath.Join(g.host.DataDir, fmt.Sprintf("old-group-%s-%d-%d", g.cfg.Name, head.Epoch, head.LSN))
-	commands := fmt.Sprintf("mv -T %s %s && mkdir -p %[1]s", dir, aside)
+	commands := fmt.Sprintf("mv -T %s %s && mkdir -p %[1]s", shell.Word(dir), shell.Word(aside))
 	if _, err := os.Stat(g.branches.dir("")); err == nil {
-		commands += fmt.Sprintf(" && mv %s %s", filepath.Join(aside, branchFolder), dir)
+		commands += fmt.Sprintf(" && mv %s %s", shell.Word(filepath.Join(aside, branchFolder)), shell.Word(dir))
 	}
 	if journal := g.journalDir(); !strings.HasPrefix(journal, dir+"/") { // it may be a mount point, which cannot be moved
 		hidden := filepath.Join(journal, "."+filepath.Base(aside))
-		commands += fmt.Sprintf(" && mkdir %s && mv %s/* %[1]s", hidden, journal)
+		commands += fmt.Sprintf(" && mkdir %s && mv %s/* %[1]s", shell.Word(hidden), shell.Word(journal))
 		aside += " and " + hidden
 	}
 	return fmt.Sprintf("%syou can continue from this host's disks, which %s: stop redoubtd, run %s && touch %s, and start redoubtd. "+
 		"This host then accepts writes, unless it reaches a secondary site to which the group has failed over. Delete %s once you have checked the disks; ",
-		lost, state, commands, filepath.Join(dir, withoutFile), aside)
+		lost, state, commands, shell.Word(filepath.Join(dir, withoutFile)), aside)
 }

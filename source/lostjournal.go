@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -105,9 +106,9 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 func touch(word string) string {
 	dir := filepath.Dir(word)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return "mkdir -p " + dir + " && touch " + word
+		return "mkdir -p " + shell.Word(dir) + " && touch " + shell.Word(word)
 	}
-	return "touch " + word
+	return "touch " + shell.Word(word)
 }
 
 // lastStart returns the ID of the journal in a folder, and the number of its last

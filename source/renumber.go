@@ -80,8 +80,8 @@ func (ro *roster) newNumbers() map[string]redoubt.DiskID {
 func (ro *roster) renumberError() error {
 	hint := "restart or reload redoubtd on " + ro.host.Name + ", which renumbers the disks; their clients must then connect again"
 	if ro.keepsOnlyCopy() {
-		hint = fmt.Sprintf("the disks on %s hold writes that the secondary site may lack and that cannot be saved as a branch. Copy the data that you need from the disks, then run on that host: touch %s, and restart or reload redoubtd",
-			ro.host.Name, filepath.Join(ro.folder(), renumberFile))
+		hint = fmt.Sprintf("the disks on %s hold writes that the secondary site may lack and that cannot be saved as a branch. Copy the data that you need from the disks, then run on that host: %s, and restart or reload redoubtd",
+			ro.host.Name, touch(filepath.Join(ro.folder(), renumberFile)))
 	}
 	names := slices.Sorted(maps.Keys(ro.newNumbers()))
 	return &redoubt.Error{Op: "identify this host's disks at the secondary site for group", Object: string(ro.cfg.Name), Err: obstacle("the secondary site and this host use different internal disk numbers for %s", strings.Join(names, ", ")), Hint: hint}

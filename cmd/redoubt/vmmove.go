@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
@@ -53,7 +54,7 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 				}
 				if err := h.AwaitPoint(ctx, name); err != nil {
 					return &redoubt.Error{Op: "wait for the first recovery point of", Object: name, Err: err,
-						Hint: "the VM is protected, and the first copy continues by itself; to see its progress, run redoubt vm status " + move.Word(name)}
+						Hint: "the VM is protected, and the first copy continues by itself; to see its progress, run redoubt vm status " + shell.Word(name)}
 				}
 				return nil
 			})

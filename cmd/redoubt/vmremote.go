@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
@@ -103,7 +104,7 @@ func (a *app) followMove(ctx context.Context, host, name string, report *moveRep
 	defer report.clear()
 	stopped := func(err error) error {
 		return &redoubt.Error{Op: "follow the move of VM", Object: name, Err: err,
-			Hint: fmt.Sprintf("the host continues the move by itself; see redoubt vm list --host %[1]s, or cancel it with redoubt vm protect %[2]s --host %[1]s --cancel", host, move.Word(name))}
+			Hint: fmt.Sprintf("the host continues the move by itself; see redoubt vm list --host %[1]s, or cancel it with redoubt vm protect %[2]s --host %[1]s --cancel", host, shell.Word(name))}
 	}
 	for answered := time.Now(); ; {
 		r, err := ask(ctx, a, (*admin.Client).ListMachines, &adminv1.ListMachinesRequest{Host: host})

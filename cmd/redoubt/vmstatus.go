@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
@@ -175,7 +176,7 @@ func (v vmStatus) unfinished() string {
 	if v.Move == "" {
 		return ""
 	}
-	return fmt.Sprintf("redoubt vm %s %s has not finished; if that command is no longer running, run it again to continue, or add --cancel", v.Move, move.Word(v.Name))
+	return fmt.Sprintf("redoubt vm %s %s has not finished; if that command is no longer running, run it again to continue, or add --cancel", v.Move, shell.Word(v.Name))
 }
 
 func (v vmStatus) print(w io.Writer) {
@@ -200,13 +201,13 @@ func (v vmStatus) print(w io.Writer) {
 	}
 	fields(w, append(pairs, "move", v.unfinished(), "problem", v.Problem, "hint", v.Hint, "old images", strings.Join(v.Originals, ", "))...)
 	if v.Unguarded && v.Move == "" {
-		fmt.Fprintf(w, "\nnothing stops another VM from using this VM's disks; to install the libvirt hook that prevents this, run redoubt vm protect %s\n", move.Word(v.Name))
+		fmt.Fprintf(w, "\nnothing stops another VM from using this VM's disks; to install the libvirt hook that prevents this, run redoubt vm protect %s\n", shell.Word(v.Name))
 	}
 	if len(v.Originals) > 0 && v.Move == "" {
 		again := "protect"
 		if v.Group == "" {
 			again = "release"
 		}
-		fmt.Fprintf(w, "\nthe old images are out of date; to delete them, run redoubt vm %s %s --delete-originals\n", again, move.Word(v.Name))
+		fmt.Fprintf(w, "\nthe old images are out of date; to delete them, run redoubt vm %s %s --delete-originals\n", again, shell.Word(v.Name))
 	}
 }

@@ -14,6 +14,10 @@ func TestShellReadsQuotedWordsUnchanged(t *testing.T) {
 	for _, w := range words {
 		script += " " + Quote(w)
 	}
+	for _, w := range words {
+		script += " " + Word(w)
+	}
+	words = slices.Repeat(words, 2)
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", script).Output()
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -102,7 +103,7 @@ func (m *mover) chooseMode(c *adminv1.GetConfigResponse, d *libvirt.Domain) (str
 	}
 	switch {
 	case present != "" && mode != present:
-		return "", m.refuse(protect, redoubt.ErrState, "to change the mode, run redoubt vm release "+Word(m.name)+" and protect the VM again, which copies its disks again", "the VM is already protected with %s capture", present)
+		return "", m.refuse(protect, redoubt.ErrState, "to change the mode, run redoubt vm release "+shell.Word(m.name)+" and protect the VM again, which copies its disks again", "the VM is already protected with %s capture", present)
 	case mode == config.CaptureContinuous && o.Interval != "":
 		return "", m.refuse(protect, redoubt.ErrInvalid, "add --capture snapshot, or omit --interval", "--interval applies only to snapshot capture")
 	}

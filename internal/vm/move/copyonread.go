@@ -1,6 +1,9 @@
 package move
 
-import "github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+import (
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
 
 // vetCopyOnRead refuses the live release of a disk with copy_on_read. A pivot leaves libvirt's
 // copy-on-read filter on the old storage, which QEMU then cannot close. Once the group is gone,
@@ -11,7 +14,7 @@ func (m *mover) vetCopyOnRead(d *libvirt.Domain, p *plan) error {
 	}
 	for _, k := range p.Disks {
 		if driver := attached(d.Live, k.Target).Driver; driver != nil && driver.CopyOnRead == "on" {
-			return refusal("shut the VM down (virsh shutdown "+Word(m.name)+") and run this command again",
+			return refusal("shut the VM down (virsh shutdown "+shell.Word(m.name)+") and run this command again",
 				"disk %s has copy_on_read, and libvirt cannot switch such a disk to other storage while %s is running", k.Target, m.name)
 		}
 	}

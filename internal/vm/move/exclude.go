@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -32,7 +33,7 @@ func (m *mover) exclude(d *libvirt.Domain) error {
 	for _, target := range targets {
 		switch s := cmp.Or(attached(d.Live, target).Source, attached(d.Config, target).Source); {
 		case s == nil:
-			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "run virsh domblklist " + Word(m.name) + " to see the VM's disks"}
+			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "run virsh domblklist " + shell.Word(m.name) + " to see the VM's disks"}
 		case m.servedBy(s) != "":
 			return refusal("release the VM with redoubt vm release, then protect it again without that disk", "disk %s is already protected", target)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -149,7 +150,7 @@ func (r record) conflict(k libvirtxml.DomainDisk, own bool) string {
 		_, ok := libvirt.ExportOf(s, p.Socket)
 		return ok && p.Socket != ""
 	})
-	name := Word(r.Name)
+	name := shell.Word(r.Name)
 	switch {
 	case !writable(k):
 	case onExport && !own:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -39,7 +40,7 @@ case $answer in
 	exit 1
 	;;
 esac
-`, Word(program), Word(socket), Word(records), Word(RefusalPrefix))
+`, shell.Quote(program), shell.Quote(socket), shell.Quote(records), shell.Quote(RefusalPrefix))
 }
 
 // updateHook installs the hook if a machine of this host needs it, and deletes it otherwise.
@@ -91,7 +92,7 @@ func (h *Host) writeHook(ctx context.Context) error {
 	if err := h.virt.Reload(ctx); err != nil {
 		return fmt.Errorf("%w; reload libvirt with systemctl", err)
 	}
-	time.Sleep(poll) // the reload reads all definitions again; let it begin before one is changed
+	time.Sleep(poll) // let the reload find the hook
 	h.report.Say("installed the libvirt hook %s, and reloaded libvirt", hookPath)
 	return vfs.WriteAtomic(vfs.OS, loaded, nil)
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -116,12 +115,4 @@ func until(ctx context.Context, done func() (bool, error)) error {
 
 func refusal(hint, format string, v ...any) error {
 	return &redoubt.Error{Op: "move the VM's disks", Err: redoubt.NewRemoteError(fmt.Sprintf(format, v...), redoubt.ErrState), Hint: hint}
-}
-
-// Word returns s as one word of a shell command, quoted only if it has special characters.
-func Word(s string) string {
-	if !notInNames.MatchString(s) {
-		return s
-	}
-	return shell.Quote(s)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 )
 
 // volumeGroup is one of LVM. Sizes are bytes.
@@ -54,7 +55,7 @@ func (m *mover) placeInVolumeGroup(ctx context.Context, p *plan) error {
 	for i := range p.Disks {
 		k := &p.Disks[i]
 		if odd := k.Image.Size % g.Extent; odd != 0 {
-			grow := fmt.Sprintf("virsh blockresize %s %s %dB", Word(m.name), k.Target, k.Image.Size-odd+g.Extent)
+			grow := fmt.Sprintf("virsh blockresize %s %s %dB", shell.Word(m.name), k.Target, k.Image.Size-odd+g.Extent)
 			if p.Direction == release {
 				grow = "redoubt disk grow"
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -54,7 +55,7 @@ func (h *Host) with(ctx context.Context, name string, o Options, do func(*mover,
 	}
 	lock, err := vfs.OS.(vfs.Locker).Lock(m.path + ".lock")
 	if errors.Is(err, redoubt.ErrState) {
-		return refusal("wait for the other command, or cancel it with Ctrl-C; redoubt vm status "+Word(name)+" shows its progress", "another command is moving the disks of VM %s", name)
+		return refusal("wait for the other command, or cancel it with Ctrl-C; redoubt vm status "+shell.Word(name)+" shows its progress", "another command is moving the disks of VM %s", name)
 	} else if err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func (m *mover) passed(step string) { crashpoint.Here("vm." + string(m.Plan.Dire
 
 // command is what the operator has typed.
 func (m *mover) command() string {
-	return fmt.Sprintf("redoubt vm %s %s", m.Plan.Direction, Word(m.name))
+	return fmt.Sprintf("redoubt vm %s %s", m.Plan.Direction, shell.Word(m.name))
 }
 
 // Protect moves a machine's disks into a group, or those that its group lacks, or resumes that.

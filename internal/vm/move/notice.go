@@ -7,6 +7,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -71,5 +72,5 @@ func tooOld(err error) error {
 }
 
 func (m *mover) stallHint() string {
-	return fmt.Sprintf("pause the VM until the copy is done (virsh suspend %s), or move its disks while it is shut down", Word(m.name))
+	return fmt.Sprintf("pause the VM until the copy is done (virsh suspend %s), or move its disks while it is shut down", shell.Word(m.name))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -66,7 +67,7 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 }
 
 func (m *mover) noDisk() error {
-	return refusal("run virsh domblklist "+Word(m.name)+" to see the VM's disks; read-only and excluded disks are not protected", "VM %s has no disk to protect", m.name)
+	return refusal("run virsh domblklist "+shell.Word(m.name)+" to see the VM's disks; read-only and excluded disks are not protected", "VM %s has no disk to protect", m.name)
 }
 
 // ownGroup returns the group that has disks of the machine, nil if none has.
@@ -80,7 +81,7 @@ func (m *mover) ownGroup(ctx context.Context, d *libvirt.Domain) (*adminv1.Group
 	}
 	g, err := m.production(ctx, name)
 	if other := g.GetMachine(); cmp.Or(other.GetName(), m.name) != m.name && other.State != states.VMMissing { // missing: it was renamed
-		return nil, refusal("remove those disks from the VM with virsh edit "+Word(m.name), "VM %s uses disks of group %s, which belongs to VM %s", m.name, name, other.Name)
+		return nil, refusal("remove those disks from the VM with virsh edit "+shell.Word(m.name), "VM %s uses disks of group %s, which belongs to VM %s", m.name, name, other.Name)
 	}
 	return g, err
 }

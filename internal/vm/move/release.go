@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -36,7 +37,7 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 		old := attached(d.Live, k.Target)
 		served := diskOf(g, old.Source.Network.Name)
 		if served == nil {
-			return nil, refusal(fmt.Sprintf("detach the disk with virsh detach-disk %s %s --persistent", Word(m.name), k.Target), "disk %s is no longer in group %s", k.Target, g.Id)
+			return nil, refusal(fmt.Sprintf("detach the disk with virsh detach-disk %s %s --persistent", shell.Word(m.name), k.Target), "disk %s is no longer in group %s", k.Target, g.Id)
 		}
 		k.Export, k.Original, k.Image.Size, p.Socket = served.Name, served.Path, served.Size, served.Socket
 		k.Image.Format = m.releaseFormat(k)

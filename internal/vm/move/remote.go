@@ -18,6 +18,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -225,7 +226,7 @@ func (r *Remote) cancel(ctx context.Context, a *attempt) error {
 		return h.with(ctx, a.name, Options{}, func(m *mover, _ *libvirt.Domain) error {
 			switch {
 			case m.Plan == nil && running != nil && running.name == a.name && running.snapshot().err == nil:
-				return refusal("to move its disks back, run redoubt vm release "+Word(a.name)+" on its host", "VM %s already uses its protected disks", a.name)
+				return refusal("to move its disks back, run redoubt vm release "+shell.Word(a.name)+" on its host", "VM %s already uses its protected disks", a.name)
 			case m.Plan == nil:
 				return nil
 			case m.Plan.By == "":

@@ -9,6 +9,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -21,7 +22,7 @@ func (m *mover) groupOf(d *libvirt.Domain) (group string, _ error) {
 			switch g := m.servedBy(s); {
 			case g == "":
 			case depth > 0:
-				return "", refusal(fmt.Sprintf("merge the overlay: virsh blockcommit %s %s --active --pivot", Word(m.name), k.Target.Dev), "disk %s is an overlay on a disk of group %s", k.Target.Dev, g)
+				return "", refusal(fmt.Sprintf("merge the overlay: virsh blockcommit %s %s --active --pivot", shell.Word(m.name), k.Target.Dev), "disk %s is an overlay on a disk of group %s", k.Target.Dev, g)
 			case group != "" && g != group:
 				return "", refusal("all disks of a VM must be in one group: take a disk out of one group with redoubt disk remove, and add it to the other with redoubt disk add", "VM %s has disks in two groups, %s and %s", m.name, group, g)
 			default:
@@ -70,11 +71,11 @@ func (m *mover) hasLeft(ctx context.Context, d *libvirt.Domain, group string) bo
 
 // vetMachine refuses a machine that could come back with its old disks after the move.
 func (m *mover) vetMachine(ctx context.Context, d *libvirt.Domain) error {
-	name := Word(m.name)
+	name := shell.Word(m.name)
 	each := func(command string, items []string) string {
 		var lines []string
 		for _, item := range items {
-			lines = append(lines, fmt.Sprintf("virsh %s %s %s --metadata", command, name, Word(item)))
+			lines = append(lines, fmt.Sprintf("virsh %s %s %s --metadata", command, name, shell.Word(item)))
 		}
 		return "remove their metadata from libvirt, which changes no image: " + strings.Join(lines, " && ")
 	}
@@ -123,7 +124,7 @@ func (m *mover) vetDisk(d *libvirt.Domain, k libvirtxml.DomainDisk) error {
 	target := k.Target.Dev
 	without := "protect the VM without this disk by adding --exclude " + target
 	if libvirt.Address(attached(d.Live, target).Source) != libvirt.Address(attached(d.Config, target).Source) {
-		return refusal("correct the definition with virsh edit "+Word(m.name)+", or shut the VM down and start it again", "disk %s of the running VM differs from the one in its definition", target)
+		return refusal("correct the definition with virsh edit "+shell.Word(m.name)+", or shut the VM down and start it again", "disk %s of the running VM differs from the one in its definition", target)
 	}
 	if err := libvirt.CheckProtectable(k); err != nil {
 		if libvirt.Encrypted(k) {
@@ -143,15 +144,15 @@ func (m *mover) vetJobs(ctx context.Context, d *libvirt.Domain, target string) e
 	case err != nil || !busy:
 		return err
 	case backup:
-		return refusal("wait for the backup to finish, or cancel it: virsh domjobabort "+Word(m.name), "a backup of %s is running", target)
+		return refusal("wait for the backup to finish, or cancel it: virsh domjobabort "+shell.Word(m.name), "a backup of %s is running", target)
 	}
-	return refusal(fmt.Sprintf("wait for the job to finish, or cancel it: virsh blockjob %s %s --abort", Word(m.name), target), "disk %s has a block job in progress", target)
+	return refusal(fmt.Sprintf("wait for the job to finish, or cancel it: virsh blockjob %s %s --abort", shell.Word(m.name), target), "disk %s has a block job in progress", target)
 }
 
 // vetOffline refuses a disk that qemu-img cannot read as libvirt has QEMU read it.
 func (m *mover) vetOffline(k *libvirtxml.DomainDisk, path string) error {
 	if path == "" || k.Source.Slices != nil {
-		return refusal("start the VM, paused if you prefer: virsh start --paused "+Word(m.name), "disk %s cannot be copied while the VM is off, because only a running QEMU can read it", k.Target.Dev)
+		return refusal("start the VM, paused if you prefer: virsh start --paused "+shell.Word(m.name), "disk %s cannot be copied while the VM is off, because only a running QEMU can read it", k.Target.Dev)
 	}
 	return nil
 }
