@@ -319,5 +319,12 @@ func (g *Group) flush(ctx context.Context, upTo redoubt.LSN) error {
 	if err := g.Err(); err != nil {
 		return err
 	}
+	if g.writeThrough.Load() {
+		return g.Drain(ctx)
+	}
 	return g.j.Sync(ctx, upTo)
 }
+
+// SetWriteThrough sets whether a flush waits until the writes are durable in the backings. That is
+// slower, but safe even if the journal's files would not survive a crash.
+func (g *Group) SetWriteThrough(on bool) { g.writeThrough.Store(on) }

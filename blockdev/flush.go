@@ -90,7 +90,9 @@ func (c *conn) settleAll() {
 		upTo := s.waiting[0].upTo
 		s.mu.Unlock()
 		errno := c.errno(c.vol.g.flush(c.ctx, upTo))
-		upTo = max(upTo, c.vol.g.j.Durable())
+		if !c.vol.g.writeThrough.Load() {
+			upTo = max(upTo, c.vol.g.j.Durable())
+		}
 		out = out[:0]
 		s.mu.Lock()
 		n := 0

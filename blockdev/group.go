@@ -88,7 +88,9 @@ type Group struct {
 	syncNow bell.Bell     // asks the syncer
 	stop    chan struct{} // closed when both shall end
 	ends    sync.WaitGroup
-	opened  time.Time
+
+	writeThrough atomic.Bool // see SetWriteThrough
+	opened       time.Time
 
 	// mu is the order of the group: an LSN is given and its write laid over
 	// the disk without letting mu go in between.

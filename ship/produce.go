@@ -48,6 +48,9 @@ func (x *session) produce(start redoubt.LSN, made chan<- parcel) error {
 			if x.ctx.Err() != nil {
 				return context.Cause(x.ctx)
 			}
+			if errors.Is(err, redoubt.ErrCorrupt) {
+				x.s.update(func(st *SenderStatus) { st.Damage = err })
+			}
 			return err
 		}
 		select {

@@ -394,6 +394,9 @@ func (x *session) ack(p redoubt.Position) error {
 	}
 	x.acked = p.LSN
 	s.mu.Lock()
+	if p.LSN > s.st.Acked.LSN {
+		s.st.Damage = nil
+	}
 	s.st.Acked = p
 	n := 0
 	for n < len(s.inflight) && s.inflight[n].last <= p.LSN {

@@ -29,6 +29,7 @@ type SenderStatus struct {
 	LinkRate  float64    // bytes per second that the link took lately; 0 if not known
 	Codec     Codec      // in use at present
 	LastError error      // of the last attempt; nil while connected
+	Damage    error      // why the next records cannot be read; nil again once a later one is acknowledged
 	Heard     time.Time  // when the receiver said something last; zero: not since the start
 	Troubles  []Trouble  // of the receiver's site, as it said last
 	Way       *WayStatus // nil without SenderOptions.Way; do not change it

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -51,7 +53,8 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
-	noted redoubt.Position // in the images' traces
+	noted           redoubt.Position // in the images' traces
+	journalDetached atomic.Bool      // at the last inspection
 
 	inspecting sync.Mutex // held by inspect; guards the fields of each watchedImage
 
@@ -89,6 +92,9 @@ func (in *interference) run(ctx context.Context) {
 			in.complain("cannot record that an image was changed by another program", "err", err)
 		}
 		in.noteProgress()
+		if in.journalDetached.Load() {
+			_ = in.disks.Drain(ctx) // saves the writes that were flushed earlier; the status shows a failure
+		}
 		_ = uptime.Sleep(ctx, inspectEvery)
 	}
 }
@@ -112,9 +118,14 @@ func (in *interference) inspect() (err error) {
 			problems = append(problems, in.problemsOf(d, im)...)
 		}
 	}
-	if in.journal.Detached() {
+	detached := in.journal.Detached()
+	in.journalDetached.Store(detached)
+	if in.disks != nil { // nil if the group fails to open
+		in.disks.SetWriteThrough(detached)
+	}
+	if detached {
 		problems = append(problems, ImageProblem{Code: "journal-missing",
-			Text: "the journal in " + in.journalDir() + " was deleted, moved or replaced while in use: a crash would lose recent writes",
+			Text: "the journal in " + in.journalDir() + " was deleted, moved or replaced while in use: flushes are slower, and after a crash the group needs a resynchronisation",
 			Hint: "if the journal was moved, move it back. Otherwise restart redoubtd, which applies all writes to the images before it stops, and then follow redoubt status"})
 	}
 	in.mu.Lock()
@@ -171,7 +182,7 @@ func (in *interference) problemsOf(d redoubt.Disk, im *watchedImage) (out []Imag
 		// The export is copied and not the open file, which lacks what is only in the journal.
 		add("image-missing", "was deleted or replaced: the disk's data is lost on this host when redoubtd stops",
 			fmt.Sprintf("do not restart or reload redoubtd yet. Stop the disk's clients, move away any file that is now at that path, save the disk with nbdcopy 'nbd+unix:///%s?socket=%s' %s, and then restart redoubtd. For a virtual machine, redoubt vm release saves its disks",
-				d.Name, in.exports.socket, im.Path()))
+				d.Name, in.exports.socket, shell.Word(im.Path())))
 	default:
 		add("image-missing", "is no longer at that path: redoubtd still uses "+now.Name+", and would not find it after a restart",
 			"before redoubtd is restarted or reloaded, make sure that the path "+im.Path()+" refers to the file "+now.Name+" again: move it back, or restore the link or mount")
@@ -183,7 +194,11 @@ func (in *interference) problemsOf(d redoubt.Disk, im *watchedImage) (out []Imag
 	if now.Loop != "" {
 		what, undo := "is attached to "+now.Loop, "losetup -d "+now.Loop
 		if len(now.Mounts) > 0 {
-			mounts := strings.Join(now.Mounts, " ")
+			words := make([]string, len(now.Mounts))
+			for i, mount := range now.Mounts {
+				words[i] = shell.Word(mount)
+			}
+			mounts := strings.Join(words, " ")
 			what, undo = "is mounted at "+mounts+" through "+now.Loop, "umount "+mounts+", remove its line from /etc/fstab, and if the loop device remains, run "+undo
 		}
 		add("image-in-use", what+": writes through the loop device are not replicated", undo+". Use the disk through its NBD export instead, with redoubt disk attach")

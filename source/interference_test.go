@@ -156,6 +156,26 @@ func TestOlderJournalIsNotReplayed(t *testing.T) {
 	}
 }
 
+func TestFlushBypassesAReplacedJournal(t *testing.T) {
+	b := newVerifiedBed(t)
+	b.live(func(g *Group) {
+		b.write('a')(g)
+		copied := g.journal.Head()
+		b.must(errors.Join(os.Rename(b.journal, b.journal+".old"), os.CopyFS(b.journal, os.DirFS(b.journal+".old"))))
+		b.must(g.interference.inspect())
+		g.interference.noteProgress()
+		b.write('b')(g)
+		if image, err := os.ReadFile(b.image()); err != nil || image[0] != 'b' {
+			t.Errorf("the image lacks a flushed write that only the detached journal has: %v", err)
+		}
+		if !g.traceAt(b.image(), g.interference.store).after(copied) {
+			t.Error("after a crash, the copy would be taken for the current journal")
+		}
+		b.must(errors.Join(os.RemoveAll(b.journal), os.Rename(b.journal+".old", b.journal)))
+	})
+	b.live(b.holds('b'))
+}
+
 func TestDeviceChangedWhileStopped(t *testing.T) {
 	b := newVerifiedBed(t)
 	b.cfg.DeviceTraces = filepath.Join(t.TempDir(), "devices")

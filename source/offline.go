@@ -133,6 +133,10 @@ func (in *interference) noteProgress() {
 	in.inspecting.Lock()
 	defer in.inspecting.Unlock()
 	at := redoubt.Position{Epoch: in.journal.Epoch(), LSN: in.journal.Durable()}
+	detached := in.journalDetached.Load()
+	if detached {
+		at.LSN++ // a copy that has taken the journal's place will lack the next write
+	}
 	if at == in.noted || in.authority.Role().Mode != ModeWriter || at.Epoch != in.journal.Epoch() {
 		return
 	}
@@ -140,7 +144,7 @@ func (in *interference) noteProgress() {
 	images := in.watched()
 	for _, d := range in.authority.identity().Disks {
 		if im := images[d.ID]; im != nil && !im.last.Detached {
-			in.leaveTrace(DiskConfig{Name: d.Name, Path: im.Path()}, trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, unsynced: true})
+			in.leaveTrace(DiskConfig{Name: d.Name, Path: im.Path()}, trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, unsynced: !detached})
 		}
 	}
 }

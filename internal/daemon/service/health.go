@@ -114,6 +114,10 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 		for _, p := range sg.ImageProblems() {
 			b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: p.Code, Text: p.Text, Hint: p.Hint})
 		}
+		if err := sg.JournalDamage(); err != nil {
+			b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: "journal-damaged", Text: "replication has stopped: " + err.Error(),
+				Hint: "check the journal's disk for errors; then run redoubt resync " + string(id) + " at the secondary site, which reads the data from the images instead"})
+		}
 		r := sg.Role()
 		b.Replaced = r.Replaced && r.Mode == source.ModeWriter
 	}
