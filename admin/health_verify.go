@@ -23,7 +23,7 @@ func (h *health) verification() {
 	if !slices.Contains([]string{states.Protected, states.Paused, states.ReverseReplicating, states.Replica}, state) {
 		return
 	}
-	hint := "a verification runs automatically and clears this warning; run `redoubt verify " + id + "` to wait for its result"
+	hint := "a verification runs automatically; run `redoubt verify " + id + "` to wait for its result"
 	if st.GetObstacle() != "" {
 		hint = "verification cannot continue: " + st.Obstacle
 	}

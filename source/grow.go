@@ -56,6 +56,10 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 	if g.captured() {
 		return out, &redoubt.Error{Op: "grow disk", Object: name, Err: obstacle("the VM keeps its own disks"), Hint: "enlarge the disk in the hypervisor, for example with virsh blockresize; Redoubt follows at the next snapshot"}
 	}
+	// Noticed after the gap has opened, the operator's enlargement of the image would count as unprovable.
+	if err := g.verify.inspect(); err != nil {
+		return out, err
+	}
 	for stopped := false; !stopped; {
 		if end := g.roster.endStream.Load(); end != nil {
 			(*end)()

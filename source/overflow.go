@@ -24,6 +24,7 @@ type overflow struct {
 	contact   *contact
 	copy      *copier
 	growth    *growth
+	verify    *verifier
 	kick      bell.Bell // asks track for a round
 	sparedAt  time.Time // since when track waits for a relay; see sparing
 
@@ -101,7 +102,7 @@ func (c *overflow) relieve() error {
 		c.log.Warn("the journal overflowed: unreplicated writes are dropped from it, and the changed blocks are sent later; older recovery points are kept",
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
-	return nil
+	return c.verify.noteUnprovable(c.verify.status().Suspicion)
 }
 
 // wantedRoom is what a journal of limit bytes keeps free.
@@ -284,6 +285,9 @@ func (c *overflow) announce() error {
 // mark appends the record that ends the gap. Before it, disks that leave say so once more: that may
 // have been given up with their last writes, which announce has dropped.
 func (c *overflow) mark(gap journal.Gap) error {
+	if err := c.verify.inspect(); err != nil { // a change of the images must be noticed before the gap ends
+		return err
+	}
 	id := c.authority.identity()
 	for _, d := range id.Gone {
 		if !slices.Contains(id.Leaving, d.ID) {

@@ -65,8 +65,9 @@ type verifyState struct {
 	Current generation `json:"current"` // of the sums that are read now
 	Trusted generation `json:"trusted"` // older sums are in doubt
 
-	Owed      bool   `json:"owed,omitempty"` // a quick pass is due
-	Suspicion string `json:"suspicion,omitempty"`
+	Owed       bool       `json:"owed,omitempty"` // a quick pass is due
+	Suspicion  string     `json:"suspicion,omitempty"`
+	Unprovable unprovable `json:"unprovable,omitzero"`
 
 	// The last pass that read all data trusted FullSince and ended at FullFinished.
 	FullSince    generation `json:"full_since"`
@@ -206,7 +207,7 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 // cause at both sites until a pass has read all data again.
 func (v *verifier) suspect(cause string) error {
 	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
-	return v.distrust(true, cause)
+	return errors.Join(v.noteUnprovable(cause), v.distrust(true, cause))
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.
@@ -359,6 +360,7 @@ func (v *verifier) suspend() (resume func()) {
 
 // status tells about the pass that runs and the one that ran last.
 func (v *verifier) status() VerifyStatus {
+	epoch := v.journal.Epoch()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	st := v.st
@@ -370,6 +372,9 @@ func (v *verifier) status() VerifyStatus {
 		st.Full = time.Unix(0, v.state.FullFinished)
 	}
 	st.Overdue, st.Suspicion = v.state.overdue(v.settings().VerifyEvery), v.state.Suspicion
+	if u := v.state.Unprovable; u.Cause != "" && u.After.Epoch == epoch {
+		st.Suspicion = u.String()
+	}
 	return st
 }
 

@@ -156,6 +156,24 @@ func (s *site) changeImage(name string, place int) {
 	}
 }
 
+// damageBacklog overwrites a write in the image after the journal may have dropped it. The sites
+// can then become equal without the write, but must not say Normal.
+func (s *site) damageBacklog(place int) {
+	source := s.source()
+	if g := s.refresh(source); s.vm != nil || s.model.imageDetached || !normal(g) || !caughtUp(g) || !s.operate(sourceName, []string{"group", "pause", group}) {
+		return
+	}
+	place %= mib / placeSize
+	written := s.write("write", "data", place)
+	s.burst(6)
+	time.Sleep(10 * time.Second) // until the image has the write
+	s.changeImage("data", place)
+	s.operate(sourceName, []string{"group", "resume", group})
+	if time.Sleep(20 * time.Second); written && normal(s.refresh(source)) {
+		fail("unnoticed damage", "%s says Normal although an unreplicated write was overwritten in its image", source.name)
+	}
+}
+
 // corruptImage changes a block of an image as a failing medium does, without a trace in its metadata.
 func (s *site) corruptImage(name string, place int) {
 	if size := s.diskSize(name); size >= mib {

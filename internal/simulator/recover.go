@@ -145,7 +145,7 @@ func (s *site) nextCommand(node *host) {
 		run(source, "group protect g")
 	case state == states.Protected && either("differs"):
 		run(node, "resync g")
-	case either("replaced"):
+	case either("replaced"), strings.Contains(source.group.GetVerify().GetSuspicion(), "run redoubt verify"):
 		run(source, "verify g")
 	}
 }
