@@ -208,15 +208,22 @@ func (s *site) lastResort(node *host) {
 	}
 }
 
-// startOver gives up a history of which segments are lost, and protects the source's disks again.
+// startOver gives up a history of which segments or epochs are lost, and protects the source's disks again.
 func (s *site) startOver(node *host) bool {
-	if node == nil || !hinted(node.group, "unprotect g --delete-points") || !writable(s.source().group) {
+	source := s.source().group
+	forget := reason(source, "outdated") != nil && hinted(source, "group forget g")
+	if node == nil || !forget && (!hinted(node.group, "unprotect g --delete-points") || !writable(source)) {
 		return false
 	}
 	s.outwaitLock(node)
 	ok := s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
 	if strings.Contains(s.lastOutput, "request cancel") { // Protecting the group too soon would cancel the deletion.
 		time.Sleep(15 * time.Second)
+	}
+	if ok && forget {
+		s.operate(node.name, []string{"group", "forget", group})
+		time.Sleep(15 * time.Second) // this may be delayed too
+		return s.operate(sourceName, []string{"group", "protect", group})
 	}
 	return ok
 }

@@ -151,7 +151,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	var refused, blocked error
 	var later *ship.FencedError
 	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
-	var failedOver bool
+	var failedOver, noPoints bool
 	if s.source != nil && g.GetRole() == states.RoleSource {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
@@ -159,6 +159,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 			if st.Welcome != nil {
 				second = st.Welcome.Second
 				failedOver = strings.HasPrefix(st.Welcome.Writer, "target/")
+				noPoints = st.Welcome.State == states.InitialSync
 				forgotten = forgottenEpoch(sg.Role(), st.Welcome.Epoch, failedOver)
 			}
 		}
@@ -183,6 +184,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	case forgotten != 0 && failedOver:
 		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot receive reverse replication, because the failed-over disks at the secondary site are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
 			"stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal in the group's directory, and start redoubtd; this host's blocks that differ from the failed-over disks are kept as a branch")
+	case forgotten != 0 && noPoints:
+		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, and that site has no recovery point: was it restored from a backup?", forgotten),
+			fmt.Sprintf("to continue from this host's disks, run `redoubt group unprotect %[1]s --delete-points` and `redoubt group forget %[1]s` at the secondary site, and then `redoubt group protect %[1]s` on this host", id))
 	case forgotten != 0:
 		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, so neither site accepts writes: was the secondary site restored from a backup?", forgotten),
 			"at the secondary site, run `redoubt failover unplanned "+string(id)+"`, commit the failover, and start reverse replication; writes that only this host has are kept as a branch")
