@@ -110,8 +110,8 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 		return r.saveByComparing(ctx, id, role.position(base), role.position(fork))
 	}
 	// What was shipped is no point if it lies within a catch-up or a resynchronisation, or has been
-	// pruned. What a replica was sent may never have been stored.
-	if base != r.start.fork || copies {
+	// pruned. What a replica was sent may never have been stored. A restored site has forgotten epochs.
+	if role.position(base) != r.failoverPoint() || copies {
 		err := findPoint(base)
 		if errors.Is(err, redoubt.ErrNotFound) {
 			return r.saveByComparing(ctx, id, role.position(fork))
