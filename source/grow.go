@@ -60,6 +60,7 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 	if err := g.verify.inspect(); err != nil {
 		return out, err
 	}
+	backlog := g.hasStalledBacklog()
 	for stopped := false; !stopped; {
 		if end := g.roster.endStream.Load(); end != nil {
 			(*end)()
@@ -73,7 +74,10 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 		}
 	}
 	defer func() { <-g.growth.senderTurn }()
-	return g.growth.grow(ctx, name, o)
+	if out, err = g.growth.grow(ctx, name, o); err == nil && backlog {
+		err = g.verify.noteUnprovable(g.verify.status().Suspicion)
+	}
+	return out, err
 }
 
 // runSender runs s unless a disk is being grown, in which case it waits for that first.

@@ -8,7 +8,7 @@ import (
 
 // unprovable is a suspicion that no comparison can settle. After an overflow the images hold the only
 // copy of the dropped writes. The catch-up replicates any damage to those, and the sites are then equal.
-// It ends when an operator asks for a verification, or with its epoch.
+// Only a verification that an operator asks for ends it.
 type unprovable struct {
 	Cause string           `json:"cause"`
 	After redoubt.Position `json:"after"` // the last position before the dropped writes
@@ -28,9 +28,15 @@ func (v *verifier) noteUnprovable(cause string) error {
 	after := redoubt.Position{Epoch: v.journal.Epoch(), LSN: gap.From}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if !dropped || v.state.Unprovable.After.Epoch == after.Epoch {
+	if !dropped || v.state.Unprovable.Cause != "" {
 		return nil
 	}
 	defer v.news.Ring()
 	return v.changeLocked(func(s *verifyState) { s.Unprovable = unprovable{cause, after} })
+}
+
+// hasStalledBacklog reports whether the journal has unreplicated writes that are not being sent.
+func (g *Group) hasStalledBacklog() bool {
+	cursor, sender := g.secondary(), g.contact.sending()
+	return cursor != nil && cursor.Acked() < g.journal.Head().LSN && (sender == nil || !sender.Status().Connected)
 }

@@ -360,7 +360,6 @@ func (v *verifier) suspend() (resume func()) {
 
 // status tells about the pass that runs and the one that ran last.
 func (v *verifier) status() VerifyStatus {
-	epoch := v.journal.Epoch()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	st := v.st
@@ -372,7 +371,7 @@ func (v *verifier) status() VerifyStatus {
 		st.Full = time.Unix(0, v.state.FullFinished)
 	}
 	st.Overdue, st.Suspicion = v.state.overdue(v.settings().VerifyEvery), v.state.Suspicion
-	if u := v.state.Unprovable; u.Cause != "" && u.After.Epoch == epoch {
+	if u := v.state.Unprovable; u.Cause != "" {
 		st.Suspicion = u.String()
 	}
 	return st
