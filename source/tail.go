@@ -184,19 +184,33 @@ func (r *reverse) shared() []redoubt.Disk {
 }
 
 // disksAt returns the disks of a branch on a point. Only the failover's point is sure to have them all.
-func (r *reverse) disksAt(at redoubt.Position) []redoubt.Disk {
+// Another point may also have disks that the stream lacks. The branch shows those, and so needs their writes.
+func (r *reverse) disksAt(ctx context.Context, at redoubt.Position) ([]redoubt.Disk, error) {
 	if at == r.failoverPoint() {
-		return r.overwritten()
+		return r.overwritten(), nil
 	}
-	return r.shared()
+	disks, others := r.shared(), disksNotIn(r.group.authority.identity().Disks, r.disks)
+	if len(others) == 0 || r.group.host.DialCompare == nil {
+		return disks, nil
+	}
+	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
+		_, there := differ.Opened()
+		disks = append(disks, commonParts(others, there)...)
+		return nil
+	})
+	return disks, err
 }
 
 // overwritten returns the disks as far as the stream writes to them.
-func (r *reverse) overwritten() (out []redoubt.Disk) {
-	id := r.group.authority.identity()
-	for _, d := range id.Disks {
-		if i := slices.IndexFunc(r.disks, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 {
-			d.Size = min(d.Size, r.disks[i].Size)
+func (r *reverse) overwritten() []redoubt.Disk {
+	return commonParts(r.group.authority.identity().Disks, r.disks)
+}
+
+// commonParts returns the disks that are in both lists, each with the smaller of its sizes.
+func commonParts(own, other []redoubt.Disk) (out []redoubt.Disk) {
+	for _, d := range own {
+		if i := slices.IndexFunc(other, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 {
+			d.Size = min(d.Size, other[i].Size)
 			out = append(out, d)
 		}
 	}
@@ -237,8 +251,12 @@ func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Posit
 // if at is no point, or lacks a part of the stream's disks.
 func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redoubt.DiskID][]redoubt.Extent, error) {
 	r.group.log.Warn("comparing the disks with the failover's recovery point, to save the lost writes as a branch", "point", at.String())
-	changed, shared := map[redoubt.DiskID][]redoubt.Extent{}, r.disksAt(at)
-	err := r.withPoint(ctx, at, func(differ *compare.Differ) error {
+	shared, err := r.disksAt(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	changed := map[redoubt.DiskID][]redoubt.Extent{}
+	err = r.withPoint(ctx, at, func(differ *compare.Differ) error {
 		_, there := differ.Opened()
 		if at != r.failoverPoint() && (len(disksNotIn(shared, there)) > 0 || slices.ContainsFunc(shared, differ.Smaller)) {
 			return redoubt.ErrNotFound
@@ -262,7 +280,11 @@ func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redou
 // saveBlocks makes a branch of the changed blocks, and of all that a disk has beyond the size
 // that it has in the stream, because Begin erases that.
 func (r *reverse) saveBlocks(ctx context.Context, id string, at redoubt.Position, changed map[redoubt.DiskID][]redoubt.Extent) error {
-	own, disks := r.group.authority.identity().Disks, r.disksAt(at)
+	disks, err := r.disksAt(ctx, at)
+	if err != nil {
+		return err
+	}
+	own := r.group.authority.identity().Disks
 	all := map[redoubt.DiskID][]redoubt.Extent{}
 	for i, d := range disks {
 		for _, e := range changed[d.ID] {
