@@ -130,7 +130,7 @@ func (s *site) growDisk(name string, written bool) {
 		must(writeAt(imagePath(name), want.block(), size))
 		s.model.doubt = s.model.newStamp()
 	}
-	if ok, _ := s.redoubt(source, "disk", "grow", group, name); !ok || !writable(s.refresh(source)) {
+	if ok, _ := s.redoubt(source, "disk", "grow", group, name); !ok || s.model.imageDetached || !writable(s.refresh(source)) {
 		return
 	}
 	if got, err := s.readServed(source, source.group.Disks); err == nil && got[name] != nil && got[name][uint64(size)] != want {
