@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -35,6 +37,7 @@ type growth struct {
 	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one
 	// senderTurn is full while the sender runs or is kept from running. It is taken before step.
 	senderTurn chan struct{}
+	ownGap     atomic.Pointer[journal.Gap] // the last one that a growth has opened without dropping a backlog
 }
 
 // GrowOptions says how a disk grows.
@@ -74,8 +77,9 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 		}
 	}
 	defer func() { <-g.growth.senderTurn }()
-	if out, err = g.growth.grow(ctx, name, o); err == nil && backlog {
-		err = g.verify.noteUnprovable(g.verify.status().Suspicion)
+	out, err = g.growth.grow(ctx, name, o)
+	if gap, open := g.custody.Gap(); open && !backlog {
+		g.growth.ownGap.Store(&gap)
 	}
 	return out, err
 }

@@ -285,7 +285,7 @@ func (c *overflow) announce() error {
 // mark appends the record that ends the gap. Before it, disks that leave say so once more: that may
 // have been given up with their last writes, which announce has dropped.
 func (c *overflow) mark(gap journal.Gap) error {
-	if err := c.verify.inspect(); err != nil { // a change of the images must be noticed before the gap ends
+	if err := c.checkImages(gap); err != nil {
 		return err
 	}
 	id := c.authority.identity()

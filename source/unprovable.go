@@ -2,13 +2,15 @@ package source
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
 )
 
-// unprovable is a suspicion that no comparison can settle. After an overflow the images hold the only
-// copy of the dropped writes. The catch-up replicates any damage to those, and the sites are then equal.
-// Only a verification that an operator asks for ends it.
+// unprovable is a suspicion that no comparison can settle. After the journal has dropped unreplicated
+// writes, the images hold their only copy. The catch-up replicates any damage to them, and the sites
+// are then equal. Only a verification that an operator asks for ends it.
 type unprovable struct {
 	Cause string           `json:"cause"`
 	After redoubt.Position `json:"after"` // the last position before the dropped writes
@@ -24,7 +26,7 @@ func (v *verifier) noteUnprovable(cause string) error {
 	if cause == "" || v.captured() {
 		return nil
 	}
-	gap, dropped := v.journal.Gap()
+	gap, dropped := v.custody.Gap()
 	after := redoubt.Position{Epoch: v.journal.Epoch(), LSN: gap.From}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -35,8 +37,29 @@ func (v *verifier) noteUnprovable(cause string) error {
 	return v.changeLocked(func(s *verifyState) { s.Unprovable = unprovable{cause, after} })
 }
 
-// hasStalledBacklog reports whether the journal has unreplicated writes that are not being sent.
+// usualLag is the most that replication lags while the link keeps up.
+const usualLag = 2 * time.Second
+
+// hasStalledBacklog reports whether the secondary lacks more than the last moment's writes.
 func (g *Group) hasStalledBacklog() bool {
+	if _, dropped := g.custody.Gap(); dropped {
+		return true
+	}
 	cursor, sender := g.secondary(), g.contact.sending()
-	return cursor != nil && cursor.Acked() < g.journal.Head().LSN && (sender == nil || !sender.Status().Connected)
+	if cursor == nil || cursor.Acked() >= g.journal.Head().LSN {
+		return false
+	}
+	return sender == nil || !sender.Status().Connected || sender.Status().LagTime > usualLag
+}
+
+// checkImages ends a catch-up by noting whether it has read images that are under suspicion. An
+// operator who fills a disk's new range raises one, so the gap that only copies that range is exempt.
+func (c *overflow) checkImages(gap journal.Gap) error {
+	if err := c.verify.inspect(); err != nil {
+		return err
+	}
+	if own := c.growth.ownGap.Load(); own != nil && own.From == gap.From && own.Since == gap.Since {
+		return nil
+	}
+	return c.verify.noteUnprovable(c.verify.status().Suspicion)
 }
