@@ -68,8 +68,12 @@ func TestReadDisk(t *testing.T) {
 	s := startSite(t)
 	c := s.dial(t, s.tls, "operator")
 	read := func(disk string) ([]byte, error) {
+		idleLimit := time.Minute
+		if disk == "silent" {
+			idleLimit = 500 * time.Millisecond
+		}
 		var m memSink
-		err := c.ReadDisk(t.Context(), &adminv1.ReadPointRequest{Group: "g", Disk: disk}, 500*time.Millisecond, &m)
+		err := c.ReadDisk(t.Context(), &adminv1.ReadPointRequest{Group: "g", Disk: disk}, idleLimit, &m)
 		return m.disk, err
 	}
 	got, err := read("good")

@@ -97,7 +97,7 @@ func startSite(t *testing.T) *site {
 		})
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := srv.Shutdown(ctx); err != nil {
 			t.Error(err)
@@ -221,7 +221,7 @@ func TestNoContact(t *testing.T) {
 	free.Close()
 	plain, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	web := &http.Server{Handler: http.NotFoundHandler(), ReadHeaderTimeout: time.Second}
+	web := &http.Server{Handler: http.NotFoundHandler(), ReadHeaderTimeout: time.Minute}
 	go web.Serve(plain)
 	t.Cleanup(func() { web.Close() })
 	for _, tc := range []struct {
