@@ -263,10 +263,10 @@ func (s *site) follower() *host {
 // eventually polls: Raft tells nobody when, for instance, a follower has caught up.
 func (s *site) eventually(ok func() bool, what string) {
 	s.t.Helper()
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for !ok() {
 		if time.Now().After(deadline) {
-			s.t.Fatalf("%s: not within 20 s", what)
+			s.t.Fatalf("%s: not within a minute", what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

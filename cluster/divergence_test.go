@@ -44,7 +44,7 @@ func TestMajorityRestoredFromBackups(t *testing.T) {
 
 // Most entries are barriers, so two histories often have one at the same index.
 func TestBarriersOfDifferentHistoriesDiverge(t *testing.T) {
-	s := newSite(t, 3)
+	s := newSite(t, 1) // a single node cannot lose its leadership
 	n := s.leader().node
 	barrier := n.raft.Barrier(0)
 	noErr(t, barrier.Error())
@@ -62,8 +62,8 @@ func TestBarriersOfDifferentHistoriesDiverge(t *testing.T) {
 }
 
 func TestDivergesAt(t *testing.T) {
-	s := newSite(t, 3)
-	s.propose(s.leader(), createG("g"))
+	s := newSite(t, 1) // a single node cannot lose its leadership
+	noErr(t, s.leader().node.Invite(t.Context(), "n2"))
 	n := s.leader().node
 	var own raft.Log
 	noErr(t, n.store.log.GetLog(n.catalog.Index(), &own))

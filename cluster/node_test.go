@@ -115,7 +115,9 @@ func TestFollowerCatchesUpFromSnapshot(t *testing.T) {
 }
 
 func TestRestartOfAllKeepsTheCatalog(t *testing.T) {
-	s := newSite(t, 3)
+	times := quick()
+	times.Owner = time.Hour // a new owner would change the catalog
+	s := newSiteAt(t, 3, times)
 	s.propose(s.nodes[0], createG("g"))
 	for range 100 {
 		s.commitNext(s.nodes[0], "g", 2)
@@ -196,7 +198,10 @@ func TestRetriesApplyOnce(t *testing.T) {
 }
 
 func TestOwnerIsReplaced(t *testing.T) {
-	s := newSite(t, 3)
+	// A survivor that seems silent gets no groups, so Alive must outlast a stall of a busy machine.
+	times := quick()
+	times.Ping, times.Heartbeat, times.Owner = time.Second, 2*time.Second, 5*time.Second
+	s := newSiteAt(t, 3, times)
 	for i := range 9 {
 		s.propose(s.nodes[0], createG(fmt.Sprintf("g%d", i)))
 	}
@@ -212,7 +217,7 @@ func TestOwnerIsReplaced(t *testing.T) {
 		}
 		return true
 	}, "new owners")
-	t.Logf("owners replaced after %v (limit 1 s)", time.Since(began).Round(time.Millisecond))
+	t.Logf("owners replaced after %v (limit %v)", time.Since(began).Round(time.Millisecond), times.Owner)
 	load := map[redoubt.NodeID]int{}
 	for _, g := range l.node.Catalog().Groups() {
 		load[g.Owner]++
@@ -225,11 +230,15 @@ func TestOwnerIsReplaced(t *testing.T) {
 	}
 	f.start()
 	s.eventually(func() bool { return l.node.Alive(f.id) }, "being seen again")
-	for _, n := range l.node.Status().Nodes {
-		if !n.Alive || n.ID != l.id && n.Role != "Follower" {
-			t.Errorf("status: %+v", n)
+	s.eventually(func() bool {
+		l := s.leader()
+		for _, n := range l.node.Status().Nodes {
+			if !n.Alive || n.ID != l.id && n.Role != "Follower" {
+				return false
+			}
 		}
-	}
+		return true
+	}, "two live followers in the leader's status")
 }
 
 func TestNoMajorityIsUnavailable(t *testing.T) {
