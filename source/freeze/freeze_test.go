@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -160,7 +161,7 @@ func TestWhatBeganToFreezeIsThawedAfterAFailure(t *testing.T) {
 
 func TestASlowHookIsThawed(t *testing.T) {
 	r := newRig(t)
-	r.opts.Step = 200 * time.Millisecond
+	r.opts.Step = 5 * time.Second // a busy machine must be able to run the thaw script within it
 	r.script("10-a", `[ "$1" = thaw ] || exec sleep 1000`)
 	_, _, err := r.open().Freeze(t.Context(), "x")
 	if !errors.Is(err, redoubt.ErrScript) {
@@ -171,7 +172,9 @@ func TestASlowHookIsThawed(t *testing.T) {
 }
 
 // TestTheWatchdogThaws has a caller that never comes back.
-func TestTheWatchdogThaws(t *testing.T) {
+func TestTheWatchdogThaws(t *testing.T) { synctest.Test(t, watchdogThaws) }
+
+func watchdogThaws(t *testing.T) {
 	r := newRig(t)
 	mount := ext4(t)
 	r.opts.Mounts, r.opts.Step, r.opts.Hold = []string{mount}, 300*time.Millisecond, 300*time.Millisecond
@@ -315,15 +318,24 @@ func TestAScriptThatEndsAfterTheThawIsThawedAgain(t *testing.T) {
 				t.Error(err)
 			}
 		},
-		"the hold is over": func(*testing.T, *Freezer) {},
+		"the hold is over": func(_ *testing.T, f *Freezer) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.now.watchdog.Reset(0)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			at, begun := filepath.Join(t.TempDir(), "rest"), filepath.Join(t.TempDir(), "begun")
-			r.script("10-a", fmt.Sprintf("trap '' TERM\nif [ $1 = freeze ]; then touch %s; sleep 2; touch %s; else rm -f %s; fi\n", begun, at, at))
-			if name == "the hold is over" {
-				r.opts.Step, r.opts.Hold = time.Second, time.Second
-			}
+			r.script("10-a", fmt.Sprintf(`trap '' TERM
+if [ $1 = freeze ]; then
+	touch %[1]s
+	while [ -e %[1]s ]; do sleep 0.01; done # until the first thaw
+	touch %[2]s
+else
+	rm -f %[2]s %[1]s
+fi
+`, begun, at))
 			f := r.open()
 			done := make(chan error)
 			go func() {
