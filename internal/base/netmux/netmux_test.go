@@ -205,9 +205,14 @@ func TestEarlyCallsAreNoMistake(t *testing.T) {
 
 func TestPlainTextIsTold(t *testing.T) {
 	c := newCerts(t)
-	m, log := listen(t, c.of(pki.RoleTarget, "n1"), netmux.Limits{Handshake: 300 * time.Millisecond})
-	greeter(t, m.Listener(netmux.ProtoShip))
+	cred := c.of(pki.RoleTarget, "n1")
 	for name, say := range map[string]string{"http": "GET / HTTP/1.1\r\nHost: x\r\n\r\n", "text": "hello\n", "silent": ""} {
+		limits := netmux.Limits{Handshake: time.Minute}
+		if name == "silent" {
+			limits.Handshake = 300 * time.Millisecond
+		}
+		m, log := listen(t, cred, limits)
+		greeter(t, m.Listener(netmux.ProtoShip))
 		conn, err := net.Dial("tcp", m.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -221,9 +226,10 @@ func TestPlainTextIsTold(t *testing.T) {
 		if strings.HasPrefix(string(b), "HTTP/1.1 400") != (name == "http") {
 			t.Errorf("%s: %q", name, b)
 		}
-	}
-	if !log.has("refused a client that does not use TLS") || !log.has("TLS 1.3 with a client certificate") {
-		t.Error("not logged")
+		m.Close() // waits for the handshake, which logs after it has answered
+		if !log.has("refused a client that does not use TLS") || !log.has("TLS 1.3 with a client certificate") {
+			t.Errorf("%s: not logged", name)
+		}
 	}
 }
 
