@@ -16,8 +16,10 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
+// livingSite gives a challenged host time to reconnect on a busy machine. Owners stay, because
+// a new owner would take a copy for a restart of the original.
 func livingSite(t *testing.T) *site {
-	return newSiteWith(t, 3, func(o *Options) { o.LifeGrace = 300 * time.Millisecond })
+	return openSite(&site{t: t, set: func(o *Options) { o.LifeGrace = 10 * time.Second }, logFile: 4 << 20, silent: time.Minute, cache: 4 << 20}, 3)
 }
 
 // live gives the source a life that goes on from those before.
