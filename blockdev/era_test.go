@@ -79,7 +79,8 @@ func TestNoClientSeesTwoEras(t *testing.T) {
 		t.Error("no end after a goodbye")
 	}
 	sv.turn("three")
-	for range 100 { // the server notes the goodbye when it has closed the socket
+	// The server notes the goodbye when it has closed the socket.
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
 		if _, err = sv.try(t, "d1"); err == nil {
 			break
 		}

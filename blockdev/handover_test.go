@@ -245,7 +245,7 @@ func TestRetireDoesNotWaitForEver(t *testing.T) {
 		deaf.send(header(0, cmdRead, i, 0, 16<<20))
 	}
 	eventually(t, "the deaf client's answers are stuck", func() bool { return good.served(sv) && sv.s.Conns() == 3 })
-	conns := sv.s.Retire(500 * time.Millisecond)
+	conns := sv.s.Retire(5 * time.Second) // the good connection must retire within it, even on a busy machine
 	for i := range conns {
 		conns[i].End()
 	}

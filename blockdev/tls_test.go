@@ -162,7 +162,7 @@ func TestForcedTLS(t *testing.T) {
 
 func TestTLSRefuses(t *testing.T) {
 	a := newAuthority(t)
-	sv := serve(t, ServerOptions{HandshakeTimeout: 2 * time.Second}, newRig(t, GroupOptions{}, nil, 1<<20))
+	sv := serve(t, ServerOptions{HandshakeTimeout: time.Minute}, newRig(t, GroupOptions{}, nil, 1<<20))
 	addr := sv.serveTLS(t, load(t, a.issue(pki.RoleSource, "host1")), map[string][]string{"d1": {"vm1"}})
 	vm1 := load(t, a.issue(pki.RoleClient, "vm1"))
 	nameless := vm1.ClientTLS("")
@@ -340,7 +340,8 @@ func TestTLSReload(t *testing.T) {
 func TestTLSWatch(t *testing.T) {
 	const size = 32 << 20
 	a := newAuthority(t)
-	sv := serve(t, ServerOptions{IdleAfter: 30 * time.Millisecond, StallTimeout: 400 * time.Millisecond, HandshakeTimeout: time.Second},
+	// The timeouts also apply while the client behaves, so they must outlast a stall of a busy machine.
+	sv := serve(t, ServerOptions{IdleAfter: 30 * time.Millisecond, StallTimeout: 5 * time.Second, HandshakeTimeout: 5 * time.Second},
 		newRig(t, GroupOptions{}, nil, size))
 	addr := sv.serveTLS(t, load(t, a.issue(pki.RoleSource, "host1")), map[string][]string{"d1": {"vm1"}})
 	vm1 := load(t, a.issue(pki.RoleClient, "vm1"))

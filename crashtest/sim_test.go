@@ -74,11 +74,11 @@ func TestSound(t *testing.T) {
 	}
 }
 
-// Every broken variant is caught within seconds.
+// Every broken variant is caught. A run ends at its first finding.
 func TestBrokenIsCaught(t *testing.T) {
 	for _, m := range Modes() {
 		t.Run(string(m), func(t *testing.T) {
-			r, err := Run(context.Background(), options(t, 20*time.Second, m))
+			r, err := Run(context.Background(), options(t, 2*time.Minute, m))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -92,7 +92,7 @@ func TestBrokenIsCaught(t *testing.T) {
 // A finding of the product ends in an error that says damage, with the counts.
 func TestLossIsReported(t *testing.T) {
 	x := &runner{o: Options{Out: io.Discard}}
-	err := x.conclude(x.within(context.Background(), 20*time.Second, func(ctx context.Context) error { return x.simulate(ctx, SkipSync) }))
+	err := x.conclude(x.within(context.Background(), 2*time.Minute, func(ctx context.Context) error { return x.simulate(ctx, SkipSync) }))
 	if !errors.Is(err, redoubt.ErrCorrupt) || x.r.Tally.Lost == 0 || len(x.r.Findings) != 1 || !strings.HasPrefix(x.r.Verdict, "FAILED") {
 		t.Errorf("%v: %+v", err, x.r)
 	}

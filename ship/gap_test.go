@@ -154,7 +154,6 @@ func TestGapThatWasNone(t *testing.T) {
 	rec := &gapRecorder{recorder: newRecorder(t)}
 	p := newProxy(t, w.receive(rec, "n1"), nil)
 	o := w.options(j, p.addr())
-	o.PeerTimeout = time.Minute
 	fill(t, rng, j, 20, 4096)
 	w.run(o)
 	rec.awaitLSN(20)

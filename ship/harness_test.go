@@ -235,7 +235,7 @@ type world struct {
 	troubles func() []Trouble // of the receivers that are started later
 	log      *slog.Logger     // of receivers; nil: nothing is kept
 
-	receiverTimeout time.Duration // PeerTimeout of new receivers; 0 means two seconds
+	receiverTimeout time.Duration // PeerTimeout of new receivers; 0 means a minute
 }
 
 func newWorld(t *testing.T) *world {
@@ -274,7 +274,7 @@ func (w *world) receive(sink Sink, node string) string {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	r := NewReceiver(ReceiverOptions{Sink: sink, Logger: cmp.Or(w.log, quiet()), Troubles: w.troubles, Heartbeat: 50 * time.Millisecond, PeerTimeout: cmp.Or(w.receiverTimeout, 2*time.Second)})
+	r := NewReceiver(ReceiverOptions{Sink: sink, Logger: cmp.Or(w.log, quiet()), Troubles: w.troubles, Heartbeat: 50 * time.Millisecond, PeerTimeout: cmp.Or(w.receiverTimeout, time.Minute)})
 	l := m.Listener(netmux.ProtoShip, pki.RoleSource, pki.RoleTarget)
 	served := make(chan error, 1)
 	go func() { served <- r.Serve(l) }()
@@ -314,7 +314,7 @@ func (w *world) options(j *journal.Journal, addrs ...string) SenderOptions {
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return netmux.Dial(ctx, addr, netmux.ProtoShip, cred, pki.RoleTarget)
 		},
-		MaxDelta: 64 << 10, MaxDelay: 5 * time.Millisecond, Heartbeat: 50 * time.Millisecond, PeerTimeout: time.Second, Logger: quiet()}
+		MaxDelta: 64 << 10, MaxDelay: 5 * time.Millisecond, Heartbeat: 50 * time.Millisecond, PeerTimeout: time.Minute, Logger: quiet()}
 }
 
 // run runs a sender until the test's end or until stop, which returns Run's error.

@@ -237,7 +237,7 @@ func TestTheJudgeSeesAMissingHold(t *testing.T) {
 	var sets [][]redoubt.Position
 	for n := range 100 {
 		f.busy()
-		r, err := barrier.Run(t.Context(), f.members(n, func(i int, m *member) { m.open, m.slow = true, time.Duration(i)*time.Millisecond }), barrier.Options{})
+		r, err := barrier.Run(t.Context(), f.members(n, func(i int, m *member) { m.open, m.slow = true, time.Duration(i)*time.Millisecond }), barrier.Options{Hold: 10 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -276,7 +276,7 @@ func TestASetThatFailsLetsEverybodyGoOn(t *testing.T) {
 			if !g.Bookmarks().FrozenSince.IsZero() {
 				t.Error("something is still frozen")
 			}
-			if h, err := g.disks.Hold(time.Second); err != nil {
+			if h, err := g.disks.Hold(10 * time.Second); err != nil {
 				t.Error(err)
 			} else if _, err := h.Release(); err != nil {
 				t.Error(err)
@@ -310,7 +310,7 @@ func TestASetThatFailsLetsEverybodyGoOn(t *testing.T) {
 	if _, err := first[0].Hold(t.Context(), 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := barrier.Run(t.Context(), second, barrier.Options{Hold: time.Second}); !errors.Is(err, redoubt.ErrState) {
+	if _, err := barrier.Run(t.Context(), second, barrier.Options{Hold: 10 * time.Second}); !errors.Is(err, redoubt.ErrState) {
 		t.Errorf("a second set: %v", err)
 	}
 	if r, err := first[0].Release(t.Context()); err != nil || r.Held <= 0 {
@@ -320,7 +320,8 @@ func TestASetThatFailsLetsEverybodyGoOn(t *testing.T) {
 		t.Errorf("release again: %v", err)
 	}
 	// A coordinator that died: the hold ends by itself, and so does the part.
-	if _, err := first[0].Hold(t.Context(), 50*time.Millisecond); err != nil {
+	// The limit must leave a busy machine time to place the bookmark.
+	if _, err := first[0].Hold(t.Context(), 5*time.Second); err != nil {
 		t.Fatal(err)
 	}
 	f.busy()

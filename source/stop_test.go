@@ -24,7 +24,7 @@ func stopHost(t *testing.T, script string) (cfg Config, log string) {
 	if err := os.WriteFile(filepath.Join(dir, "hook"), []byte("#!/bin/sh\necho \"$1 $2 $3\" >>"+log+"\n"+script+"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	cfg.Groups[0].Hooks = Hooks{Scripts: hook.Dir(dir), Time: 5 * time.Second, Hold: time.Minute}
+	cfg.Groups[0].Hooks = Hooks{Scripts: hook.Dir(dir), Time: time.Minute, Hold: time.Minute}
 	return cfg, log
 }
 

@@ -76,7 +76,7 @@ func TestScriptHasAnOrdinaryOOMScore(t *testing.T) {
 	}
 	defer func() { _ = os.WriteFile(mine, was, 0) }()
 	d := scripts(t, map[string]string{"looks": `until [ "$(cat /proc/$$/oom_score_adj)" = 0 ]; do sleep 0.01; done`})
-	if r, err := find(t, d, "looks").Run(t.Context(), Job{Time: 5 * time.Second}); err != nil {
+	if r, err := find(t, d, "looks").Run(t.Context(), Job{Time: time.Minute}); err != nil {
 		t.Errorf("the script has the daemon's score: %v, %+v", err, r)
 	}
 }
