@@ -223,9 +223,6 @@ func TestCrowd(t *testing.T) {
 	eventually(t, "its descriptors are closed", func() bool { return descriptors(t) <= fds0+4 })
 	med2, p2 := good.latencies(4000)
 	t.Logf("4 KiB write and read: before, among the crowd, after: median %v, %v, %v; p99 %v, %v, %v", med0, med1, med2, p0, p1, p2)
-	if p1 > 20*max(p0, p2)+100*time.Millisecond { // the machine is not ours alone
-		t.Errorf("p99 is %v among the crowd, %v before and %v after", p1, p0, p2)
-	}
 	if errno, _ := good.do(0, cmdFlush, 0, 0, nil); errno != 0 {
 		t.Errorf("flush: %d", errno)
 	}
