@@ -63,7 +63,7 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 	if err := g.verify.inspect(); err != nil {
 		return out, err
 	}
-	backlog := g.hasStalledBacklog()
+	backlog := g.suspectBacklog(ctx)
 	for stopped := false; !stopped; {
 		if end := g.roster.endStream.Load(); end != nil {
 			(*end)()

@@ -163,7 +163,8 @@ func (in *interference) report(im *watchedImage) error {
 		im.cause, im.reportedAt = "", in.host.Now()
 	}
 	if im.unsure {
-		if err := in.verify.hurry(); err != nil {
+		cause := "image " + im.Path() + " was enlarged or may have been written to by another program"
+		if err := errors.Join(in.verify.noteUnprovable(cause), in.verify.hurry()); err != nil {
 			return err
 		}
 		im.unsure = false

@@ -1,10 +1,12 @@
 package source
 
 import (
+	"context"
 	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -37,19 +39,24 @@ func (v *verifier) noteUnprovable(cause string) error {
 	return v.changeLocked(func(s *verifyState) { s.Unprovable = unprovable{cause, after} })
 }
 
-// usualLag is the most that replication lags while the link keeps up.
-const usualLag = 2 * time.Second
+// backlogPatience is how long a growth waits for the writes that precede a suspicion to be replicated.
+const backlogPatience = 3 * time.Second
 
-// hasStalledBacklog reports whether the secondary lacks more than the last moment's writes.
-func (g *Group) hasStalledBacklog() bool {
-	if _, dropped := g.custody.Gap(); dropped {
-		return true
-	}
-	cursor, sender := g.secondary(), g.contact.sending()
-	if cursor == nil || cursor.Acked() >= g.journal.Head().LSN {
+// suspectBacklog reports whether the images are under suspicion while the secondary, even after a
+// short wait, lacks writes from before the call.
+func (g *Group) suspectBacklog(ctx context.Context) bool {
+	cursor, head := g.secondary(), g.journal.Head().LSN
+	if cursor == nil || g.verify.status().Suspicion == "" {
 		return false
 	}
-	return sender == nil || !sender.Status().Connected || sender.Status().LagTime > usualLag
+	ctx, cancel := context.WithTimeout(ctx, backlogPatience)
+	defer cancel()
+	for range uptime.NowAndEvery(ctx, ackPoll) {
+		if _, dropped := g.custody.Gap(); !dropped && cursor.Acked() >= head {
+			return false
+		}
+	}
+	return true
 }
 
 // checkImages ends a catch-up by noting whether it has read images that are under suspicion. An
