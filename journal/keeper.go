@@ -18,6 +18,9 @@ const checkpointEvery = time.Second
 // disk: each fills what room there is before it fails.
 const noSpacePause = time.Second
 
+// noSpaceRetry is the time after which a full disk is tried again although no write needs a file.
+const noSpaceRetry = 30 * time.Second
+
 // keep is the keeper: the one goroutine that prepares, seals and recycles
 // segments and saves the index, behind the writer's back. It waits either for the
 // time of the next checkpoint or, if the last one is up to date, for a change.
@@ -35,6 +38,10 @@ func (j *Journal) keep() {
 		case <-j.stop:
 			return
 		case <-j.kick:
+		case <-j.spaceRetry():
+			j.mu.Lock()
+			j.noSpace = nil
+			j.mu.Unlock()
 		case <-appended:
 			schedule()
 		case <-progress:
@@ -53,6 +60,16 @@ func (j *Journal) keep() {
 			}
 		}
 	}
+}
+
+// spaceRetry returns a channel that fires when a full disk should be tried again, or nil.
+func (j *Journal) spaceRetry() <-chan time.Time {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.noSpace == nil {
+		return nil
+	}
+	return time.After(noSpaceRetry - time.Since(j.noSpaceAt))
 }
 
 // tend does one piece of work and reports whether there was one.
