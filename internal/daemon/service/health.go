@@ -148,7 +148,7 @@ func (s *health) noNewPoints(id redoubt.GroupID) []ship.Trouble {
 func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	id := redoubt.GroupID(g.GetId())
 	var second *ship.Second
-	var refused, blocked error
+	var refused, blocked, damage error
 	var later *ship.FencedError
 	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
 	var failedOver, noPoints bool
@@ -168,6 +168,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 			second = s.target.Store.Second(&tg)
 		}
 		if p, ok := s.target.Exports.Production(id); ok && p.Reverse != nil {
+			damage = p.Reverse.Damage
 			later, _ = errors.AsType[*ship.FencedError](p.Reverse.LastError)
 		}
 	}
@@ -181,9 +182,11 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		return reason("blocked", "replication cannot start: "+blocked.Error(), redoubt.Hint(blocked))
 	case refused != nil:
 		return reason("refused", "the secondary site rejects this host's writes: "+refused.Error(), redoubt.Hint(refused))
+	case damage != nil:
+		return reason("journal-damaged", "reverse replication has stopped: "+damage.Error(), "check this node's disk for errors. To continue by comparing the disks, "+newJournalHint(id))
 	case forgotten != 0 && failedOver:
 		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot receive reverse replication, because the failed-over disks at the secondary site are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
-			"stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/"+string(id)+", create the file without-journal in the group's directory, and start redoubtd; this host's blocks that differ from the failed-over disks are kept as a branch")
+			newJournalHint(id))
 	case forgotten != 0 && noPoints:
 		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, and that site has no recovery point: was it restored from a backup?", forgotten),
 			fmt.Sprintf("to continue from this host's disks, run `redoubt group unprotect %[1]s --delete-points` and `redoubt group forget %[1]s` at the secondary site, and then `redoubt group protect %[1]s` on this host", id))
@@ -284,4 +287,10 @@ func reasons(all []ship.Trouble) (out []*adminv1.HealthReason) {
 		out = append(out, r)
 	}
 	return out
+}
+
+// newJournalHint says how to make reverse replication start again with a comparison of the disks.
+func newJournalHint(id redoubt.GroupID) string {
+	return "stop redoubtd on the protected host, move the directory named journal out of DATA_DIR/groups/" + string(id) +
+		", create the file without-journal in the group's directory, and start redoubtd; the host's blocks that differ from the failed-over disks are kept as a branch"
 }
