@@ -73,8 +73,10 @@ func (f *feed) connect() {
 	noErr(f.t, err)
 	f.owner = f.s.owner(f.group)
 	if st == nil {
-		_, st, err = f.owner.store.Sink().Hello(f.t.Context(), who, h)
-		noErr(f.t, err)
+		var w ship.Welcome
+		if w, st, err = f.owner.store.Sink().Hello(f.t.Context(), who, h); st == nil {
+			f.t.Fatalf("no stream: %s, %v", w.Reason, err)
+		}
 	}
 	noErr(f.t, st.Begin(redoubt.LSN(len(f.all)+1)))
 	f.st = st

@@ -80,7 +80,11 @@ func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
 	// Standing.Gap stays set if a failover has abandoned the copy, so this epoch must be hidden too.
 	hidden := func(t catalog.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
 	copying := c.catalog.Standing(g.ID).Gap && slices.ContainsFunc(c.catalog.Retention(g.ID).Tracks, hidden)
-	if _, open := c.catalog.OpenGapOf(g.ID, g.Epoch); open || copying {
+	// A gap's end is known before the last writes within it have arrived.
+	unfinished := func(gap catalog.Gap) bool {
+		return gap.Epoch == g.Epoch && gap.Cause != catalog.GapReread && (gap.Open() || gap.Whole > g.Committed.LSN)
+	}
+	if copying || slices.ContainsFunc(c.catalog.Gaps(g.ID), unfinished) {
 		return nil
 	}
 	if now, _ := c.catalog.Group(g.ID); now.State != catalog.StateResyncing || now.Committed != g.Committed {
