@@ -84,6 +84,18 @@ func (f *farBed) catching() *adminv1.Gap {
 	return g.Gap
 }
 
+// stillCatching is like catching, but returns false if the catch-up has ended already.
+func (f *farBed) stillCatching() bool {
+	f.Helper()
+	g := f.wait(f.site.Targets[0], "the catch-up to begin or end", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g.GetGap() == nil && f.sourceGroup().GetOverflow() != nil {
+			return fmt.Errorf("state %s without a gap", g.GetState())
+		}
+		return nil
+	})
+	return g.GetGap() != nil
+}
+
 // slow is a link over which a catch-up takes several seconds, in bytes a second.
 const slow = 1 << 20
 
@@ -183,8 +195,9 @@ func TestCatchUpGoesOn(t *testing.T) {
 	f.change(200)
 	last := f.away(func() { f.change(40) })
 	for i := range sized(6, 3) {
-		f.link(lan.Way{Rate: slow})
-		f.catching()
+		for f.link(lan.Way{Rate: slow}); !f.stillCatching(); f.link(lan.Way{Rate: slow}) {
+			f.away(func() { f.change(40) })
+		}
 		stop := f.background()
 		f.nap(1500)
 		f.must(stop())
@@ -289,7 +302,7 @@ func TestWayBackAfterOverflow(t *testing.T) {
 	f := newFarBed(t, 9000)
 	f.change(200)
 	last := f.away(func() { f.change(40) })
-	f.link(lan.Way{Rate: slow / 2})
+	f.link(lan.Way{Rate: slow / 4})
 	f.catching()
 	f.nap(1500) // some of it arrives
 	f.site.Source.Kill()
