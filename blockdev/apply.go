@@ -149,3 +149,10 @@ func (g *Group) Reset(ctx context.Context, p redoubt.Position) error {
 	g.chunks.release(p.LSN)
 	return nil
 }
+
+// Written returns the LSN up to which the backings hold every write, synced or not.
+func (g *Group) Written() redoubt.LSN {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.written
+}

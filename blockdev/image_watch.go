@@ -23,6 +23,7 @@ type Inspection struct {
 	Unsure bool
 
 	// The other fields describe the present state.
+	Modified int64    // the mtime up to which signs of writes are reported; 0 if it can change long after a write
 	Detached bool     // the image's path leads to another file or device, or to none
 	Name     string   // the image's present name; empty if it was deleted
 	Missing  uint64   // bytes by which the image is shorter than its disk
@@ -110,6 +111,9 @@ func (w *imageWatch) inspect() (out Inspection) {
 		out.Written = writtenBy + processName(0)
 	}
 	w.changed = false
+	if w.atOnce {
+		out.Modified = w.stamp.Modified
+	}
 	// The size is read after the signs of a write, so that it explains all of them. The
 	// program that has enlarged the file may close it only after this inspection.
 	size, err := w.im.measure()

@@ -53,8 +53,7 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
-	noted           redoubt.Position // in the images' traces
-	journalDetached atomic.Bool      // at the last inspection
+	journalDetached atomic.Bool // at the last inspection
 
 	inspecting sync.Mutex // held by inspect; guards the fields of each watchedImage
 
@@ -67,8 +66,10 @@ type interference struct {
 type watchedImage struct {
 	*blockdev.Image
 	last       blockdev.Inspection
-	cause      string // a suspicion that the verifier has not recorded yet
-	unsure     bool   // the same for a pass without a warning
+	written    redoubt.LSN // the image held every record up to this one before that inspection
+	noted      trace       // by noteProgress
+	cause      string      // a suspicion that the verifier has not recorded yet
+	unsure     bool        // the same for a pass without a warning
 	reportedAt time.Time
 }
 
@@ -110,9 +111,14 @@ func (in *interference) inspect() (err error) {
 	in.inspecting.Lock()
 	defer in.inspecting.Unlock()
 	var problems []ImageProblem
+	var written redoubt.LSN
+	if in.disks != nil { // nil if the group fails to open
+		written = in.disks.Written()
+	}
 	images := in.watched()
 	for _, d := range in.authority.identity().Disks {
 		if im := images[d.ID]; im != nil {
+			im.written = written
 			im.take(im.Inspect(), in.host.Now())
 			err = errors.Join(err, in.report(im))
 			problems = append(problems, in.problemsOf(d, im)...)
@@ -120,7 +126,7 @@ func (in *interference) inspect() (err error) {
 	}
 	detached := in.journal.Detached()
 	in.journalDetached.Store(detached)
-	if in.disks != nil { // nil if the group fails to open
+	if in.disks != nil {
 		in.disks.SetWriteThrough(detached)
 	}
 	if detached {

@@ -125,6 +125,41 @@ func TestChangesWhileStopped(t *testing.T) {
 	}
 }
 
+func TestChangesAfterACrash(t *testing.T) {
+	const cause = "modified after redoubtd crashed"
+	for name, c := range map[string]struct {
+		busy  bool          // a write follows the last trace
+		shift time.Duration // of the image's mtime after the crash
+		cause string
+	}{
+		"idle":                  {},
+		"idle, then changed":    {shift: time.Millisecond, cause: cause},
+		"busy":                  {busy: true},
+		"busy, changed later":   {busy: true, shift: time.Hour, cause: cause},
+		"busy, older copy used": {busy: true, shift: -time.Hour, cause: cause},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := newVerifiedBed(t)
+			b.crash(func(g *Group) {
+				b.write('a')(g)
+				b.must(errors.Join(g.disks.Drain(t.Context()), g.interference.inspect()))
+				g.interference.noteProgress()
+				if c.busy {
+					b.write('b')(g)
+				}
+			})
+			if !strings.Contains(string(b.savedTrace()), "mtime") {
+				t.Skip("the file system may change an mtime long after the write")
+			}
+			info, err := os.Stat(b.image())
+			b.must(err)
+			b.must(os.Chtimes(b.image(), time.Time{}, info.ModTime().Add(c.shift)))
+			b.live(b.signalled(c.cause, true))
+		})
+	}
+}
+
 // A copy of the journal that still has a write to apply must not put it over a later one.
 func TestOlderJournalIsNotReplayed(t *testing.T) {
 	for _, end := range []string{"clean close", "crash"} {

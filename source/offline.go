@@ -110,6 +110,8 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 		return fmt.Sprintf("has writes up to position %d:%d, but the journal ends at position %s: data_dir was restored from an earlier copy", t.Epoch, t.Applied, head), nil
 	case before.Stamp != nil && stamp.WrittenSince(*before.Stamp):
 		return "was modified while redoubtd was stopped", nil
+	case !t.explains(stamp.Modified, head, o.journal.HeadTime()):
+		return "was modified after redoubtd crashed", nil
 	}
 	return "", nil
 }
@@ -123,12 +125,13 @@ func (in *interference) begin(store string, start uint64) error {
 	if err := in.putState(imageStateKey, state); err != nil {
 		return err
 	}
-	in.store, in.start, in.noted = store, start, in.journal.Head()
+	in.store, in.start = store, start
 	return nil
 }
 
-// noteProgress writes the journal's durable position to the images' traces, so that an older copy
-// of the journal is recognised after a crash too. Only a writer does: a replica's position can go back.
+// noteProgress writes the journal's durable position and each image's mtime to the images' traces, so
+// that an older copy of the journal and a changed image are recognised after a crash too. Only a writer
+// does: a replica's position can go back.
 func (in *interference) noteProgress() {
 	in.inspecting.Lock()
 	defer in.inspecting.Unlock()
@@ -137,14 +140,19 @@ func (in *interference) noteProgress() {
 	if detached {
 		at.LSN++ // a copy that has taken the journal's place will lack the next write
 	}
-	if at == in.noted || in.authority.Role().Mode != ModeWriter || at.Epoch != in.journal.Epoch() {
+	if in.authority.Role().Mode != ModeWriter || at.Epoch != in.journal.Epoch() {
 		return
 	}
-	in.noted = at
 	images := in.watched()
 	for _, d := range in.authority.identity().Disks {
-		if im := images[d.ID]; im != nil && !im.last.Detached {
-			in.leaveTrace(DiskConfig{Name: d.Name, Path: im.Path()}, trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, unsynced: !detached})
+		im := images[d.ID]
+		if im == nil || im.last.Detached {
+			continue
+		}
+		t := trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, Modified: im.last.Modified, unsynced: !detached}
+		if t.Idle = t.Modified != 0 && im.written == at.LSN; t != im.noted {
+			im.noted = t
+			in.leaveTrace(DiskConfig{Name: d.Name, Path: im.Path()}, t)
 		}
 	}
 }

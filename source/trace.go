@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -31,6 +32,10 @@ type trace struct {
 	// last record that the image holds.
 	Epoch   redoubt.Epoch `json:"epoch,omitempty"`
 	Applied redoubt.LSN   `json:"applied,omitempty"`
+	// Modified is the file's mtime as a running writer last saw it. Idle says that the file then
+	// held every record up to Applied.
+	Modified int64 `json:"mtime,omitempty"`
+	Idle     bool  `json:"idle,omitempty"`
 
 	disk     string
 	unsynced bool // it is written without a sync, which would write back the whole image
@@ -39,6 +44,22 @@ type trace struct {
 // after reports whether the trace names a later position than the journal's head.
 func (t trace) after(head redoubt.Position) bool {
 	return t.Epoch > head.Epoch || t.Epoch == head.Epoch && t.Applied > head.LSN
+}
+
+// applyDelay bounds the time from a journal record, or from a write to an image, to the next write
+// to that image.
+const applyDelay = time.Minute
+
+// explains reports whether the writer that left the trace and then crashed can have given the file
+// this mtime. head and headTime describe its last record.
+func (t trace) explains(modified int64, head redoubt.Position, headTime int64) bool {
+	switch {
+	case t.Modified == 0 || t.Epoch != head.Epoch || modified == t.Modified:
+		return true
+	case t.Idle && t.Applied == head.LSN:
+		return false
+	}
+	return modified > t.Modified && modified <= max(t.Modified, headTime)+int64(applyDelay)
 }
 
 const (

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -19,10 +20,11 @@ type folder map[string]*file
 
 // file is a copy of a sparse file, or stands for a directory.
 type file struct {
-	mode   fs.FileMode
-	size   int64
-	data   map[int64][]byte // by offset; the rest is holes
-	xattrs map[string][]byte
+	mode     fs.FileMode
+	modified time.Time
+	size     int64
+	data     map[int64][]byte // by offset; the rest is holes
+	xattrs   map[string][]byte
 }
 
 func readFolder(dir string) folder {
@@ -60,7 +62,7 @@ func readFile(path string) *file {
 	if info.IsDir() {
 		return &file{mode: info.Mode()}
 	}
-	f := &file{mode: info.Mode(), size: info.Size(), data: map[int64][]byte{}, xattrs: readXattrs(path)}
+	f := &file{mode: info.Mode(), modified: info.ModTime(), size: info.Size(), data: map[int64][]byte{}, xattrs: readXattrs(path)}
 	for end := int64(0); ; {
 		start, err := in.Seek(end, unix.SEEK_DATA)
 		if errors.Is(err, unix.ENXIO) {

@@ -157,8 +157,9 @@ func (s *site) changeImage(name string, place int) {
 }
 
 // damageBacklog overwrites a write in the image after the journal may have dropped it. The sites
-// can then become equal without the write, but must not say Normal.
-func (s *site) damageBacklog(place int) {
+// can then become equal without the write, but must not say Normal. If crashed is set, the daemon is
+// down at the time.
+func (s *site) damageBacklog(place int, crashed bool) {
 	source := s.source()
 	if g := s.refresh(source); s.vm != nil || s.model.imageDetached || !normal(g) || !caughtUp(g) || !s.operate(sourceName, []string{"group", "pause", group}) {
 		return
@@ -166,8 +167,14 @@ func (s *site) damageBacklog(place int) {
 	place %= mib / placeSize
 	written := s.write("write", "data", place)
 	s.burst(6)
-	time.Sleep(10 * time.Second) // until the image has the write
+	time.Sleep(20 * time.Second) // until the image has the write
+	if crashed {
+		s.crash(source)
+	}
 	s.changeImage("data", place)
+	if crashed {
+		s.start(source)
+	}
 	s.operate(sourceName, []string{"group", "resume", group})
 	if time.Sleep(20 * time.Second); written && normal(s.refresh(source)) {
 		fail("unnoticed damage", "%s says Normal although an unreplicated write was overwritten in its image", source.name)

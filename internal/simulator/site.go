@@ -313,5 +313,10 @@ func (s *site) crash(hosts ...*host) {
 	for h, files := range copies {
 		s.makeRoom(h)
 		files.restore(h.dir, "")
+		for rel, f := range files {
+			if f != nil {
+				must(os.Chtimes(h.path(rel), time.Time{}, f.modified))
+			}
+		}
 	}
 }
