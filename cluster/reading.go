@@ -33,18 +33,21 @@ func (n *Node) readBarrier(ctx context.Context, r *Read) error {
 	if _, ok := n.Leader(); !ok && n.leaderless.Load() {
 		return n.readAlone(r)
 	}
-	wait, cancel := context.WithTimeout(ctx, patience*n.o.Timeouts.Heartbeat)
-	defer cancel()
-	err := n.barrier(wait)
-	_, ok := n.Leader()
-	n.leaderless.Store(err != nil && !ok)
-	switch {
-	case err == nil || wait.Err() == nil || ctx.Err() != nil:
-		return err
-	case ok:
-		return n.barrier(ctx) // it is slow
+	// A slow leader is worth waiting for, but one that has died can still be named for a while.
+	for limit := patience * n.o.Timeouts.Heartbeat; ; limit *= 2 {
+		wait, cancel := context.WithTimeout(ctx, limit)
+		err := n.barrier(wait)
+		timedOut := err != nil && wait.Err() != nil && ctx.Err() == nil
+		cancel()
+		_, ok := n.Leader()
+		n.leaderless.Store(err != nil && !ok)
+		if !timedOut {
+			return err
+		}
+		if !ok {
+			return n.readAlone(r)
+		}
 	}
-	return n.readAlone(r)
 }
 
 // readAlone lets a read go on with this node's own copy of the catalog, unless the
