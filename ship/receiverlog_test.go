@@ -3,7 +3,10 @@ package ship
 import (
 	"bytes"
 	"log/slog"
+	"os"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -38,4 +41,14 @@ func (e *endings) Write(b []byte) (int, error) {
 		e.Add(1)
 	}
 	return len(b), nil
+}
+
+func TestSenderLearnsOfTheReceiversDiskError(t *testing.T) {
+	w, rec := newWorld(t), newRecorder(t)
+	rec.refuse = &os.PathError{Op: "write", Path: "branch", Err: syscall.ENOSPC}
+	h := Hello{Group: "shop", UUID: "u", Source: "web1", Epoch: 1, Probe: true, Lineage: redoubt.Lineage{{Epoch: 1}}}
+	typ, body := w.script(w.receive(rec, "n1"), w.cred(pki.RoleSource, "web1")).hello(h)
+	if typ != frameError || !strings.Contains(string(body), "no space left on device") {
+		t.Errorf("the sender received frame %d: %q", typ, body)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -96,8 +97,7 @@ func (in *inbound) sendDirty() error {
 
 // sendFinalError sends the reason why the stream ends, unless the sender cannot receive it.
 func (in *inbound) sendFinalError(err error) {
-	var lost net.Error
-	senderGone := errors.As(err, &lost) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errSuperseded)
+	senderGone := isNetworkError(err) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, errSuperseded)
 	if senderGone || in.r.ctx.Err() != nil {
 		return
 	}
@@ -108,6 +108,17 @@ func (in *inbound) sendFinalError(err error) {
 		_ = c.CloseWrite()
 	}
 	in.conn.Drain()
+}
+
+// isNetworkError reports whether err is a timeout or the failure of a connection. The errno of a disk
+// error implements net.Error too, but only that of a connection is wrapped in a net.OpError.
+func isNetworkError(err error) bool {
+	if _, ok := errors.AsType[syscall.Errno](err); ok {
+		_, ok = errors.AsType[*net.OpError](err)
+		return ok
+	}
+	_, ok := errors.AsType[net.Error](err)
+	return ok
 }
 
 // redundancyReporter is a Stream that knows what is fully redundant.
