@@ -222,11 +222,3 @@ func (o *outlook) watch(ctx context.Context) {
 		_ = uptime.Sleep(ctx, outlookEvery)
 	}
 }
-
-// JournalDamage returns the error of a corrupt journal record that stops replication, or nil.
-func (g *Group) JournalDamage() error {
-	if sender := g.contact.sending(); sender != nil {
-		return sender.Status().Damage
-	}
-	return nil
-}

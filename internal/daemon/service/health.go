@@ -114,10 +114,6 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 		for _, p := range sg.ImageProblems() {
 			b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: p.Code, Text: p.Text, Hint: p.Hint})
 		}
-		if err := sg.JournalDamage(); err != nil {
-			b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: "journal-damaged", Text: "replication has stopped: " + err.Error(),
-				Hint: "check the journal's disk for errors; then run redoubt resync " + string(id) + " at the secondary site, which reads the data from the images instead"})
-		}
 		r := sg.Role()
 		b.Replaced = r.Replaced && r.Mode == source.ModeWriter
 	}
@@ -156,6 +152,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
 			refused, blocked = st.Refused, sg.Blocked()
+			if st.Sender != nil {
+				damage = st.Sender.Damage
+			}
 			if st.Welcome != nil {
 				second = st.Welcome.Second
 				failedOver = strings.HasPrefix(st.Welcome.Writer, "target/")
@@ -182,6 +181,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		return reason("blocked", "replication cannot start: "+blocked.Error(), redoubt.Hint(blocked))
 	case refused != nil:
 		return reason("refused", "the secondary site rejects this host's writes: "+refused.Error(), redoubt.Hint(refused))
+	case damage != nil && g.GetRole() == states.RoleSource:
+		return reason("journal-damaged", "replication has stopped: "+damage.Error(),
+			"check the journal's disk for errors; then run redoubt resync "+string(id)+" at the secondary site, which reads the data from the images instead")
 	case damage != nil:
 		return reason("journal-damaged", "reverse replication has stopped: "+damage.Error(), "check this node's disk for errors. To continue by comparing the disks, "+newJournalHint(id))
 	case forgotten != 0 && failedOver:
