@@ -77,14 +77,11 @@ func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
 	if g.State != catalog.StateResyncing {
 		return nil
 	}
-	// Standing.Gap stays set if a failover has abandoned the copy, so this epoch must be hidden too.
-	hidden := func(t catalog.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
-	copying := c.catalog.Standing(g.ID).Gap && slices.ContainsFunc(c.catalog.Retention(g.ID).Tracks, hidden)
 	// A gap's end is known before the last writes within it have arrived.
 	unfinished := func(gap catalog.Gap) bool {
 		return gap.Epoch == g.Epoch && gap.Cause != catalog.GapReread && (gap.Open() || gap.Whole > g.Committed.LSN)
 	}
-	if copying || slices.ContainsFunc(c.catalog.Gaps(g.ID), unfinished) {
+	if copiesAgain(c.catalog, g) || slices.ContainsFunc(c.catalog.Gaps(g.ID), unfinished) {
 		return nil
 	}
 	if now, _ := c.catalog.Group(g.ID); now.State != catalog.StateResyncing || now.Committed != g.Committed {
@@ -97,6 +94,17 @@ func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
 		w.Answer = answer
 	}
 	return err
+}
+
+// copiesAgain reports whether the host is copying all of its disks because the group was protected again.
+func copiesAgain(c *catalog.Catalog, g *catalog.Group) bool {
+	st := c.Standing(g.ID)
+	if g.State == catalog.StateInitialSync {
+		return st.Anew == g.Epoch
+	}
+	// Standing.Gap stays set if a failover has abandoned the copy, so this epoch must be hidden too.
+	hidden := func(t catalog.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
+	return st.Gap && slices.ContainsFunc(c.Retention(g.ID).Tracks, hidden)
 }
 
 // followEpoch moves the group on to its host's epoch e. The site does not know that epoch if it was

@@ -179,8 +179,9 @@ func (c *handshake) open(ctx, conn context.Context) (none ship.Welcome, _ ship.S
 		st.Close()
 		return none, nil, err
 	}
-	// The gap of a resynchronisation ends with its copy, and any gap with a cut; the journal knows nothing of it.
-	if w.Compare = resyncFrom(c.catalog, &g); (h.Cuts || !w.Compare.IsZero()) && h.GivenUp == 0 {
+	w.Compare = resyncFrom(c.catalog, &g)
+	// A cut, a comparison or a full copy ends a gap without the journal's list of changed blocks.
+	if needsNoList := h.Cuts || !w.Compare.IsZero() || copiesAgain(c.catalog, &g); needsNoList && h.GivenUp == 0 {
 		w.Gap = false
 	}
 	st.recordContact(h.Head, h.HeadTime)
