@@ -122,10 +122,13 @@ func (m writer) resumeUnknown() (changed bool) {
 }
 
 // heed acts on the answer to a probe of a writer. The error is the secondary's
-// refusal of what was asked for; the ask is over then.
+// refusal of what was asked for. That ends the request, unless the group is already unprotected here.
 func (m writer) heed(w ship.Welcome) (changed bool, err error) {
 	if h := m.authority.held(); h.Ask != nil && w.Answer != nil {
 		err = w.Answer.Err(h.Ask.Op, m.cfg.Name)
+		if err != nil && m.mustAskAgain(h, w) {
+			return false, err
+		}
 		m.authority.step.Lock()
 		if m.authority.held().Ask == h.Ask { // no other came in between
 			h.Ask = nil
@@ -141,4 +144,11 @@ func (m writer) heed(w ship.Welcome) (changed bool, err error) {
 		return changed, err // this answer is older than what is asked for now
 	}
 	return m.adoptHold(w.Hold) || changed, err
+}
+
+// mustAskAgain reports whether the secondary site has yet to follow this host in ending the protection.
+func (m writer) mustAskAgain(h hold, w ship.Welcome) bool {
+	endedHere := h.State == stateUnprotected && h.Ask.Op == ship.AskUnprotect
+	endedThere := w.Hold != nil && w.Hold.State == stateUnprotected
+	return endedHere && !endedThere && w.Epoch <= m.authority.Role().Epoch
 }
