@@ -47,12 +47,15 @@ func (m *Manager) FailbackUnproven(ctx context.Context, id redoubt.GroupID) (Fai
 }
 
 // requireProof sets whether the failback of the group needs a new proof or goes without.
-func (m *Manager) requireProof(g catalog.Group, proof bool) error {
+func (m *Manager) requireProof(ctx context.Context, g catalog.Group, proof bool) error {
 	p, err := m.production(g.ID)
 	if err != nil {
 		return err
 	}
 	r, err := p.startReverse(g)
+	if err == nil && !proof {
+		err = r.checkImages(ctx)
+	}
 	if err == nil {
 		r.prover.require(proof)
 	}
@@ -74,14 +77,14 @@ func (m *Manager) failback(ctx context.Context, id redoubt.GroupID, proof bool) 
 		if g.State != catalog.StateReverseReplicating {
 			return Failback{}, refused("fail back group", g)
 		}
-		if err := m.requireProof(g, proof); err != nil {
+		if err := m.requireProof(ctx, g, proof); err != nil {
 			return Failback{}, err
 		}
 		if r, _, err = m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobFailback, Limit: int64(drainTimeout), Fixed: true}); err != nil {
 			return Failback{}, err
 		}
 	} else if !proof && g.State == catalog.StateReverseReplicating {
-		if err := m.requireProof(g, false); err != nil {
+		if err := m.requireProof(ctx, g, false); err != nil {
 			return Failback{}, err
 		}
 	}

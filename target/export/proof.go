@@ -196,6 +196,20 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	return false, nil
 }
 
+// checkImages returns an error if the old primary reports that an image is unusable, for example
+// because it was deleted. No other error counts: a failback without a proof must not need a comparison.
+func (r *reverse) checkImages(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, compareDial)
+	defer cancel()
+	if c, err := r.connectToCompare(ctx); err == nil {
+		defer c.Close()
+		if _, err := c.Open(compare.Ask{Group: r.p.Group, UUID: r.p.UUID, Stored: true}); errors.Is(err, redoubt.ErrFailed) {
+			return err
+		}
+	}
+	return nil
+}
+
 // ship copies extents to the old primary and waits until they are there.
 func (r *reverse) ship(extents []compare.DiskExtent) error {
 	c := &comparison{r: r, ctx: r.ctx, found: func(n uint64) { r.prover.change(func(pr *Proof) { pr.Repaired += n }) }}
