@@ -7,6 +7,9 @@ func (c *capturer) restoreLag() {
 	saved, _, _ := loadState[captureState](c.core, captureKey) // the first cut reports an error
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if saved.Stored.After(c.host.Now()) {
+		return // the clock was set back, and this time would hide any lag
+	}
 	if saved.Epoch == c.journal.Epoch() && saved.Stored.After(c.st.NewestStored) {
 		c.st.NewestStored = saved.Stored
 	}
