@@ -105,7 +105,7 @@ func (lg *lockGuard) check(ctx context.Context, g *catalog.Group, period time.Du
 	}
 	sg, err := lg.shards.Segment(shards.SeriesOf(g, id.Epoch), id.Ordinal)
 	switch {
-	case err != nil || !sg.Gone() && (sg.First != head.First || sg.Last != head.Last):
+	case err != nil || !lg.mayBeCommitted(g, &sg, head):
 		if lg.now().Sub(time.Unix(0, head.LastTime)) < period {
 			return errUnproven // a catalog from a backup has forgotten segments that were committed
 		}
@@ -114,6 +114,16 @@ func (lg *lockGuard) check(ctx context.Context, g *catalog.Group, period time.Du
 		return lg.checkMoved(ctx, g, &sg, id)
 	}
 	return lg.checkPruned(ctx, g, &sg, head)
+}
+
+// mayBeCommitted reports whether a shard's head has the LSNs of the segment with its ordinal.
+func (lg *lockGuard) mayBeCommitted(g *catalog.Group, sg *catalog.Segment, head *ship.Delta) bool {
+	if !sg.Gone() {
+		return sg.First == head.First && sg.Last == head.Last
+	}
+	// The catalog joins neighbours that are gone, and the first of them then has the LSNs of all.
+	first, ok := lg.catalog.FindSegment(g.ID, sg.Epoch, head.First)
+	return !ok || lg.catalog.FirstLeft(g.ID, g.UUID, sg.Epoch, first.Ordinal, sg.Ordinal) == sg.Ordinal
 }
 
 // checkMoved compares this node's copy of a shard with the one that the manifest names.

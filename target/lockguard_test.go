@@ -239,3 +239,28 @@ func TestDamagedLockRecordIsReportedAndRebuilt(t *testing.T) {
 		return lockFormat.Read(vfs.OS, path, &records) == nil && len(records) == 1
 	})
 }
+
+// After a reconnection, a host may divide its writes differently. A shard of the first attempt then
+// has writes that were committed under an earlier ordinal.
+func TestUncommittedShardOfAPrunedSegmentIsNoViolation(t *testing.T) {
+	f := newLockedFeed(t, 3)
+	h := f.node(false)
+	g, _ := h.node.Catalog().Group(f.group)
+	f.must(catalog.SetPin{Group: g.ID, Pin: catalog.Pin{Name: "first", Kind: catalog.PinHold, Position: f.position(g.Baseline), Until: f.c.now().Add(time.Hour).UnixNano()}})
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), g.ID))
+	f.synced()
+	gone := slices.IndexFunc(h.node.Catalog().Segments(g.ID, 1, 0, 100), func(sg catalog.Segment) bool { return sg.Gone() })
+	if gone < 1 {
+		t.Fatalf("the first pruned segment is %d, want one after the first copy", gone)
+	}
+	var id segment.ID
+	noErr(t, h.store.log.Each(func(i segment.Info) bool { id = i.ID; return id.Ordinal != 0 }))
+	head, err := h.store.log.ReadHead(id)
+	noErr(t, err)
+	id.Ordinal = uint64(gone)
+	noErr(t, h.store.log.Put(t.Context(), &segment.Shard{ID: id, K: 2, M: 1, Size: 10, Head: head, Data: []byte("12345")}))
+	if !h.store.locks.keeps(t.Context(), id) {
+		t.Error("the shard is freed within the lock's period")
+	}
+	noErr(t, h.store.DroppedWrites(g.ID))
+}
