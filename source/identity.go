@@ -67,7 +67,9 @@ func readIdentity(dir string) (id identity, known bool, err error) {
 		return identity{}, false, err
 	}
 	if err := json.Unmarshal(b, &id); err != nil {
-		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
+		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err),
+			Hint: fmt.Sprintf("restore the file from a backup. Without one, stop redoubtd, move away everything in %s, create the file without-journal there, and start redoubtd; "+
+				"writes that only the journal holds are then missing from the disks", dir)}
 	}
 	if id.Version > identityVersion {
 		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Hint: "reinstall the newer version of redoubtd that wrote this file", Err: redoubt.ErrVersion}
@@ -94,7 +96,8 @@ func (id *identity) settle(dir string, known bool, want []redoubt.Disk) (changed
 	for _, d := range id.Disks {
 		if !slices.ContainsFunc(want, func(w redoubt.Disk) bool { return w.Name == d.Name }) {
 			return false, &redoubt.Error{Op: "open group", Object: path, Err: fmt.Errorf("disk %s belongs to the group, but is missing from the configuration: %w", d.Name, redoubt.ErrInvalid),
-				Hint: "put the disk back into the configuration; to remove it, start redoubtd with the disk and run `redoubt disk remove GROUP " + d.Name + "` first"}
+				Hint: "put the disk back into the configuration; to remove it, start redoubtd with the disk and run `redoubt disk remove GROUP " + d.Name + "` first. " +
+					"If a command created the group, run `redoubt group delete " + filepath.Base(dir) + " --force`, which keeps the journal, and protect all of its disks again under the same names"}
 		}
 	}
 	for i := range want {
