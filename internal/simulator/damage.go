@@ -63,6 +63,7 @@ func (s *site) restore(which, part string) {
 	}
 	if s.model.restored(hosts); which == "secondary" {
 		s.model.siteRestored = true
+		s.model.catalogRestored = s.model.catalogRestored || part == "data/cluster"
 		s.model.forgetSince(hosts[0].known)
 	}
 }
@@ -118,6 +119,9 @@ func (s *site) damage(verb string, h *host, rel string) {
 	case "delete-file":
 		must(os.Remove(path))
 	case "truncate-file":
+		if image { // The model cannot name part of a block, so that part becomes zeros.
+			must(os.Truncate(path, first+int64(middle-middle%blockSize)))
+		}
 		must(os.Truncate(path, first+int64(middle)))
 	case "flip-bit":
 		must(writeAt(path, []byte{old.data[first][middle] ^ 4}, first+int64(middle)))

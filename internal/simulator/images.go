@@ -138,6 +138,9 @@ func (s *site) growDisk(name string, written bool) {
 	}
 }
 
+// placeOffset returns the offset of a place in an image, which may have been truncated to any size.
+func placeOffset(place int, size int64) int64 { return int64(place) % (size / placeSize) * placeSize }
+
 // changeImage writes to an image behind Redoubt's back. If a fenced daemon can see that, reverse
 // replication must save the block before it overwrites it.
 func (s *site) changeImage(name string, place int) {
@@ -147,7 +150,7 @@ func (s *site) changeImage(name string, place int) {
 	}
 	s.makeRoom(source)
 	g := s.refresh(source)
-	w := write{stamp: s.model.newStamp(), disk: name, off: uint64(int64(place) * placeSize % size), host: source, epoch: g.GetHead().GetEpoch(), outside: true}
+	w := write{stamp: s.model.newStamp(), disk: name, off: uint64(placeOffset(place, size)), host: source, epoch: g.GetHead().GetEpoch(), outside: true}
 	must(writeAt(imagePath(name), w.stamp.block(), int64(w.off)))
 	s.model.tampered()
 	if g.GetState() == states.Fenced && hasDisk(g, name) && g.GetAppliedLsn() == g.GetHead().GetLsn() {
@@ -185,7 +188,7 @@ func (s *site) damageBacklog(place int, crashed bool) {
 func (s *site) corruptImage(name string, place int) {
 	if size := s.diskSize(name); size >= mib {
 		s.makeRoom(s.source())
-		must(writeSilently(imagePath(name), s.model.newStamp().block(), int64(place)*placeSize%size))
+		must(writeSilently(imagePath(name), s.model.newStamp().block(), placeOffset(place, size)))
 		s.model.tampered()
 		s.model.silent = true
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -29,7 +30,7 @@ func (s *site) checkLock(node *host) {
 		return // no lock protects against restoring the nodes from a backup
 	}
 	r, err := ask(s, node, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: group, ListLockedPoints: true})
-	if err != nil {
+	if err != nil || reason(node.group, "no-majority") != nil {
 		return // without a quorum, the node may not know the newest points
 	}
 	if names := slices.Sorted(maps.Keys(m.promises)); len(names) > 0 {
@@ -48,6 +49,16 @@ func (s *site) checkLock(node *host) {
 	at, err := redoubt.ParsePosition(name)
 	must(err)
 	m.promises[name] = promise{until: time.Now().Add(l.Period.AsDuration() - lockSlack), at: admin.FromPosition(at)}
+}
+
+// dropExpectedAlarm removes a warning that is right after the catalog alone was restored: the nodes
+// then have locked writes that it lacks, and cannot tell that from an attack.
+func (s *site) dropExpectedAlarm(g *adminv1.Group) {
+	if s.model.catalogRestored && g.GetHealth() != nil {
+		g.Health.Reasons = slices.DeleteFunc(g.Health.Reasons, func(r *adminv1.HealthReason) bool {
+			return r.GetCode() == "retention" && strings.Contains(r.GetText(), "the catalog has dropped writes")
+		})
+	}
 }
 
 // outwaitLock unprotects a locked group and waits until its points can be deleted.

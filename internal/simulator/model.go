@@ -15,7 +15,8 @@ import (
 // So the model keeps a history for each stretch of time in which one host wrote in one epoch, and
 // a recovery point is right if any history had its content at its position.
 type model struct {
-	siteRestored bool // all nodes were restored from backups
+	siteRestored    bool // all nodes were restored from backups
+	catalogRestored bool // but only their catalogs
 
 	lastStamp stamp
 	histories []*history
@@ -28,6 +29,8 @@ type model struct {
 	doubt stamp
 	// unproven is set while the old primary may differ from production without a proof showing it.
 	unproven bool
+	// needsProof is set if the VM's disks were changed in a way that only the next failback's proof finds.
+	needsProof bool
 	// silent is set once content was changed without a signal, which only a scheduled pass finds.
 	silent bool
 	// imageDetached is set while the source's daemon may be writing to an image that was deleted.
@@ -110,6 +113,7 @@ func (m *model) served(host string, head *adminv1.Position, c content) {
 		m.histories = append(m.histories, h)
 	}
 	delete(m.rolledBack, host)
+	m.needsProof = m.needsProof && host != sourceName
 	h.notes = append(h.notes, note{lsn: head.GetLsn(), content: c, before: h.recent})
 	h.now, h.recent = []content{c}, []content{c}
 	m.seen = append(m.seen, c)

@@ -95,6 +95,7 @@ func (s *site) refresh(h *host) *adminv1.Group {
 	for _, g := range st.GetGroups() {
 		if g.GetId() == group {
 			g.Disks = slices.DeleteFunc(g.Disks, func(d *adminv1.Disk) bool { return d.GetName() == definitionDisk })
+			s.dropExpectedAlarm(g)
 			h.group = g
 		}
 	}

@@ -199,6 +199,12 @@ func (s *site) lastResort(node *host) {
 		s.groupDisks = node.group.GetDisks()
 		s.reinstall("same")
 	case s.putBack(source):
+	case hinted(source.group, "move away everything in"):
+		s.stop(source)
+		must(os.RemoveAll(source.path("data", "groups", group)))
+		s.goOnWithoutJournal()
+	case s.vm != nil && strings.Contains(source.group.GetError(), "the VM is running"):
+		s.vm.Stop()
 	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "create the file without-journal"):
 		s.goOnWithoutJournal()
 	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):

@@ -143,7 +143,9 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 		s.model.forgive() // also if it fails: the answer may have been lost
 	}
 	if slices.Contains(args, "--unproven") {
-		s.model.unproven = true
+		if s.model.unproven = true; s.model.needsProof {
+			s.model.tampered()
+		}
 	}
 	if name, found := strings.CutPrefix(line, "bookmark "+group+" "); found {
 		s.model.bookmarked(strings.Fields(name)[0], s.writers())

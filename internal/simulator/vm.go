@@ -143,6 +143,7 @@ func (s *site) vmMishap(what string, args []string) {
 		s.vm.SetFaults(capturetest.Faults{YieldAfter: 1, Delay: duration(args[0])})
 	case "replace": // DISK
 		s.vm.Replace(args[0])
+		s.model.needsProof = s.model.needsProof || s.vm.Locked()
 	case "detach": // DISK
 		s.vm.Detach(args[0])
 		s.model.tampered()
@@ -151,7 +152,9 @@ func (s *site) vmMishap(what string, args []string) {
 	case "change-offline": // DISK PLACE
 		if size := s.diskSize(args[0]); size > 0 && !s.guestWrite("write", args[0], number(args[1]), true) {
 			s.vm.Write(args[0], s.model.newStamp().block(), uint64(int64(number(args[1]))*placeSize%size))
-			if !s.vm.Locked() { // otherwise the failback's proof must find it
+			if s.vm.Locked() {
+				s.model.needsProof = true
+			} else {
 				s.model.tampered()
 			}
 		}
