@@ -48,7 +48,7 @@ func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason
 		hint += "; if the disks are lost, first fail over at the secondary site"
 	}
 	return &adminv1.HealthReason{Level: admin.HealthWarning, Code: "group-waiting", Hint: hint,
-		Text: fmt.Sprintf("the secondary site protects group %s, but its host %s has no configuration for its disks: %s", w.Name, host, w.DiskList(admin.FormatSize))}
+		Text: fmt.Sprintf("the secondary site protects group %s, but %s has no configuration for its disks: %s", w.Name, host, w.DiskList(admin.FormatSize))}
 }
 
 func waitingGroups(all []groupspec.Waiting) (out []*adminv1.WaitingGroup) {
