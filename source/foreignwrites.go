@@ -19,8 +19,7 @@ func (g *Group) disksInDoubt() bool {
 		return true
 	}
 	err := g.interference.inspect()
-	st := g.verify.status()
-	return err != nil || st.Suspicion != "" || st.Last != nil && st.Last.Differing > 0
+	return err != nil || g.verify.doubt() != ""
 }
 
 // keepForeignWrites saves what differs from the failover's point as a branch, unless that is all

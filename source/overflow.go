@@ -102,7 +102,7 @@ func (c *overflow) relieve() error {
 		c.log.Warn("the journal overflowed: unreplicated writes are dropped from it, and the changed blocks are sent later; older recovery points are kept",
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
-	return c.verify.noteUnprovable(c.verify.status().Suspicion)
+	return c.verify.noteUnprovable(c.verify.doubt())
 }
 
 // wantedRoom is what a journal of limit bytes keeps free.

@@ -23,6 +23,15 @@ func (u unprovable) String() string {
 		"the journal had dropped unreplicated writes, and %s", u.After, u.Cause)
 }
 
+// doubt returns why the images may be damaged, or "". That is a suspicion, or the difference that confirmed it.
+func (v *verifier) doubt() string {
+	st := v.status()
+	if st.Suspicion == "" && st.Last != nil && st.Last.Differing > 0 {
+		return fmt.Sprintf("a verification found that %d blocks of 4 KiB differ between the sites", st.Last.Differing)
+	}
+	return st.Suspicion
+}
+
 // noteUnprovable makes the suspicion with this cause unprovable if the journal has dropped writes.
 func (v *verifier) noteUnprovable(cause string) error {
 	if cause == "" || v.captured() {
@@ -46,7 +55,7 @@ const backlogPatience = 3 * time.Second
 // short wait, lacks writes from before the call.
 func (g *Group) suspectBacklog(ctx context.Context) bool {
 	cursor, head := g.secondary(), g.journal.Head().LSN
-	if cursor == nil || g.verify.status().Suspicion == "" {
+	if cursor == nil || g.verify.doubt() == "" {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, backlogPatience)
@@ -68,5 +77,5 @@ func (c *overflow) checkImages(gap journal.Gap) error {
 	if own := c.growth.ownGap.Load(); own != nil && own.From == gap.From && own.Since == gap.Since {
 		return nil
 	}
-	return c.verify.noteUnprovable(c.verify.status().Suspicion)
+	return c.verify.noteUnprovable(c.verify.doubt())
 }

@@ -164,7 +164,7 @@ func (s *site) changeImage(name string, place int) {
 // down at the time.
 func (s *site) damageBacklog(place int, crashed bool) {
 	source := s.source()
-	if g := s.refresh(source); s.vm != nil || s.model.imageDetached || !normal(g) || !caughtUp(g) || !s.operate(sourceName, []string{"group", "pause", group}) {
+	if !s.imagesReplicated() || !s.operate(sourceName, []string{"group", "pause", group}) {
 		return
 	}
 	place %= mib / placeSize
@@ -181,6 +181,33 @@ func (s *site) damageBacklog(place int, crashed bool) {
 	s.operate(sourceName, []string{"group", "resume", group})
 	if time.Sleep(20 * time.Second); written && normal(s.refresh(source)) {
 		fail("unnoticed damage", "%s says Normal although an unreplicated write was overwritten in its image", source.name)
+	}
+}
+
+// imagesReplicated reports whether the source has images, is healthy, and has replicated every write.
+func (s *site) imagesReplicated() bool {
+	g := s.refresh(s.source())
+	return s.vm == nil && !s.model.imageDetached && normal(g) && caughtUp(g)
+}
+
+// dropOverDamage has the journal drop a write to part of a block that is known to differ. The
+// catch-up then copies the whole block, so a repair finds nothing, and must not lead to Normal.
+func (s *site) dropOverDamage(place int) {
+	if !s.imagesReplicated() {
+		return
+	}
+	place %= mib / placeSize
+	s.changeImage("data", place)
+	s.operate(sourceName, []string{"verify", group})
+	s.operate(sourceName, []string{"group", "pause", group})
+	s.rewriteSector("data", place)
+	s.burst(6)
+	dropped := s.refresh(s.source()).GetOverflow() != nil
+	s.operate(sourceName, []string{"group", "resume", group})
+	time.Sleep(10 * time.Second)
+	s.operate(sourceName, []string{"repair", group})
+	if time.Sleep(10 * time.Second); dropped && normal(s.refresh(s.source())) {
+		fail("unnoticed damage", "%s says Normal although a catch-up has replicated a damaged block", sourceName)
 	}
 }
 

@@ -95,6 +95,8 @@ func (s *site) do(words []string) {
 		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
 	case "damage-backlog": // PLACE running|crashed
 		s.damageBacklog(number(args[0]), args[1] == "crashed")
+	case "drop-over-damage": // PLACE
+		s.dropOverDamage(number(args[0]))
 	case "swap-folder": // HOST PATH
 		s.each(args[0], func(h *host) { s.swapFolder(h, args[1]) })
 	case "change-image": // DISK PLACE
