@@ -154,6 +154,12 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		out.Complete, out.Fork, out.FirstTime, out.LastTime = false, atHost.Fork, atHost.FirstTime, atHost.LastTime
 	}
 	if atHost != nil { // the source lists the rest, which may overlap with what is here
+		// The host assumes that this site has all that it has trimmed. That is wrong if the group
+		// was unprotected, or this site was restored.
+		if stored := uint64(max(until, g.Promoted.LSN) - g.Promoted.LSN); atHost.KeptElsewhere > stored {
+			atHost.GivenUp += atHost.KeptElsewhere - stored
+			out.Complete, out.FirstTime = false, nil
+		}
 		until = min(until, g.Promoted.LSN+redoubt.LSN(atHost.KeptElsewhere))
 	}
 	for _, st := range slices.Backward(g.Lineage.Path(old)) { // the point may be of an earlier epoch
