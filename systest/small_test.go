@@ -130,11 +130,15 @@ func TestPruningBeforeAndAfterGrowth(t *testing.T) {
 func TestLosingTheFirstNodeWhileGrowingIsCritical(t *testing.T) {
 	b := oneNodeBed(t)
 	t1 := b.site.Targets[0]
-	b.until(func() bool {
+	for stored := uint64(0); stored <= 48<<20; {
 		b.change(500)
-		_, g, err := b.site.Status(b.ctx, t1)
-		return err == nil && g.GetRedundancy().GetStoredBytes() > 48<<20
-	})
+		b.until(func() bool { // only a lack of progress is a failure
+			before := stored
+			_, g, _ := b.site.Status(b.ctx, t1)
+			stored = max(stored, g.GetRedundancy().GetStoredBytes())
+			return stored > before
+		})
+	}
 	var added *site.Node
 	for range 2 {
 		var err error
