@@ -197,6 +197,7 @@ func TestResyncSurvivesKills(t *testing.T) {
 		victim.Kill()
 		stop()
 		b.must(victim.Start())
+		b.wait(victim, "the restarted daemon", func(*adminv1.GetStatusResponse, *adminv1.Group) error { return nil })
 		b.wait(b.site.Source, "the source to serve", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 			if len(g.GetDisks()) == 0 || g.Disks[0].Socket == "" {
 				return errors.New("not yet")
