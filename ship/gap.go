@@ -60,6 +60,11 @@ func (x *session) fold(w Welcome) error {
 }
 
 func (x *session) closeGap(serial uint64) error {
+	if before := x.s.o.BeforeGapEnds; before != nil {
+		if err := before(); err != nil {
+			return err
+		}
+	}
 	closed, err := x.s.o.Journal.CloseGap(serial)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errJournal, err)

@@ -60,6 +60,9 @@ type SenderOptions struct {
 	// BeforeCopy, if set, reports whether the first copy has yet to look at the disks.
 	// Until it does, and if the receiver has no points, writes are shipped without entries.
 	BeforeCopy func() bool
+	// BeforeGapEnds, if set, is called when all blocks of a catch-up have been read and stored,
+	// while the journal still has the gap. An error ends the connection and leaves the gap open.
+	BeforeGapEnds func() error
 	// Way, if set, has the deltas go through relays while one lives.
 	Way *WayOptions
 
