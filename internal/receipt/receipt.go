@@ -142,9 +142,10 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 	old := redoubt.Position{Epoch: redoubt.Epoch(out.OldHead.Epoch)}
 	old.LSN, _ = c.Head(g.ID, old.Epoch)
 	until := old.LSN
+	stored := uint64(max(until, g.Promoted.LSN) - g.Promoted.LSN) // lost records that this site has
 	if atHost != nil && !atHost.Complete {
 		if atHost.GivenUp > 0 || !atHost.SnapshotCapture { // a replica does not know how much of what it has trimmed was stored
-			atHost.KeptElsewhere = min(atHost.GivenUp, uint64(max(until, g.Promoted.LSN)-g.Promoted.LSN))
+			atHost.KeptElsewhere = min(atHost.GivenUp, stored)
 			atHost.GivenUp -= atHost.KeptElsewhere
 		}
 		if atHost.SnapshotCapture && !hostWrites(g) { // a host to which the VM has moved names its own epoch
@@ -156,7 +157,7 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 	if atHost != nil { // the source lists the rest, which may overlap with what is here
 		// The host assumes that this site has all that it has trimmed. That is wrong if the group
 		// was unprotected, or this site was restored.
-		if stored := uint64(max(until, g.Promoted.LSN) - g.Promoted.LSN); atHost.KeptElsewhere > stored {
+		if atHost.KeptElsewhere > stored {
 			atHost.GivenUp += atHost.KeptElsewhere - stored
 			out.Complete, out.FirstTime = false, nil
 		}
