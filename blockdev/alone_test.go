@@ -22,7 +22,12 @@ func attachLoop(t *testing.T, path string, flags ...string) string {
 		t.Skipf("no loop devices here: %v %s", err, out)
 	}
 	dev := strings.TrimSpace(out)
-	t.Cleanup(func() { _, _ = tool(t, "losetup", "--detach", dev) })
+	t.Cleanup(func() {
+		// If the test has detached the device itself, another test may have it by now.
+		if attached, _ := tool(t, "losetup", "--associated", path); strings.Contains(attached, dev+":") {
+			_, _ = tool(t, "losetup", "--detach", dev)
+		}
+	})
 	return dev
 }
 
