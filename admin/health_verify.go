@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -18,6 +19,10 @@ func (h *health) verification() {
 	// Damaged production is the reason "failed" already.
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
 		h.add(false, "unproven", p.Hint, "a failback would be delayed, because the host's disks cannot be verified against the production disks: %s", p.Error)
+	}
+	if strings.HasPrefix(st.GetSuspicion(), states.DamagePrefix) {
+		h.add(false, "possible-damage", DamageHint(id), "%s", st.Suspicion)
+		return
 	}
 	// In the other states the sites are known not to be equal, and that is a reason already.
 	if !slices.Contains([]string{states.Protected, states.Paused, states.ReverseReplicating, states.Replica}, state) {
@@ -50,4 +55,9 @@ func DifferenceHint(group, state string, v *adminv1.Verification) string {
 		return fmt.Sprintf("%d of the differing blocks are wrong at the secondary site: they changed there, but are unchanged on the host since they were last verified; %s", secondary, resync)
 	}
 	return "look for programs that write to the host's images, and check its disks. If the host's data is correct, " + resync + "; otherwise " + repair
+}
+
+// DamageHint says what to do when damage to an image may have been replicated.
+func DamageHint(group string) string {
+	return "check the data, and restore what is damaged from an earlier recovery point; then run `redoubt verify " + group + " --accept-damage` to clear this warning"
 }

@@ -303,15 +303,21 @@ func (j *Journal) trimmable() int {
 func (j *Journal) trim() bool {
 	j.mu.Lock()
 	n := j.trimReady()
-	j.mu.Unlock()
 	if n == 0 {
+		j.mu.Unlock()
 		return false
+	}
+	oldest := j.chain[0].p.last
+	j.mu.Unlock()
+	if j.o.BeforeTrim != nil && j.GivenUp() != 0 {
+		n = 1 // the call takes time, and a write may be waiting for the segment
+		j.o.BeforeTrim(j, oldest)
 	}
 	var resets uint64
 	var tail redoubt.LSN
 	err := j.updateFacts("trim journal", func(f *facts) error {
 		j.mu.Lock()
-		if n = j.trimReady(); n > 0 { // a new cursor may hold it back now
+		if n = min(n, j.trimReady()); n > 0 { // a new cursor may hold it back now
 			resets, tail = j.resets, j.chain[n-1].p.last+1
 		}
 		j.mu.Unlock()

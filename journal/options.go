@@ -40,6 +40,9 @@ type Options struct {
 	Start redoubt.Position
 	// Create makes the journal if there is none.
 	Create bool
+	// BeforeTrim, if set, is called while there is a gap, before the records up to upTo are
+	// removed. It may read them. It can be called before Open returns.
+	BeforeTrim func(j *Journal, upTo redoubt.LSN)
 
 	// IndexDir is Badger's folder on the host's file system. The default is
 	// "index" in the journal's folder when FS is vfs.OS, and no index otherwise:

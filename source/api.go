@@ -115,6 +115,9 @@ func (g *Group) StartQuickVerify() error { return g.verify.request(passRequested
 // saved them as a branch. It ends with a comparison, of which VerifyStatus tells.
 func (g *Group) StartRepair() error { return g.verify.requestRepair() }
 
+// AcceptDamage clears the warning that damage to an image may have been replicated.
+func (g *Group) AcceptDamage() error { return g.verify.acceptDamage() }
+
 // StopVerify gives a comparison up and waits for its end.
 func (g *Group) StopVerify() { g.verify.stop() }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/dropped"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -26,7 +27,8 @@ type core struct {
 	host    *Config
 	log     *slog.Logger
 	journal *journal.Journal
-	custody *ship.Custody // what relays hold of it
+	custody *ship.Custody  // what relays hold of it
+	dropped *dropped.Table // checksums of the writes that it has dropped
 	disks   *blockdev.Group
 	// cursor is that of what the secondary has in the journal; nil while the group is
 	// unprotected.
@@ -104,6 +106,7 @@ func (c *core) untie() error {
 			return err
 		}
 	}
+	c.dropped.Sweep()
 	return nil
 }
 

@@ -144,6 +144,7 @@ func (g *Group) close() error {
 	if g.journal != nil {
 		g.verify.close()
 		err = errors.Join(err, g.journal.Close())
+		g.dropped.Close()
 	}
 	return err
 }

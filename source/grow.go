@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -37,7 +35,6 @@ type growth struct {
 	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one
 	// senderTurn is full while the sender runs or is kept from running. It is taken before step.
 	senderTurn chan struct{}
-	ownGap     atomic.Pointer[journal.Gap] // the last one that a growth has opened without dropping a backlog
 }
 
 // GrowOptions says how a disk grows.
@@ -59,11 +56,10 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 	if g.captured() {
 		return out, &redoubt.Error{Op: "grow disk", Object: name, Err: obstacle("the VM keeps its own disks"), Hint: "enlarge the disk in the hypervisor, for example with virsh blockresize; Redoubt follows at the next snapshot"}
 	}
-	// Noticed after the gap has opened, the operator's enlargement of the image would count as unprovable.
+	// Noticed after the gap has opened, the operator's enlargement of the image could count as damage.
 	if err := g.verify.inspect(); err != nil {
 		return out, err
 	}
-	backlog := g.suspectBacklog(ctx)
 	for stopped := false; !stopped; {
 		if end := g.roster.endStream.Load(); end != nil {
 			(*end)()
@@ -77,11 +73,7 @@ func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out G
 		}
 	}
 	defer func() { <-g.growth.senderTurn }()
-	out, err = g.growth.grow(ctx, name, o)
-	if gap, open := g.custody.Gap(); open && !backlog {
-		g.growth.ownGap.Store(&gap)
-	}
-	return out, err
+	return g.growth.grow(ctx, name, o)
 }
 
 // runSender runs s unless a disk is being grown, in which case it waits for that first.
@@ -192,6 +184,7 @@ func (gr *growth) scheduleCopy(d redoubt.DiskID, added redoubt.Extent) (bytes ui
 	if err := gr.custody.GiveUp(cursor, gr.journal.Head().LSN); err != nil {
 		return 0, err
 	}
+	gr.dropped.Include(d, data)
 	return bytes, gr.journal.MarkDirty(d, data)
 }
 

@@ -53,8 +53,6 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
-	recorded imageState // as last stored; guarded by inspecting after begin
-
 	journalDetached atomic.Bool // at the last inspection
 
 	inspecting sync.Mutex // held by inspect; guards the fields of each watchedImage
@@ -172,7 +170,7 @@ func (in *interference) report(im *watchedImage) error {
 	}
 	if im.unsure {
 		cause := "image " + im.Path() + " was enlarged or may have been written to by another program"
-		if err := errors.Join(in.verify.noteUnprovable(cause), in.verify.hurry()); err != nil {
+		if err := errors.Join(in.verify.noteIfUnchecked(cause), in.verify.hurry()); err != nil {
 			return err
 		}
 		im.unsure = false

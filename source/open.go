@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/dropped"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -240,9 +241,10 @@ func (g *Group) openJournal() (err error) {
 		g.cfg.Preallocate = roomFor(g.journalDir(), g.cfg.JournalMax) == nil
 	}
 	g.enforce(g.cfg)
+	g.dropped = dropped.NewTable(filepath.Join(g.folder(), "dropped"), g.log)
 	g.journal, err = journal.Open(g.journalDir(), journal.Options{
 		Now: g.capture.now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
-		Create: true, Start: redoubt.Position{Epoch: 1},
+		Create: true, Start: redoubt.Position{Epoch: 1}, BeforeTrim: g.dropped.BeforeTrim,
 	})
 	if errors.Is(err, redoubt.ErrCorrupt) {
 		return &redoubt.Error{Op: "open group", Object: string(g.cfg.Name), Err: err, Hint: redoubt.Hint(err) +
@@ -251,6 +253,7 @@ func (g *Group) openJournal() (err error) {
 	if err != nil {
 		return err
 	}
+	g.dropped.Attach(g.journal)
 	if g.custody, err = ship.OpenCustody(g.journal); err != nil {
 		return err
 	}

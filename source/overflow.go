@@ -102,7 +102,7 @@ func (c *overflow) relieve() error {
 		c.log.Warn("the journal overflowed: unreplicated writes are dropped from it, and the changed blocks are sent later; older recovery points are kept",
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
-	return c.verify.noteUnprovable(c.verify.doubt())
+	return c.verify.noteIfUnchecked(c.verify.doubt())
 }
 
 // wantedRoom is what a journal of limit bytes keeps free.
@@ -156,6 +156,7 @@ func (c *overflow) run(ctx context.Context) {
 		}
 		if c.journal.GivenUp() == 0 {
 			c.forget()
+			c.dropped.Sweep()
 			_ = c.journal.WaitForGap(ctx)
 		}
 	}
@@ -253,7 +254,8 @@ func (c *overflow) announce() error {
 	}
 	for _, d := range c.authority.identity().Disks {
 		from := uint64(0)
-		for len(ws) < announceMost && bytes < announceBytes {
+		var dirty []redoubt.Extent
+		for len(ws)+len(dirty) < announceMost && bytes < announceBytes {
 			e, ok := j.NextDirty(d.ID, from, copyExtent)
 			if !ok {
 				break
@@ -264,8 +266,11 @@ func (c *overflow) announce() error {
 				continue
 			}
 			e.Len = min(e.Len, d.Size-e.Off)
+			dirty, bytes = append(dirty, e), bytes+e.Len
+		}
+		// This follows Announced, because until then the sender leaves out new writes to these blocks.
+		for _, e := range c.dropped.Narrow(d.ID, dirty) {
 			ws = append(ws, redoubt.Write{Disk: d.ID, Kind: redoubt.KindCopy, Extent: e})
-			bytes += e.Len
 		}
 	}
 	if len(ws) == 0 {
@@ -285,9 +290,6 @@ func (c *overflow) announce() error {
 // mark appends the record that ends the gap. Before it, disks that leave say so once more: that may
 // have been given up with their last writes, which announce has dropped.
 func (c *overflow) mark(gap journal.Gap) error {
-	if err := c.checkImages(gap); err != nil {
-		return err
-	}
 	id := c.authority.identity()
 	for _, d := range id.Gone {
 		if !slices.Contains(id.Leaving, d.ID) {

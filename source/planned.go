@@ -3,11 +3,13 @@ package source
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -154,6 +156,8 @@ func (p *planned) unverified() string {
 		return "the images cannot be inspected: " + err.Error()
 	}
 	switch st := p.verify.status(); {
+	case strings.HasPrefix(st.Suspicion, states.DamagePrefix):
+		return st.Suspicion + "; check the data, and then run redoubt verify --accept-damage"
 	case st.Suspicion != "":
 		return "the disks must be verified first: " + st.Suspicion
 	case st.Last != nil && st.Last.Differing > 0:

@@ -64,6 +64,9 @@ func (m writer) forgetRecords() error {
 // again; one after it is mended by finishResync.
 func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.verify.suspend()()
+	if err := m.verify.checkDropped(ctx); err != nil {
+		return err
+	}
 	release, err := m.machine.take(ctx)
 	if err != nil {
 		return err

@@ -37,7 +37,14 @@ func (r *reverse) keepTail(role Role) (string, error) {
 	if g.branches.waived() {
 		return "", nil
 	}
-	if err := save(); errors.Is(err, errNothingDiffers) {
+	var err error
+	if !role.Replaced { // a new image is known to lack the writes
+		err = g.verify.checkDropped(g.running)
+	}
+	if err == nil {
+		err = save()
+	}
+	if errors.Is(err, errNothingDiffers) {
 		return "", nil
 	} else if err != nil {
 		return "", &redoubt.Error{Op: "save the lost writes as branch", Object: dir, Err: err,
@@ -128,6 +135,11 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	changed, err := g.journal.Owed(base)
 	if err != nil {
 		return err
+	}
+	if gap, ok := g.journal.Gap(); ok && base >= gap.From {
+		for d, extents := range changed {
+			changed[d] = g.dropped.Narrow(d, extents)
+		}
 	}
 	return r.saveBlocks(ctx, id, role.position(base), changed)
 }

@@ -23,6 +23,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -65,9 +66,9 @@ type verifyState struct {
 	Current generation `json:"current"` // of the sums that are read now
 	Trusted generation `json:"trusted"` // older sums are in doubt
 
-	Owed       bool       `json:"owed,omitempty"` // a quick pass is due
-	Suspicion  string     `json:"suspicion,omitempty"`
-	Unprovable unprovable `json:"unprovable,omitzero"`
+	Owed      bool   `json:"owed,omitempty"` // a quick pass is due
+	Suspicion string `json:"suspicion,omitempty"`
+	Damage    damage `json:"unprovable,omitzero"`
 
 	// The last pass that read all data trusted FullSince and ended at FullFinished.
 	FullSince    generation `json:"full_since"`
@@ -110,6 +111,8 @@ type verifier struct {
 
 	wake bell.Bell // rung when the loop should look at the state again
 	news bell.Bell // rung when the secondary should be told the standing
+
+	loggedDamage atomic.Int64 // ranges since the start, or since damage was last accepted
 
 	mu        sync.Mutex
 	state     verifyState
@@ -207,7 +210,7 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 // cause at both sites until a pass has read all data again.
 func (v *verifier) suspect(cause string) error {
 	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
-	return errors.Join(v.noteUnprovable(cause), v.distrust(true, cause))
+	return errors.Join(v.noteIfUnchecked(cause), v.distrust(true, cause))
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.
@@ -371,8 +374,8 @@ func (v *verifier) status() VerifyStatus {
 		st.Full = time.Unix(0, v.state.FullFinished)
 	}
 	st.Overdue, st.Suspicion = v.state.overdue(v.settings().VerifyEvery), v.state.Suspicion
-	if u := v.state.Unprovable; u.Cause != "" {
-		st.Suspicion = u.String()
+	if d := v.state.Damage; d.Cause != "" {
+		st.Suspicion = d.String()
 	}
 	return st
 }

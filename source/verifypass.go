@@ -319,9 +319,6 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 			// All sums are now at least that recent. After a difference, an owed pass may show its repair.
 			s.Trusted, s.Suspicion, s.Owed = p.Trusts, "", s.Owed && r.Differing > 0
 		}
-		if p.Kind.requested() && p.Kind != passRepair && s.Suspicion == "" && r.Differing == 0 {
-			s.Unprovable = unprovable{}
-		}
 		s.Owed = s.Owed || again
 	})
 }

@@ -29,10 +29,11 @@ const (
 type VerifyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`            // a point as operators write it: its root hash is computed (target); empty: the sites are compared
-	Stop          bool                   `protobuf:"varint,3,opt,name=stop,proto3" json:"stop,omitempty"`       // give up what is under way instead
-	Changed       bool                   `protobuf:"varint,4,opt,name=changed,proto3" json:"changed,omitempty"` // read only what was written, or has come into doubt, since it was last read
-	Repair        bool                   `protobuf:"varint,5,opt,name=repair,proto3" json:"repair,omitempty"`   // first rewrite the source's blocks that differ with the secondary's content
+	At            string                 `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`                                          // a point as operators write it: its root hash is computed (target); empty: the sites are compared
+	Stop          bool                   `protobuf:"varint,3,opt,name=stop,proto3" json:"stop,omitempty"`                                     // give up what is under way instead
+	Changed       bool                   `protobuf:"varint,4,opt,name=changed,proto3" json:"changed,omitempty"`                               // read only what was written, or has come into doubt, since it was last read
+	Repair        bool                   `protobuf:"varint,5,opt,name=repair,proto3" json:"repair,omitempty"`                                 // first rewrite the source's blocks that differ with the secondary's content
+	AcceptDamage  bool                   `protobuf:"varint,6,opt,name=accept_damage,json=acceptDamage,proto3" json:"accept_damage,omitempty"` // clear the warning that damage to an image may have been replicated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -98,6 +99,13 @@ func (x *VerifyRequest) GetChanged() bool {
 func (x *VerifyRequest) GetRepair() bool {
 	if x != nil {
 		return x.Repair
+	}
+	return false
+}
+
+func (x *VerifyRequest) GetAcceptDamage() bool {
+	if x != nil {
+		return x.AcceptDamage
 	}
 	return false
 }
@@ -763,13 +771,14 @@ var File_admin_v1_verify_proto protoreflect.FileDescriptor
 
 const file_admin_v1_verify_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/verify.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"{\n" +
+	"\x15admin/v1/verify.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x01\n" +
 	"\rVerifyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\tR\x02at\x12\x12\n" +
 	"\x04stop\x18\x03 \x01(\bR\x04stop\x12\x18\n" +
 	"\achanged\x18\x04 \x01(\bR\achanged\x12\x16\n" +
-	"\x06repair\x18\x05 \x01(\bR\x06repair\"H\n" +
+	"\x06repair\x18\x05 \x01(\bR\x06repair\x12#\n" +
+	"\raccept_damage\x18\x06 \x01(\bR\facceptDamage\"H\n" +
 	"\x0eVerifyResponse\x126\n" +
 	"\x06status\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06status\"8\n" +
 	"\x10GetVerifyRequest\x12\x14\n" +

@@ -18,7 +18,7 @@ import (
 
 func verifyCommand(a *app) *cobra.Command {
 	var at string
-	var stop, start, changed bool
+	var stop, start, changed, accept bool
 	c := &cobra.Command{
 		Use: "verify GROUP", Short: "compare the disks at both sites by their checksums", Args: args("GROUP"),
 		Long: `Run it at either site. It compares the host's disks with the secondary site's copy in blocks of 4 KiB while
@@ -28,7 +28,7 @@ it; --stop does. redoubtd also verifies in the background, weekly unless verify.
 With --at, the sites are not compared. The secondary site computes the root hash of that recovery point, a
 SHA-256 over all its disks, and the exit code is 7 if an earlier verification found a different hash.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			req := &adminv1.VerifyRequest{Group: args[0], At: at, Stop: stop, Changed: changed}
+			req := &adminv1.VerifyRequest{Group: args[0], At: at, Stop: stop, Changed: changed, AcceptDamage: accept}
 			if at != "" {
 				p, err := a.fixPoint(c.Context(), args[0], at)
 				if err != nil {
@@ -51,6 +51,9 @@ SHA-256 over all its disks, and the exit code is 7 if an earlier verification fo
 	f.BoolVar(&changed, "changed", false, "read only the blocks that were written, or may have changed, since they were last verified")
 	f.BoolVar(&start, "no-wait", false, "start the verification and return; redoubt status shows the result")
 	f.BoolVar(&stop, "stop", false, "stop the verification that is in progress")
+	f.BoolVar(&accept, "accept-damage", false, "clear the health warning possible-damage, after you have checked or restored the data")
+	c.MarkFlagsMutuallyExclusive("accept-damage", "at")
+	c.MarkFlagsMutuallyExclusive("accept-damage", "stop")
 	return c
 }
 
@@ -127,6 +130,8 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 		_, g, _ := a.findGroup(ctx, group) // without the state, the hint is the writer's
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ between the sites: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
 			Hint: admin.DifferenceHint(group, g.GetState(), v)}
+	case strings.HasPrefix(st.Suspicion, states.DamagePrefix):
+		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s: %w", st.Suspicion, redoubt.ErrCorrupt), Hint: admin.DamageHint(group)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
 		return &redoubt.Error{Op: "verify a recovery point of", Object: group, Err: fmt.Errorf("an earlier verification found a different root hash, %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
 			Hint: "the stored data of this recovery point has changed; check the nodes with redoubt node scrub, and use another point"}

@@ -188,7 +188,7 @@ var themes = []theme{
 	}},
 	{"files damaged", false, []move{
 		{6, "", "delete-file|delete-file|flip-bit|truncate-file HOST FILE; start HOST"},
-		{1, "Protected", "redoubt s1 group set g journal.max=4MiB; damage-backlog PLACE running|crashed"},
+		{1, "Protected", "redoubt s1 group set g journal.max=4MiB; damage-backlog PLACE running|crashed|silent"},
 		{1, "Protected", "redoubt s1 group set g journal.max=4MiB; drop-over-damage PLACE"},
 		{1, "", "swap-folder s1 data/groups/g/journal"},
 		{1, "", "swap-folder NODE data/cluster|data/cluster/wal|data/target/shards"},

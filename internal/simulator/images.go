@@ -160,9 +160,9 @@ func (s *site) changeImage(name string, place int) {
 }
 
 // damageBacklog overwrites a write in the image after the journal may have dropped it. The sites
-// can then become equal without the write, but must not say Normal. If crashed is set, the daemon is
-// down at the time.
-func (s *site) damageBacklog(place int, crashed bool) {
+// can then become equal without the write, but must not say Normal. how is running, crashed for a
+// daemon that is down at the time, or silent for damage that leaves no trace in the metadata.
+func (s *site) damageBacklog(place int, how string) {
 	source := s.source()
 	if !s.imagesReplicated() || !s.operate(sourceName, []string{"group", "pause", group}) {
 		return
@@ -171,12 +171,15 @@ func (s *site) damageBacklog(place int, crashed bool) {
 	written := s.write("write", "data", place)
 	s.burst(6)
 	time.Sleep(20 * time.Second) // until the image has the write
-	if crashed {
+	switch dropped := s.refresh(source).GetOverflow() != nil; {
+	case how == "crashed":
 		s.crash(source)
-	}
-	s.changeImage("data", place)
-	if crashed {
+		s.changeImage("data", place)
 		s.start(source)
+	case how == "silent" && dropped:
+		s.corruptImage("data", place)
+	default:
+		s.changeImage("data", place)
 	}
 	s.operate(sourceName, []string{"group", "resume", group})
 	if time.Sleep(20 * time.Second); written && normal(s.refresh(source)) {
@@ -190,22 +193,22 @@ func (s *site) imagesReplicated() bool {
 	return s.vm == nil && !s.model.imageDetached && normal(g) && caughtUp(g)
 }
 
-// dropOverDamage has the journal drop a write to part of a block that is known to differ. The
-// catch-up then copies the whole block, so a repair finds nothing, and must not lead to Normal.
+// dropOverDamage has the journal drop a write to part of a block that is silently damaged. The
+// catch-up must not copy the rest of the block, or a verification would find nothing.
 func (s *site) dropOverDamage(place int) {
 	if !s.imagesReplicated() {
 		return
 	}
 	place %= mib / placeSize
-	s.changeImage("data", place)
-	s.operate(sourceName, []string{"verify", group})
+	time.Sleep(20 * time.Second) // until the image has all writes
+	s.corruptImage("data", place)
 	s.operate(sourceName, []string{"group", "pause", group})
 	s.rewriteSector("data", place)
 	s.burst(6)
 	dropped := s.refresh(s.source()).GetOverflow() != nil
 	s.operate(sourceName, []string{"group", "resume", group})
 	time.Sleep(10 * time.Second)
-	s.operate(sourceName, []string{"repair", group})
+	s.operate(sourceName, []string{"verify", group})
 	if time.Sleep(10 * time.Second); dropped && normal(s.refresh(s.source())) {
 		fail("unnoticed damage", "%s says Normal although a catch-up has replicated a damaged block", sourceName)
 	}

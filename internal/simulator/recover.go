@@ -145,7 +145,9 @@ func (s *site) nextCommand(node *host) {
 		run(source, "group protect g")
 	case state == states.Protected && either("differs"):
 		run(node, "resync g")
-	case either("replaced"), strings.Contains(source.group.GetVerify().GetSuspicion(), "run redoubt verify"):
+	case either("possible-damage"):
+		run(source, "verify g --accept-damage")
+	case either("replaced"):
 		run(source, "verify g")
 	}
 }

@@ -93,8 +93,8 @@ func (s *site) do(words []string) {
 		s.each(args[0], s.restoreOthers)
 	case "delete-file", "flip-bit", "truncate-file": // HOST PATH
 		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
-	case "damage-backlog": // PLACE running|crashed
-		s.damageBacklog(number(args[0]), args[1] == "crashed")
+	case "damage-backlog": // PLACE running|crashed|silent
+		s.damageBacklog(number(args[0]), args[1])
 	case "drop-over-damage": // PLACE
 		s.dropOverDamage(number(args[0]))
 	case "swap-folder": // HOST PATH

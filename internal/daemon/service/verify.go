@@ -42,6 +42,9 @@ func (s *comparisons) Verify(ctx context.Context, r *adminv1.VerifyRequest) (*ad
 	default:
 		err = g.StartVerify()
 	}
+	if err == nil && r.GetAcceptDamage() {
+		err = g.AcceptDamage()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,5 @@
+package states
+
+// DamagePrefix begins a verification's suspicion that no comparison can clear, because the damage
+// may have been replicated.
+const DamagePrefix = "possible data damage:"
