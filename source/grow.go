@@ -184,7 +184,9 @@ func (gr *growth) scheduleCopy(d redoubt.DiskID, added redoubt.Extent) (bytes ui
 	if err := gr.custody.GiveUp(cursor, gr.journal.Head().LSN); err != nil {
 		return 0, err
 	}
-	gr.dropped.Include(d, data)
+	if err := gr.dropped.Include(d, data); err != nil {
+		return 0, err
+	}
 	return bytes, gr.journal.MarkDirty(d, data)
 }
 

@@ -50,12 +50,23 @@ func (d *disk) readPage(number uint32) (*page, redoubt.LSN, error) {
 	return decodePage(b, number)
 }
 
+// checkHeader returns an error if the file was replaced by an older copy.
+func (d *disk) checkHeader() error {
+	_, saved, err := d.readPage(headerNumber)
+	if err == nil && saved < d.Saved {
+		return fmt.Errorf("%s is an older copy: %w", d.file.Name(), redoubt.ErrCorrupt)
+	}
+	return err
+}
+
 func (d *disk) page(number uint32) (p *page, err error) {
 	switch {
 	case d.changed[number] != nil:
 		p = d.changed[number]
 	case d.Stored.Contains(number):
-		p, _, err = d.readPage(number)
+		if p, _, err = d.readPage(number); err == nil {
+			err = d.checkHeader()
+		}
 	case d.Zeroed.Contains(number):
 		p = (*page)(slices.Repeat([]entry{zeroChecksum}, pageSectors))
 	default:

@@ -32,7 +32,8 @@ type gapID struct {
 type index struct {
 	Version  int                      `json:"version"`
 	Gap      gapID                    `json:"gap"`
-	UpTo     redoubt.LSN              `json:"up_to"` // the last record that was applied
+	UpTo     redoubt.LSN              `json:"up_to"`    // the last record that was applied
+	Included redoubt.LSN              `json:"included"` // the journal's head at the last call of Include
 	Complete bool                     `json:"complete"`
 	Disks    map[redoubt.DiskID]*disk `json:"disks"`
 }
@@ -94,10 +95,8 @@ func (s *store) load() error {
 		if d.file, err = s.openFile(id, 0); err != nil {
 			return err
 		}
-		if _, saved, err := d.readPage(headerNumber); err != nil {
+		if err := d.checkHeader(); err != nil {
 			return err
-		} else if saved < d.Saved {
-			return fmt.Errorf("%s is an older copy: %w", d.file.Name(), redoubt.ErrCorrupt)
 		}
 	}
 	return nil
@@ -109,10 +108,10 @@ func (s *store) save() (err error) {
 		return err
 	}
 	for id, d := range s.Disks {
-		if d.file == nil {
-			if d.file, err = s.openFile(id, os.O_CREATE|os.O_TRUNC); err == nil {
-				err = vfs.OS.SyncDir(s.dir)
-			}
+		if d.file != nil {
+			err = d.checkHeader()
+		} else if d.file, err = s.openFile(id, os.O_CREATE|os.O_TRUNC); err == nil {
+			err = vfs.OS.SyncDir(s.dir)
 		}
 		if err == nil {
 			err = d.save(s.UpTo)
@@ -157,6 +156,6 @@ func (s *store) close() {
 // reset deletes the table and begins an empty one that follows the record upTo.
 func (s *store) reset(gap gapID, upTo redoubt.LSN, complete bool) error {
 	s.close()
-	s.Version, s.Gap, s.UpTo, s.Complete, s.saved = indexVersion, gap, upTo, complete, 0
+	s.index, s.saved = index{Version: indexVersion, Gap: gap, UpTo: upTo, Complete: complete, Disks: s.Disks}, 0
 	return os.RemoveAll(s.dir)
 }

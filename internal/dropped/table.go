@@ -25,7 +25,6 @@ type Table struct {
 	attach sync.Once
 
 	journal *journal.Journal
-	opened  redoubt.LSN // the journal's head at Attach, while the gap of that time lasts
 
 	mu     sync.Mutex
 	store  store
@@ -52,16 +51,15 @@ func (t *Table) Attach(j *journal.Journal) {
 	t.attach.Do(func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.journal, t.opened = j, j.Head().LSN
+		t.journal = j
 		s, gap, trimmed := &t.store, gapOf(j), j.Tail()-1
 		err := s.load()
-		if continues := s.UpTo >= trimmed && s.UpTo <= t.opened; err == nil && gap != (gapID{}) && s.Gap == gap && continues {
-			return
+		if continues := s.Gap == gap && s.UpTo >= trimmed && s.UpTo <= j.Head().LSN; err != nil || !continues || gap == (gapID{}) {
+			t.check(s.reset(gap, max(gap.From, trimmed), trimmed <= gap.From))
 		}
-		if gap != (gapID{}) && trimmed > gap.From {
-			t.log.Warn("the checksums of the dropped writes are missing; the catch-up will copy those writes unchecked", "dir", s.dir, "err", err)
+		if s.Complete = s.Complete && !t.lacksInclusion(); !s.Complete && gap != (gapID{}) {
+			t.log.Warn("checksums of dropped writes are missing; the catch-up will copy those writes unchecked", "dir", s.dir, "err", err)
 		}
-		t.check(s.reset(gap, max(gap.From, trimmed), trimmed <= gap.From))
 	})
 }
 
@@ -93,7 +91,6 @@ func (t *Table) use(fn func(*store) error) bool {
 	gap := gapOf(t.journal)
 	if gap != t.store.Gap {
 		// Records after From were trimmed only if they were acknowledged just before the gap opened.
-		t.opened = 0
 		t.check(t.store.reset(gap, max(gap.From, t.journal.Tail()-1), true))
 	}
 	if gap == (gapID{}) || t.failed {
@@ -122,20 +119,6 @@ func (t *Table) BeforeTrim(j *journal.Journal, upTo redoubt.LSN) {
 	t.use(func(s *store) error {
 		if s.saved >= upTo {
 			return nil
-		}
-		return t.save()
-	})
-}
-
-// Include durably records that ranges must be copied although no record wrote them. It must
-// follow the resize record that added the ranges.
-func (t *Table) Include(id redoubt.DiskID, ranges []redoubt.Extent) {
-	t.advance(t.journal.Head().LSN)
-	t.use(func(s *store) error {
-		for _, e := range ranges {
-			if err := s.disk(id).apply(&redoubt.Write{Kind: redoubt.KindCopy, Extent: e}); err != nil {
-				return err
-			}
 		}
 		return t.save()
 	})
@@ -188,16 +171,11 @@ func (t *Table) step(upTo redoubt.LSN) error {
 }
 
 func (t *Table) apply(w *redoubt.Write) error {
-	switch w.Kind {
-	case redoubt.KindWrite, redoubt.KindZero, redoubt.KindTrim, redoubt.KindCopy:
-		if (w.Extent.Off|w.Extent.Len)%redoubt.SectorSize != 0 {
-			return fmt.Errorf("the record with LSN %d does not cover whole sectors: %w", w.LSN, redoubt.ErrInvalid)
-		}
-		return t.store.disk(w.Disk).apply(w)
-	case redoubt.KindResize:
-		if w.LSN <= t.opened { // a call of Include may have been lost with a later table
-			t.store.Complete = false
-		}
+	if w.Kind != redoubt.KindWrite && w.Kind != redoubt.KindCopy && !w.Kind.Zeroes() {
+		return nil
 	}
-	return nil
+	if (w.Extent.Off|w.Extent.Len)%redoubt.SectorSize != 0 {
+		return fmt.Errorf("the record with LSN %d does not cover whole sectors: %w", w.LSN, redoubt.ErrInvalid)
+	}
+	return t.store.disk(w.Disk).apply(w)
 }

@@ -178,7 +178,7 @@ func TestRangesWithoutData(t *testing.T) {
 	copied, grown := redoubt.Extent{Off: 4096, Len: 1 << 20}, redoubt.Extent{Off: 2 << 20, Len: 1 << 20}
 	f.must(f.journal.Append([]redoubt.Write{{Disk: 2, Kind: redoubt.KindCopy, Extent: copied}, {Disk: 3, Kind: redoubt.KindTrim, Extent: redoubt.Extent{Len: 64 << 30}}}))
 	f.trim(f.cursor.GiveUp)
-	f.table.Include(2, []redoubt.Extent{grown})
+	f.must(f.table.Include(2, []redoubt.Extent{grown}))
 	f.close()
 	f.open()
 	if got, want := f.table.Narrow(2, wholeDisk), []redoubt.Extent{copied, grown}; !slices.Equal(got, want) {
@@ -229,17 +229,52 @@ func TestCrashBetweenPagesAndIndex(t *testing.T) {
 	f := newFixture(t)
 	f.write(redoubt.KindWrite, 0, sector)
 	f.trim(f.cursor.GiveUp)
-	f.table.Include(1, nil) // saves the table
+	f.table.BeforeTrim(f.journal, f.journal.Head().LSN)
 	older, err := os.ReadFile(f.path(indexFile))
 	f.must(err)
 	f.write(redoubt.KindWrite, 0, 2*sector)
 	f.write(redoubt.KindWrite, 1<<20, sector)
-	f.table.Include(1, nil)
+	f.table.BeforeTrim(f.journal, f.journal.Head().LSN)
 	f.close()
 	f.must(os.WriteFile(f.path(indexFile), older, 0o600))
 	f.open()
 	if f.checkNarrowed(); f.damaged() != nil {
 		t.Errorf("damaged ranges: %v", f.damaged())
+	}
+}
+
+func TestFileRolledBackWhileInUse(t *testing.T) {
+	for _, savedAgain := range []bool{false, true} {
+		f := newFixture(t)
+		f.write(redoubt.KindWrite, 0, sector)
+		f.trim(f.cursor.GiveUp)
+		older, err := os.ReadFile(f.path("disk-1"))
+		f.must(err)
+		f.write(redoubt.KindWrite, sector, sector)
+		f.table.BeforeTrim(f.journal, f.journal.Head().LSN)
+		if f.must(os.WriteFile(f.path("disk-1"), older, 0o600)); savedAgain {
+			f.table.BeforeTrim(f.journal, f.journal.Head().LSN)
+		}
+		if got := f.table.Narrow(1, wholeDisk); !slices.Equal(got, wholeDisk) {
+			t.Errorf("saved again: %t, ranges to copy: %v", savedAgain, got)
+		}
+	}
+}
+
+// A table can be rebuilt from the journal, except for the data that a grown disk already held.
+func TestRebuildAfterGrowth(t *testing.T) {
+	for _, withData := range []bool{false, true} {
+		f := newFixture(t)
+		f.must(f.journal.Append([]redoubt.Write{{Disk: 1, Kind: redoubt.KindResize, Extent: redoubt.Extent{Off: diskSize}}}))
+		if f.must(f.cursor.GiveUp(1)); withData {
+			f.must(f.table.Include(1, wholeDisk))
+		}
+		f.close()
+		f.must(os.RemoveAll(f.path("")))
+		f.open()
+		if got := f.table.Narrow(1, wholeDisk); (len(got) > 0) != withData {
+			t.Errorf("grown with data: %t, ranges to copy: %v", withData, got)
+		}
 	}
 }
 
