@@ -158,6 +158,9 @@ type Welcome struct {
 	Run    Run  `json:"run,omitempty"`
 	// Last is the fingerprint of the last record that the stream builds on, if the receiver knows it.
 	Last Fingerprint `json:"last,omitzero"`
+	// Fingerprints, in the answer to a probe, tells a host whose journal is empty from an older
+	// version, which never sets Last.
+	Fingerprints bool `json:"fingerprints,omitempty"`
 	// Disputed says that a relay has delivered a run of the sender which contradicts Last.
 	Disputed bool `json:"disputed,omitempty"`
 	// Troubles are what the receiver's site suffers from. They come before the

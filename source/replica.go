@@ -40,7 +40,7 @@ func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (
 	if hello.Probe {
 		g.follower().askSoon() // a failback waits for this side to take over
 		head := g.journal.Head()
-		return ship.Welcome{Epoch: role.Epoch, Lineage: role.Lineage, Committed: head, State: string(role.Mode), Last: ship.JournalFingerprint(g.journal, head.LSN)}, nil, nil
+		return ship.Welcome{Epoch: role.Epoch, Lineage: role.Lineage, Committed: head, State: string(role.Mode), Last: ship.JournalFingerprint(g.journal, head.LSN), Fingerprints: true}, nil, nil
 	}
 	if err := g.contact.confirmed(ctx, peer, hello.Epoch); err != nil {
 		return ship.Welcome{}, nil, err

@@ -114,7 +114,7 @@ func (r *reverse) dialFollower(ctx context.Context, addr string) (net.Conn, erro
 
 func (p *production) vetFollower(ctx context.Context, addr string, reopened redoubt.LSN) error {
 	w, err := p.askSource(ctx, addr)
-	if err != nil || w.Last.LSN != 0 { // the sender checks the fingerprint
+	if err != nil || w.Fingerprints { // the sender checks the fingerprint
 		return err
 	}
 	return p.older(reopened, "the host", w.Committed, w.Last, "the host and the production disks each have writes that the other lacks, so reverse replication is stopped. "+
