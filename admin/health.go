@@ -140,7 +140,7 @@ func (h *health) state() {
 		h.add(false, "copying", "", "the disks are being resynchronised: there are no new recovery points until that finishes")
 	case states.ResyncRequired:
 		h.add(true, "resync-required", "at the secondary site, run `redoubt resync "+id+"` if the host's disks are intact; if they are lost, run redoubt failover unplanned "+id,
-			"the host's journal was lost: there are no new recovery points until the group is resynchronised")
+			"the host's journal was lost, or one of the sites was restored from a backup: there are no new recovery points until the group is resynchronised")
 	case states.Paused:
 		h.add(false, "paused", "to continue, run redoubt group resume "+id, "replication is paused")
 	case states.FailingOver:

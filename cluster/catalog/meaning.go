@@ -6,7 +6,7 @@ var stateMeanings = map[State]string{
 	StateProtected:             "writes are replicated and become recovery points",
 	StatePaused:                "an operator paused replication or reverse replication; a host keeps new writes in its journal",
 	StateResyncRequired:        "the host's journal was lost, or either site was restored from a backup, so replication waits for a resynchronisation; older recovery points can be used",
-	StateResyncing:             "the blocks that differ between the sites (or all blocks) are being copied; older recovery points can be used",
+	StateResyncing:             "the blocks that differ between the sites (or all blocks) are being copied, in a resynchronisation or after a journal overflow; older recovery points can be used",
 	StateFailingOver:           "a failover or failback job is running",
 	StateFailoverCommitPending: "the production disks are writable at the secondary site; you can still choose another recovery point",
 	StateFailedOver:            "the failover is final: the disks in use at the secondary site get recovery points, but are not replicated to the primary site",
