@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -25,8 +26,9 @@ type overflow struct {
 	copy      *copier
 	growth    *growth
 	verify    *verifier
-	kick      bell.Bell // asks track for a round
-	sparedAt  time.Time // since when track waits for a relay; see sparing
+	kick      bell.Bell                     // asks track for a round
+	sparedAt  time.Time                     // since when track waits for a relay; see sparing
+	failure   atomic.Pointer[redoubt.Error] // why damaged records cannot be dropped, or nil
 
 	ahead   []announced // not acknowledged yet, in order
 	pending uint64      // bytes of these
@@ -65,9 +67,11 @@ func (c *GroupConfig) fullWait() time.Duration {
 
 func (c *overflow) keepRoom(ctx context.Context) {
 	var complained time.Time
+	defer c.noteFailure(nil)
 	for c.kick.Wait(ctx, time.After(trackEvery)) {
 		appended := c.journal.NextAppend()
-		if err := c.relieve(); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
+		err := c.relieve()
+		if c.noteFailure(err); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
 			complained = time.Now()
 			c.log.Error("the journal is full and its unreplicated records cannot be dropped: new writes to the disks wait for space, and fail if none is freed", "err", err, "hint", redoubt.Hint(err))
 		}
@@ -82,6 +86,16 @@ func (c *overflow) keepRoom(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// noteFailure keeps a round's error for the status, if retrying cannot help.
+func (c *overflow) noteFailure(err error) {
+	if !errors.Is(err, redoubt.ErrCorrupt) {
+		c.failure.Store(nil)
+		return
+	}
+	c.failure.Store(&redoubt.Error{Op: "free space in the full journal of group", Object: string(c.cfg.Name), Err: err,
+		Hint: "writes to the disks fail once the journal is full. Check the journal's disk for errors; then resume the group if it is paused, and run redoubt resync " + string(c.cfg.Name) + " at the secondary site"})
 }
 
 // relieve does one round.

@@ -1,7 +1,12 @@
 package source
 
 import (
+	"bytes"
+	"context"
+	"errors"
 	"os"
+	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -100,4 +105,28 @@ func TestASizeThatWasGivenUpIsToldAgain(t *testing.T) {
 	if err != nil || told != 2<<20 {
 		t.Fatalf("the stream says %d bytes: %v", told, err)
 	}
+}
+
+func TestDamagedRecordsThatCannotBeDroppedAreReported(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	cfg := nbdConfig(t, "")
+	cfg.Groups[0].SegmentSize, cfg.Groups[0].JournalMax = 1<<20, 4<<20
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	for range 10 {
+		must(g.disks.WriteIf(t.Context(), 1, bytes.Repeat([]byte{1}, redoubt.MaxWriteData), 0, func() error { return nil }))
+	}
+	must(g.disks.Drain(t.Context()))
+	must(os.WriteFile(filepath.Join(g.journalDir(), "seg-000000"), make([]byte, 1<<20), 0o600))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	wg.Go(func() { g.overflow.keepRoom(ctx) })
+	eventually(t, "the error in the status", func() bool { return errors.Is(g.Status().Err, redoubt.ErrCorrupt) })
 }

@@ -111,8 +111,10 @@ func (g *Group) Status() Status {
 	if s.Gap, s.GapOn = g.custody.Gap(); s.GapOn {
 		s.AckedAt = time.Unix(0, s.Gap.Since)
 	}
-	switch {
+	switch stuck := g.overflow.failure.Load(); {
 	case s.Err != nil:
+	case stuck != nil:
+		s.Err = stuck
 	case g.disks.Err() != nil:
 		s.Err = g.disks.Err()
 	case s.Journal.NoSpace != nil:
