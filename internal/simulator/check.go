@@ -135,7 +135,10 @@ func written(g *adminv1.Group, p *adminv1.Position) *adminv1.Position {
 func (s *site) checkLossless(before *history) {
 	s.checkProduction()
 	after := s.model.newest(func(h *history) bool { return h.epoch > before.epoch })
-	if after != nil && after == s.model.histories[len(s.model.histories)-1] && !after.last().content.matchesAny(before.now, s.model.doubt) {
+	if after == nil || after.forgotten { // the new production cannot be read
+		return
+	}
+	if after == s.model.histories[len(s.model.histories)-1] && !after.last().content.matchesAny(before.now, s.model.doubt) {
 		fail("wrong production", "after a planned failover %s serves %v\nbut %s had %v", after.host, after.last().content, before.host, before.now[0])
 	}
 }
