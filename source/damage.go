@@ -134,3 +134,14 @@ func (v *verifier) checkUnchecked() error {
 	}
 	return v.noteIfUnchecked(v.doubt())
 }
+
+// endCatchUp has the result of a catch-up compared, because metadata has decided what it copied.
+func (v *verifier) endCatchUp() error {
+	if err := v.checkUnchecked(); err != nil {
+		return err
+	}
+	if _, gap := v.custody.Gap(); !gap || v.settings().VerifyEvery == 0 {
+		return nil
+	}
+	return v.owe()
+}

@@ -56,7 +56,7 @@ func (m writer) ship(ctx context.Context) {
 			Dial: m.host.Dial, Addrs: m.host.targets,
 			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
 			Pacer: m.contact.limit, Delays: m.delays, BeforeCopy: m.copy.deferred, Way: m.contact.way(),
-			BeforeGapEnds: m.verify.checkUnchecked,
+			BeforeGapEnds: m.verify.endCatchUp,
 		})
 		m.contact.setSender(s)
 		stream, end := context.WithCancel(ctx)
