@@ -60,17 +60,29 @@ func (br *branches) askBase(ctx context.Context, id string, at redoubt.Position)
 // lastCommon returns fork, or an earlier LSN if the journal and the secondary have different
 // records there. A host that was restored from a backup uses LSNs again.
 func (br *branches) lastCommon(ctx context.Context, role Role, fork redoubt.LSN) redoubt.LSN {
-	differs := func(l redoubt.LSN) bool {
-		own := ship.JournalFingerprint(br.journal, l)
-		own.Time = 0 // it may have been corrected at one site only
-		theirs, err := br.askBase(ctx, "", role.position(l))
-		return err == nil && theirs.Contradicts(own)
-	}
+	differs := func(l redoubt.LSN) bool { return br.differsAt(ctx, role.position(l)) }
 	first := br.journal.Tail()
 	if fork < first || !differs(fork) {
 		return fork
 	}
 	return first - 1 + redoubt.LSN(sort.Search(int(fork-first), func(i int) bool { return differs(first + redoubt.LSN(i)) }))
+}
+
+// differsAt reports whether the journal and the secondary are known to have different records at a position.
+func (br *branches) differsAt(ctx context.Context, at redoubt.Position) bool {
+	own := ship.JournalFingerprint(br.journal, at.LSN)
+	own.Time = 0 // it may have been corrected at one site only
+	theirs, err := br.askBase(ctx, "", at)
+	return err == nil && theirs.Contradicts(own)
+}
+
+// mayHaveParted reports whether the histories may differ at a position that is too old for lastCommon.
+func (br *branches) mayHaveParted(ctx context.Context, at redoubt.Position) bool {
+	trimmed := br.journal.Tail() - 1
+	if at.LSN < trimmed { // only an acknowledgement shows that the secondary has the same record
+		return at.LSN > br.shipped() && br.host.DialCompare != nil
+	}
+	return at.LSN == trimmed && br.differsAt(ctx, at)
 }
 
 // base returns what noteBase has stored. Branches of released versions have none.

@@ -113,7 +113,8 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 		}
 		return saveRecords(trimmed)
 	}
-	if _, gap := g.journal.Gap(); copies && !gap { // Owed lists copies only while a gap is open
+	// Owed lists copies only while a gap is open, and nothing of another history.
+	if _, gap := g.journal.Gap(); copies && !gap || g.branches.mayHaveParted(ctx, role.position(base)) {
 		return r.saveByComparing(ctx, id, role.position(base), role.position(fork))
 	}
 	// What was shipped is no point if it lies within a catch-up or a resynchronisation, or has been
