@@ -31,10 +31,6 @@ func (v *verifier) requestRepair() error {
 		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: obstacle("Redoubt writes to the disks of this VM only in a failback"),
 			Hint: "if the VM's disks are right, run redoubt resync " + string(v.cfg.Name) + "; otherwise fail over and fail back"}
 	}
-	if _, gap := v.custody.Gap(); gap {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: obstacle("the journal has dropped writes, and replication has not caught up yet"),
-			Hint: "try again when redoubt status shows the group as Protected"}
-	}
 	return v.request(passRepair)
 }
 

@@ -139,6 +139,10 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 	if unreadable, ok := errors.AsType[readError](err); ok && v.status().Suspicion == "" {
 		err = errors.Join(err, v.suspect("a disk cannot be read: "+unreadable.Error()))
 	}
+	if _, gap := v.custody.Gap(); gap && (errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrGap)) {
+		err = &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("the journal has dropped writes, and replication has not caught up yet: %w", redoubt.ErrGap),
+			Hint: "try again when redoubt status shows the group as Protected"}
+	}
 	if err != nil && !slices.Equal(disks, v.authority.identity().members()) {
 		err = fmt.Errorf("%w: %w", errDisksChanged, err)
 	}
