@@ -94,10 +94,10 @@ func JournalFingerprint(j *journal.Journal, lsn redoubt.LSN) Fingerprint {
 }
 
 // LastFingerprint returns the fingerprint of the delta's last entry at or below upTo, or the
-// zero value if there is none. Entries that change the set or size of the disks do not count.
+// zero value if there is none.
 func (d *Delta) LastFingerprint(upTo redoubt.LSN) Fingerprint {
 	for _, e := range slices.Backward(d.Entries) {
-		if e.LSN <= upTo && !e.Kind.Shapes() {
+		if e.LSN <= upTo {
 			return fingerprintOf(&redoubt.Write{LSN: e.LSN, Time: e.Time, Disk: e.Disk, Kind: e.Kind, Extent: e.Extent, CRC: e.CRC})
 		}
 	}

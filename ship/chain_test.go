@@ -125,3 +125,14 @@ func TestSenderChecksTheReceiversLastRecord(t *testing.T) {
 		}
 	}
 }
+
+// A restored host can use the LSN of a record that resized or added a disk for a write.
+func TestChangeOfDisksContradictsAWrite(t *testing.T) {
+	write := fingerprintOf(&redoubt.Write{LSN: 4, Disk: 1, Kind: redoubt.KindWrite, Extent: redoubt.Extent{Len: 512}, CRC: 1})
+	for _, kind := range []redoubt.Kind{redoubt.KindResize, redoubt.KindJoin} {
+		d := Delta{Entries: []Entry{{LSN: 4, Disk: 1, Kind: kind, Extent: redoubt.Extent{Off: 1 << 20}}}}
+		if !d.LastFingerprint(4).Contradicts(write) {
+			t.Errorf("a %s record is taken for the write", kind)
+		}
+	}
+}
