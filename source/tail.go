@@ -137,7 +137,8 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	if err != nil {
 		return err
 	}
-	if gap, ok := g.journal.Gap(); ok && base >= gap.From {
+	// Suspect sectors next to the writes stay out of this branch; keepForeignWrites saves them.
+	if gap, ok := g.journal.Gap(); ok && base >= gap.From && g.disksInDoubt() {
 		for d, extents := range changed {
 			changed[d] = g.dropped.Narrow(d, extents)
 		}
