@@ -84,7 +84,7 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 		}
 		from = tail
 	}
-	r.Bound = r.Bound || rs.journalIncomplete(role)
+	r.Bound = r.Bound || rs.journalIncomplete(role) || role.lostOwnWrites(head, l)
 	err := rs.journal.Replay(from, func(w *redoubt.Write) error {
 		if w.Kind != redoubt.KindWrite && !w.Kind.Zeroes() {
 			return nil

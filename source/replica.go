@@ -168,7 +168,7 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 // diverged reports whether this side's records cannot be shown to belong to the stream's history,
 // whatever their epoch and LSNs say. See ship/chain.go.
 func (s side) diverged(hello ship.Hello) bool {
-	if hello.DiffersAt != 0 {
+	if hello.DiffersAt != 0 || s.role.lostOwnWrites(s.head, hello.Lineage) {
 		return true
 	}
 	if s.role.Mode != ModeReplica || s.head.Epoch != hello.Epoch {
@@ -177,6 +177,13 @@ func (s side) diverged(hello ship.Hello) bool {
 	own, _ := s.role.Lineage.Find(hello.Epoch)
 	theirs, _ := hello.Lineage.Find(hello.Epoch)
 	return own != theirs || hello.Tail > s.head.LSN+1 // the sender has trimmed the record that it would check
+}
+
+// lostOwnWrites reports whether a former writer's journal ends before the point of the failover. Only
+// durable records are replicated, so the host was restored, and may have used LSNs again.
+func (r Role) lostOwnWrites(head redoubt.Position, l redoubt.Lineage) bool {
+	fork, _ := l.PartsFrom(head.Epoch)
+	return r.Mode == ModeFenced && head.Epoch < l.Current() && head.LSN < fork
 }
 
 // equal reports whether this side's last write is what the stream's epoch began

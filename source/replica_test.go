@@ -30,6 +30,12 @@ func TestDivergedReplica(t *testing.T) {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}
+	for head, want := range map[redoubt.LSN]bool{499: true, 500: false, 501: false} {
+		fenced := side{role: Role{Mode: ModeFenced, Epoch: 1}, head: redoubt.Position{Epoch: 1, LSN: head}}
+		if got := fenced.diverged(ship.Hello{Epoch: 2, Lineage: two}); got != want {
+			t.Errorf("a former writer at LSN %d: %v", head, got)
+		}
+	}
 	here.role.Unrelated = true
 	if got, want := here.meets(ship.Hello{Epoch: 2, Lineage: two}), (reverseStart{resync: true, unknown: true, dirtyAfter: 700}); got != want {
 		t.Errorf("it begins with %+v, want %+v", got, want)
