@@ -29,16 +29,31 @@ func (g *Group) Room(id redoubt.DiskID) (uint64, error) {
 }
 
 // MakeRoom extends the image file of a disk by a hole, if it has fewer than size bytes. It fails
-// for a device that is too small.
+// for a device that is too small. The file's size is durable on return, whoever has extended it.
 func (g *Group) MakeRoom(id redoubt.DiskID, size uint64) error {
 	room, err := g.Room(id)
-	if err != nil || room >= size {
+	if err != nil {
 		return err
 	}
-	im, ok := g.byID(id).backing.(*Image)
-	if !ok || im.device {
+	d := g.byID(id)
+	im, ok := d.backing.(*Image)
+	switch isFile := ok && !im.device; {
+	case !isFile && room < size:
 		return fmt.Errorf("the disk's block device has only %d bytes", room)
+	case !isFile:
+		return nil
+	case room < size:
+		if err := im.enlarge(size); err != nil {
+			return err
+		}
 	}
+	if err = im.Sync(); err != nil {
+		g.fail("sync disk "+d.info.Name, err)
+	}
+	return err
+}
+
+func (im *Image) enlarge(size uint64) error {
 	if err := im.use("enlarge disk"); err != nil {
 		return err
 	}

@@ -128,6 +128,9 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 	case size > redoubt.MaxDiskSize || size%sector != 0:
 		return fail(fmt.Errorf("a disk cannot have a size of %d bytes: %w", size, redoubt.ErrInvalid), fmt.Sprintf("the size must be a multiple of %d bytes, and at most %d bytes", sector, uint64(redoubt.MaxDiskSize)))
 	}
+	if err := gr.disks.MakeRoom(d.ID, size); err != nil { // the operator may not have synced the image
+		return out, err
+	}
 	if err := gr.noteSize(d); err != nil {
 		return out, err
 	}
